@@ -90,6 +90,12 @@ impl NodeBuilder {
         self
     }
 
+    /// Makes the node leave its cluster when it stops, as suits a process without a lasting disk.
+    pub const fn ephemeral(mut self) -> Self {
+        self.config.ephemeral = true;
+        self
+    }
+
     /// Sets the name of the cluster. Default: `grapevine`.
     pub fn cluster(mut self, name: &str) -> Self {
         name.clone_into(&mut self.config.cluster);

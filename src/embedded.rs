@@ -57,6 +57,7 @@ struct Parts {
     api: Arc<InProcessApi>,
     service: Arc<Service>,
     seeds: watch::Sender<Vec<String>>,
+    config: NodeConfig,
     peer_addr: SocketAddr,
     http_addr: Option<SocketAddr>,
 }
@@ -152,16 +153,15 @@ impl Node {
     /// Connects to one more node, in the background. The data of both clusters merges.
     ///
     /// # Errors
-    /// If the address is not `host:port`, or if there are too many seeds.
+    /// If the address is neither `host:port` nor a URL that a leaf can use, or if there are too
+    /// many seeds.
     pub fn add_seed(&self, address: impl fmt::Display) -> Result<(), SetupError> {
         let address = address.to_string();
         let mut result = Ok(());
         self.parts.seeds.send_modify(|seeds| {
             let mut config = NodeConfig {
-                name: "any".into(),
-                data: "any".into(),
                 seeds: seeds.clone(),
-                ..NodeConfig::default()
+                ..self.parts.config.clone()
             };
             config
                 .seeds
@@ -266,6 +266,7 @@ async fn run(
         api: Arc::clone(core.api()),
         service: Arc::clone(core.service()),
         seeds: core.seeds(),
+        config: core.config().clone(),
         peer_addr: core.peer_addr(),
         http_addr,
     };

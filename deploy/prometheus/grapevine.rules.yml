@@ -44,12 +44,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}"
-      - alert: GrapevineNotConverging
-        expr: grapevine_peer_alive == 1 and grapevine_peer_agrees == 0 and grapevine_peer_lag_writes > 0
-        for: 30m
+      - alert: GrapevineEvictionOverdue
+        expr: grapevine_evictions_overdue > 0
+        for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} has not received all writes of {{ $labels.instance }} for 30 minutes"
+          summary: "{{ $labels.instance }} reaches too few hubs to evict silent members; run `grapevine cluster forget`"
+      - alert: GrapevineEvicted
+        expr: grapevine_evicted == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was evicted, and exchanges no writes until it has rejoined"
+      - alert: GrapevineNotConverging
+        expr: grapevine_peer_behind_seconds > 1800
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} has lacked a write of {{ $labels.instance }} for 30 minutes"
       - alert: GrapevineSyncStalled
         expr: grapevine_peer_stalled == 1
         for: 5m

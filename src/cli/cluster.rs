@@ -1,33 +1,27 @@
 //! `grapevine cluster`: shows the members, waits for convergence, and removes members.
 
+mod forget;
 mod layout;
+mod status;
 
 use std::time::Duration;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use grapevine_api::Voter;
-use grapevine_client::{
-    Client, ClientError, ClusterStatus, Convergence, Member, Route, Voters, VotersBody,
-};
-use indicatif::DecimalBytes;
+use grapevine_client::{Client, ClientError, Convergence, Voters, VotersBody};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
-use uuid::Uuid;
 
 use super::{
     hints::Hints,
-    terminal::{Column, Confirmation, Output, Stop, counted, or_dash, printable, table, yes_no},
+    terminal::{Column, Confirmation, Output, Stop, counted, printable, table, yes_no},
 };
 
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// How often the command counts the live members.
 const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
-
-/// The limit of `cluster forget`.
-const FORGET_NOTE: &str = "a removed member can rejoin while it has the cluster secret; if it was \
-    stolen, change the secret and run `grapevine token revoke-all`";
 
 /// The consequence of `cluster voters set --anew`.
 const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose them";
@@ -36,6 +30,8 @@ const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose the
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
     /// Show the state of a node, its members and its warnings
+    ///
+    /// In a large cluster, it shows only a few members: first those that need attention.
     #[command(
         after_help = "Examples:\n  grapevine cluster status\n  grapevine cluster status --watch --every 5"
     )]
@@ -66,19 +62,20 @@ pub(super) enum Action {
         /// A key, the id of a contact, or the name of a counter, set or topic
         key: String,
     },
-    /// Remove a member that will not come back, so that garbage collection does not wait for it
+    /// Remove members that will not come back, so that garbage collection does not wait for them
     ///
     /// If several members have the same name, removes those that are not alive. A removed member
     /// rejoins if it comes back. To lock out a stolen machine, change the cluster secret and run
     /// `token revoke-all`.
-    #[command(after_help = "Example:\n  grapevine cluster forget ship")]
+    #[command(after_help = "Example:\n  grapevine cluster forget ship shop7")]
     Forget {
-        /// Name of the member, or its replica id from `cluster members --json`
-        member: String,
+        /// Names of the members, or their replica ids from `cluster members --json`
+        #[arg(required = true, value_name = "MEMBER")]
+        members: Vec<String>,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Make a node leave the cluster for good, after the live members have all of its data
+    /// Make a node leave the cluster for good, after the live hubs have all of its data
     ///
     /// After that, the node refuses writes and answers reads until you stop it. Exit code 1 means
     /// that the node could not leave. It is then a normal member, as before.
@@ -100,7 +97,9 @@ pub(super) enum Action {
         #[command(subcommand)]
         action: Option<VotersAction>,
     },
-    /// Wait until all members have the same data
+    /// Wait until all members have all writes that were made so far
+    ///
+    /// Later writes do not delay the command. Without them, all members then have the same data.
     ///
     /// A member that is not alive cannot be compared, and may have writes that the others lack. The
     /// command names such members, and fails unless you give --live. In a sharded cluster, it also
@@ -142,6 +141,9 @@ pub(crate) enum VotersAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
+    /// Show all members and warnings, however many there are
+    #[arg(long)]
+    all: bool,
     /// Refresh the output until Ctrl-C
     #[arg(long)]
     watch: bool,
@@ -160,7 +162,7 @@ pub(crate) struct Wait {
     /// Also wait until this many members are alive
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     members: usize,
-    /// Succeed when the live members have the same data, even if other members are away
+    /// Succeed when the live members have the writes, even if other members are away
     #[arg(long)]
     live: bool,
 }
@@ -177,7 +179,7 @@ impl Action {
                         output.json_line(member)?;
                     }
                 } else {
-                    output.line(&members(&status.members))?;
+                    output.line(&status::members(&status.members))?;
                 }
             }
             Self::Layout => {
@@ -189,21 +191,9 @@ impl Action {
                 output.emit(&client.cluster().locate(&key).await?, layout::location_text)?;
             }
             Self::Forget {
-                member,
+                members,
                 confirmation,
-            } => {
-                let replicas = replicas(client, &member).await?;
-                confirmation
-                    .ask(&layout::removal_text(client, &member).await)
-                    .await?;
-                for replica in replicas {
-                    client.cluster().forget(&replica).await?;
-                    let result = json!({ "replica": replica, "forgotten": true });
-                    let text = format!("removed {} ({replica})", printable(&member));
-                    output.emit_text(&result, &text)?;
-                }
-                eprintln!("grapevine: {FORGET_NOTE}");
-            }
+            } => forget::run(&members, confirmation, client, output).await?,
             Self::Leave { seconds } => {
                 // With several nodes it would be unclear which one leaves.
                 let [node] = &client.each_node()?[..] else {
@@ -245,6 +235,7 @@ impl Action {
 
 impl Status {
     async fn run(&self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let status_text = |status: &_| status::status_text(status, self.all);
         if !self.watch {
             let status = client.cluster().status().await?;
             return output.emit(&status, status_text);
@@ -329,117 +320,17 @@ fn convergence_text(convergence: &Convergence) -> String {
     let live = if uncompared.is_empty() { "" } else { "live " };
     let mut parts = Vec::new();
     if convergence.converged {
-        parts.push(format!("all {live}members have the same data"));
+        parts.push(format!("all {live}members have all earlier writes"));
     }
     let mut list = |names: &[String], what: &str| {
         if !names.is_empty() {
-            let names = printable(&names.join(", "));
+            let names = printable(&grapevine_cluster::name_list(names));
             parts.push(format!("these members {what}: {names}"));
         }
     };
     list(disagreeing, "do not have the same data yet");
     list(uncompared, "are not alive and could not be compared");
     parts.join("; ")
-}
-
-/// Returns the replica id of a member. `member` is its name or its replica id. If several members
-/// have the name, returns those that are not alive.
-async fn replicas(client: &Client, member: &str) -> anyhow::Result<Vec<String>> {
-    if let Ok(replica) = Uuid::parse_str(member) {
-        return Ok(vec![replica.to_string()]);
-    }
-    let mut named = client.cluster().status().await?.members;
-    named.retain(|known| known.name == member);
-    match &named[..] {
-        [] => bail!("there is no member with the name {}", printable(member)),
-        // If the member is alive, the node refuses the request and says why.
-        [_] => {}
-        _ if named.iter().all(|known| known.alive) => bail!(
-            "several live members have the name {}; stop the one that you want to remove, or use its replica id",
-            printable(member)
-        ),
-        _ => named.retain(|known| !known.alive),
-    }
-    Ok(named.into_iter().map(|known| known.replica).collect())
-}
-
-fn status_text(status: &ClusterStatus) -> String {
-    let node = &status.node;
-    let mut text = format!(
-        "{} of {}, version {}, up {}\n\n{}",
-        printable(&node.name),
-        printable(&node.cluster),
-        node.version,
-        duration(node.uptime_ms),
-        members(&status.members)
-    );
-    if status.members.len() > 1 {
-        text.extend(["\n\n", &transfers(&status.members)]);
-    }
-    if let Some(sharding) = &status.sharding {
-        text.extend(["\n\n", &layout::sharding_text(sharding)]);
-    }
-    if let Some(reason) = &node.unmet {
-        text.extend(["\n\n", &printable(reason)]);
-    }
-    if let Some(fault) = &node.clock_fault {
-        text.push_str("\n\nrefuses writes: ");
-        text.push_str(&printable(fault));
-    }
-    let mut warn = |what: &str, name: &str, why: Option<&str>, lasted_ms: Option<u64>| {
-        text.extend(["\n\n", what, ": ", &printable(name)]);
-        if let Some(why) = why {
-            text.extend([" (", &printable(why), ")"]);
-        }
-        if let Some(lasted_ms) = lasted_ms {
-            text.extend([" for ", &duration(lasted_ms)]);
-        }
-    };
-    for member in &status.members {
-        if let Some(condition) = member
-            .condition
-            .as_deref()
-            .filter(|condition| *condition != "healthy")
-        {
-            warn("not ready", &member.name, Some(condition), None);
-        }
-        if !member.missing_features.is_empty() {
-            let missing = format!("it lacks {}", member.missing_features.join(", "));
-            warn("has fewer features", &member.name, Some(&missing), None);
-        }
-    }
-    for member in status.members.iter().filter(|member| member.stalled) {
-        let why = "it is alive, but the backlog does not shrink";
-        warn("sync is stalled", &member.name, Some(why), None);
-    }
-    if let Some(age_ms) = status.hints.oldest_age_ms {
-        let hints = status.hints.count.to_string();
-        warn("hints that wait for a replica", &hints, None, Some(age_ms));
-    }
-    for peer in &status.refused {
-        warn("refused", &peer.name, Some(&peer.reason), None);
-    }
-    for entity in &status.damaged {
-        warn(
-            "damaged",
-            entity,
-            Some("it waits for a copy from a peer"),
-            None,
-        );
-    }
-    for member in &status.divergences {
-        warn("different data", &member.name, None, None);
-    }
-    for member in &status.collection.blocked_by {
-        let what = "garbage collection waits for";
-        warn(
-            what,
-            &member.name,
-            Some(&member.why),
-            Some(member.blocked_ms),
-        );
-    }
-    text
 }
 
 fn voters_text(voters: &Voters) -> String {
@@ -476,95 +367,4 @@ fn voters_text(voters: &Voters) -> String {
         ));
     }
     lines.join("\n")
-}
-
-fn members(members: &[Member]) -> String {
-    let columns: &[Column<Member>] = &[
-        ("NAME", |member| member.name.clone()),
-        ("ALIVE", |member| yes_no(member.alive)),
-        ("AGREES", |member| yes_no(member.agrees)),
-        ("LAG", |member| or_dash(member.lag)),
-        ("HEARD", |member| {
-            or_dash(member.last_heard_ms.map(duration))
-        }),
-        ("CLOCK", |member| {
-            or_dash(
-                member
-                    .clock_offset_ms
-                    .map(|offset| format!("{offset:+} ms")),
-            )
-        }),
-        ("HTTP", |member| member.http.clone()),
-        ("PEER", |member| member.peer.clone()),
-        ("VERSION", |member| member.version.clone()),
-        ("SECRETS", |member| member.secret_fingerprints.join(",")),
-    ];
-    table(members, columns)
-}
-
-/// Returns the table of the routes to the other members, and of the progress of sync.
-fn transfers(members: &[Member]) -> String {
-    let columns: &[Column<Member>] = &[
-        ("NAME", |member| member.name.clone()),
-        ("ROUTE", |member| match member.route {
-            Route::Local | Route::Direct => "direct".to_owned(),
-            Route::Relayed => format!("via {}", member.via.join(", ")),
-            Route::Bundle => "bundle".to_owned(),
-            Route::Unreachable => "unreachable".to_owned(),
-        }),
-        ("LAG", |member| or_dash(member.lag)),
-        ("MISSING", |member| or_dash(member.missing)),
-        ("LEFT", |member| {
-            let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
-            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left))
-        }),
-        ("RECEIVED", |member| {
-            DecimalBytes(member.received_bytes).to_string()
-        }),
-        ("SENT", |member| DecimalBytes(member.sent_bytes).to_string()),
-    ];
-    let others = members.iter().filter(|member| member.route != Route::Local);
-    table(others, columns)
-}
-
-fn duration(ms: u64) -> String {
-    match ms / 1_000 {
-        0 => format!("{ms} ms"),
-        seconds @ 1..60 => format!("{seconds} s"),
-        seconds @ 60..3_600 => format!("{} min", seconds / 60),
-        seconds @ 3_600..86_400 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} d", seconds / 86_400),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_of_transfers_shows_the_relays_the_backlog_and_the_time_left() {
-        let member = |name: &str, route: &str, via: &[&str], stalled: bool| {
-            let member = json!({
-                "name": name, "replica": "", "http": "", "peer": "", "alive": true, "agrees": false,
-                "lag": 3, "last_heard_ms": 0, "clock_offset_ms": null, "route": route, "via": via,
-                "received_bytes": 1_500_000, "sent_bytes": 20, "missing": 700,
-                "remaining_ms": 130_000, "stalled": stalled, "version": "",
-                "secret_fingerprints": [],
-            });
-            serde_json::from_value(member).expect("a member")
-        };
-        let text = transfers(&[
-            member("here", "local", &[], false),
-            member("home", "direct", &[], false),
-            member("ship", "relayed", &["home", "port"], true),
-        ]);
-        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(
-            text.lines().skip(1).map(words).collect::<Vec<_>>(),
-            [
-                "home direct 3 700 2 min 1.50 MB 20 B",
-                "ship via home, port 3 700 stalled 1.50 MB 20 B"
-            ]
-        );
-    }
 }

@@ -20,6 +20,10 @@ use super::{context::NodeContext, first_token::FirstAccessToken};
 
 /// How often this is checked.
 const CHECK_PERIOD: Duration = Duration::from_millis(100);
+
+/// A check visits every member. So it pauses one period for so many members, up to [`MAX_PERIODS`].
+const MEMBERS_PER_PERIOD: usize = 10;
+const MAX_PERIODS: u32 = 10;
 /// How long to wait for a link to peers that should be there according to gossip, the member list
 /// or the settings.
 const AWAITED_FOR: Duration = Duration::from_secs(10);
@@ -54,7 +58,9 @@ impl CatchUp {
                     self.node.driver.set_phase(Condition::Healthy);
                     return self.log_reconnections().await;
                 }
-                sleep(CHECK_PERIOD).await;
+                let members = self.node.known().incarnations.len();
+                let periods = u32::try_from(members / MEMBERS_PER_PERIOD).unwrap_or(u32::MAX);
+                sleep(CHECK_PERIOD * periods.clamp(1, MAX_PERIODS)).await;
             }
         });
         receiver

@@ -11,7 +11,7 @@ use std::{
 
 use grapevine_cluster::ClusterView;
 use grapevine_config::NodeConfig;
-use grapevine_model::CheckpointRetention;
+use grapevine_model::{CheckpointRetention, Origin};
 use grapevine_service::TombstoneRetention;
 use grapevine_store::StoreError;
 use tokio::time::{sleep, timeout};
@@ -23,6 +23,9 @@ use super::{
 
 /// Old checkpoints are cleaned up once in this many rounds.
 const ROUNDS_PER_PRUNE: u64 = 6;
+/// With more members, a leaf without a hub prunes only its own checkpoints. Otherwise all leaves
+/// would write the same deletions and the same horizon during an outage.
+const MAX_MEMBERS_PRUNED_BY_LEAF: usize = 10;
 /// The least time between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
@@ -34,7 +37,7 @@ pub(super) struct CheckpointWorker {
 }
 
 /// Returns how long deletions are remembered, and how much space they may take. While clients get new
-/// positions, the time between checkpoints is at most 10 s.
+/// positions, the time between checkpoints is at most 10 s, unless there are many leaves.
 pub(super) fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let position_ttl_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {
@@ -75,7 +78,11 @@ impl Worker for CheckpointWorker {
             && let Some(ours) = self.node.store.replica()
         {
             let alive = alive(&*self.cluster).await;
-            let is_chosen = |key: &str| is_chosen(ours, &alive, key);
+            let prunes_all = !self.node.driver.local().metered
+                || self.node.known().incarnations.len() <= MAX_MEMBERS_PRUNED_BY_LEAF;
+            let origin = Origin::from(ours).to_string();
+            let is_chosen =
+                |key: &str| (prunes_all || key == origin) && is_chosen(ours, &alive, key);
             checkpoints.prune(is_chosen).await?;
         }
         self.node.driver.set_horizon(checkpoints.horizon()?).await;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::{
         Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -10,7 +11,7 @@ use std::{
 
 use grapevine_cluster::{
     Eviction, Gossip, GossipPeer, Member, MemberList, MemberListError, MemberListSnapshot,
-    driver::Driver,
+    driver::{Driver, Hub},
 };
 use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::ReplicaId;
@@ -22,7 +23,10 @@ use grapevine_util::{clock::WallClock, future::BoxFuture};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::worker::{Worker, blocking};
+use super::{
+    eviction_status::EvictionStatus,
+    worker::{Worker, blocking},
+};
 
 /// Adds the metrics of a feature.
 type ExportMetrics = Box<dyn Fn(&mut Exposition) + Send + Sync>;
@@ -41,6 +45,7 @@ pub(super) struct NodeContext {
     pub(super) seeds: watch::Sender<Vec<String>>,
     /// The result of the last round of `membership`.
     pub(super) known: watch::Sender<Arc<KnownMembers>>,
+    pub(super) eviction_status: watch::Sender<EvictionStatus>,
     pub(super) feature_metrics: OnceLock<ExportMetrics>,
     /// True if the node is leaving its cluster, or has left.
     pub(super) leaving: AtomicBool,
@@ -93,6 +98,8 @@ pub(super) struct KnownMembers {
     pub(super) incarnations: BTreeSet<ReplicaId>,
     pub(super) evictions: Vec<Eviction>,
     pub(super) gossip: Vec<GossipPeer>,
+    /// The warnings about members that have copies of one data directory.
+    pub(super) copy_warnings: Vec<String>,
     /// True once the member list has been read.
     pub(super) read: bool,
 }
@@ -111,6 +118,55 @@ impl KnownMembers {
             addresses.remove(&member.peer);
         }
         addresses
+    }
+
+    /// Returns the hubs of the member list, and those that only gossip knows so far.
+    pub(super) fn hubs(&self) -> BTreeMap<ReplicaId, Hub> {
+        let hub = |address: &String, store| Hub {
+            address: address.clone(),
+            store,
+        };
+        let names: BTreeSet<_> = self
+            .member_list
+            .values()
+            .map(|member| &member.name)
+            .collect();
+        let unlisted = self
+            .gossip
+            .iter()
+            .filter(|peer| !names.contains(&peer.name));
+        let unlisted = unlisted.map(|peer| (peer.replica, hub(&peer.peer, None)));
+        let listed = self
+            .member_list
+            .iter()
+            .filter(|(_, member)| !member.metered);
+        let listed =
+            listed.map(|(replica, member)| (*replica, hub(&member.peer, Some(member.store_id))));
+        unlisted.chain(listed).collect()
+    }
+
+    /// Returns true if both have the same name, and the other members dial them at the same address.
+    /// Then only one of them can exist. Nodes that nobody dials can share both by mistake.
+    pub(super) fn has_same_address(&self, ours: &Member, member: &Member) -> bool {
+        let is_loopback = |member: &Member| {
+            let addr = member.peer.parse::<SocketAddr>();
+            addr.is_ok_and(|addr| addr.ip().is_loopback())
+        };
+        let is_alike = member.name == ours.name && member.peer == ours.peer;
+        let is_dialled = !ours.metered && !member.metered && !ours.peer.is_empty();
+        let mut hubs = self.member_list.values().filter(|member| !member.metered);
+        is_alike && is_dialled && (!is_loopback(ours) || hubs.all(is_loopback))
+    }
+
+    /// Returns true if the node with the entry `ours` replaces `member`: that had the same name and
+    /// address, but another store, for example because its directory was lost.
+    pub(super) fn replaces(&self, ours: &Member, member: &Member) -> bool {
+        member.store_id != ours.store_id && self.has_same_address(ours, member)
+    }
+
+    pub(super) fn evictions_of(&self, store: uuid::Uuid) -> impl Iterator<Item = &Eviction> {
+        let evictions = self.evictions.iter();
+        evictions.filter(move |eviction| eviction.store == store)
     }
 
     pub(super) fn set_member_list(&mut self, listed: MemberListSnapshot) {

@@ -59,6 +59,14 @@ pub enum NodeError {
          `--cluster-secret-file secret` (`--insecure` starts without)"
     )]
     PeersUnguarded,
+    /// The node made access tokens while it was standalone, and would bring them into a cluster.
+    #[error(
+        "this node made access tokens before it had seeds, and they would become valid in the \
+         cluster that it joins; start it with an empty data directory. To keep its data, first \
+         start it without seeds and run `grapevine dump`. If it is the first hub of a new \
+         cluster, start it once with `--new-cluster`"
+    )]
+    StandaloneTokens,
     /// The node has partitions of a layout, and has lost these features, which other members have.
     #[error(
         "this node has partitions of a sharded cluster, but lacks features that it had before and \

@@ -77,6 +77,16 @@ impl FirstAccessToken {
     }
 }
 
+/// Returns true if `grants` has the token from the file.
+pub(super) fn is_stored(config: &NodeConfig, grants: &Grants) -> bool {
+    let bearer = config
+        .first_token_file
+        .as_deref()
+        .and_then(|path| read(path).ok());
+    let grant = bearer.and_then(|bearer| first_grant(&bearer, 0).ok());
+    grant.is_some_and(|grant| matches!(grants.find(grant.id()), Ok(Some(_))))
+}
+
 fn read(path: &Path) -> io::Result<Bearer> {
     let mut text = String::new();
     let mut file = File::open(path)?.take(MAX_FILE_BYTES);

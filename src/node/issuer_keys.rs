@@ -4,10 +4,8 @@
 //! without a network. A failed attempt never removes a key.
 
 use std::{
-    error::Error,
     fs::{self, File},
     io::Write as _,
-    iter::successors,
     net::IpAddr,
     path::PathBuf,
     sync::Arc,
@@ -24,14 +22,16 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
 
-use super::NodeError;
+use super::{
+    NodeError,
+    https::{BoxError, client_config, with_causes},
+};
 
 /// The file in the data directory with the last keys from a URL.
 const CACHE_FILE: &str = "jwks.json";
@@ -45,7 +45,6 @@ const MIN_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-type BoxError = Box<dyn Error + Send + Sync>;
 type HttpClient = Client<HttpsConnector<HttpConnector>, String>;
 
 enum Source {
@@ -173,21 +172,13 @@ impl Source {
         let url: Uri = location.parse()?;
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let mut roots = RootCertStore::empty();
         match url.scheme_str() {
-            Some("https") => {
-                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            }
+            Some("https") => {}
             Some("http") if is_local || insecure => {}
             _ => return Err("use https://, or anyone on the network can replace the keys".into()),
         }
-        let tls =
-            ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
         let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
+            .with_tls_config(client_config())
             .https_or_http()
             .enable_http1()
             .build();
@@ -215,12 +206,4 @@ async fn fetch(client: &HttpClient, url: &Uri) -> Result<Value, BoxError> {
 async fn read_json(path: PathBuf) -> Result<Value, BoxError> {
     let text = spawn_blocking(move || read_bounded(&path, MAX_JWKS_BYTES as u64)).await??;
     Ok(serde_json::from_str(&text)?)
-}
-
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let causes = successors(Some(error), |error| (*error).source());
-    causes
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(": ")
 }

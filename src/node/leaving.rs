@@ -1,7 +1,7 @@
 //! Removes this node from the cluster for good.
 //!
 //! The order matters. First, the node refuses writes, so its data no longer changes. Then it waits
-//! until all live members hold its data. Then it removes its entry from the member list, and waits
+//! until all live hubs hold its data. Then it removes its entry from the member list, and waits
 //! until they hold that too. Finally, it ends its links and its gossip. So a node that leaves in
 //! time loses no data.
 
@@ -12,12 +12,9 @@ use std::{
 
 use grapevine_cluster::{ClusterView, LeaveError};
 use grapevine_model::PartitionSet;
-use tokio::time::sleep;
+use grapevine_sync::engine::BarrierKind;
 
-use super::context::NodeContext;
-
-/// How often the members are compared again during the wait.
-const ASK_PERIOD: Duration = Duration::from_millis(50);
+use super::{barrier, context::NodeContext};
 
 /// Makes the node a member again when dropped. The client's request may be cancelled before the end.
 struct LeaveAttempt<'a>(&'a AtomicBool);
@@ -40,7 +37,6 @@ impl NodeContext {
         }
         let attempt = LeaveAttempt(&self.leaving);
         let deadline = Instant::now() + wait;
-        let _polling = self.driver.poll();
         self.wait_for_handover(view, deadline).await?;
         let replica = self.store.replica().ok_or(LeaveError::Alone)?;
         let removed = self.member_list.remove(replica).await;
@@ -73,28 +69,23 @@ impl NodeContext {
         }
     }
 
-    /// Waits until every live member holds what this node holds.
+    /// Waits until every live hub has the writes that this node has now.
     async fn wait_for_handover(
         &self,
         view: &dyn ClusterView,
         deadline: Instant,
     ) -> Result<(), LeaveError> {
-        loop {
-            let ours = self.store.replica();
-            let mut others = view.members().await;
-            others.retain(|member| member.alive && Some(member.replica) != ours);
-            if others.is_empty() {
-                return Err(LeaveError::Alone);
-            }
-            let behind = others.into_iter().filter(|member| member.lag != Some(0));
-            let behind: Vec<String> = behind.map(|member| member.name).collect();
-            if behind.is_empty() {
-                return self.check_partitions();
-            }
-            if Instant::now() >= deadline {
-                return Err(LeaveError::Behind(behind));
-            }
-            sleep(ASK_PERIOD).await;
+        let replica = self.store.replica().ok_or(LeaveError::Alone)?;
+        if barrier::live_peers(view).await.is_empty() {
+            return Err(LeaveError::Alone);
+        }
+        let within = deadline.saturating_duration_since(Instant::now());
+        match barrier::wait(self, view, BarrierKind::Handover(replica), within).await {
+            Ok(()) => self.check_partitions(),
+            Err(behind) if behind.is_empty() => Err(LeaveError::Alone),
+            Err(behind) => Err(LeaveError::Behind(
+                behind.into_iter().map(|member| member.name).collect(),
+            )),
         }
     }
 }

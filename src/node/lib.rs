@@ -8,32 +8,43 @@
 //! * `running` starts the parts in order, `peering` those that talk to other nodes, and `features`
 //!   the optional ones. `context` has the parts that all tasks share.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
+//! * `identity` tells this node apart from copies of its directory, and `copies` warns of them.
+//! * `evictor` evicts the members that are silent for too long.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
 //! * `duplicates` cancels what is left of an offline edit that two nodes have applied.
 //! * `secret_file` reads the cluster secrets again when their file changes.
+//! * `websocket` connects a leaf to the HTTP port of a hub.
 //! * `first_token` adds the first admin token from a file.
 //! * `peer_audit` logs the tokens and members that arrive from other nodes.
 //! * `view` reports the state of the cluster, `metrics` the metrics, and `census` the number of
 //!   entities.
+//! * `barrier` waits for the members. A leaf sends `hub_requests` to the `hub_server` of its hub.
 //! * `seed_check` finds out if the seeds of a new node have a cluster.
 //! * `catching_up` tells when a node that was away is up to date.
 //!
 //! This crate must not know what a request or a message means.
 
-mod absence;
 mod addresses;
 mod advertiser;
+mod barrier;
 mod catching_up;
 mod census;
 mod checkpoints;
 mod context;
+mod copies;
 mod duplicates;
 mod error;
+mod eviction_status;
+mod evictor;
 mod expiry;
 mod features;
 mod first_token;
 mod handle;
+mod https;
+mod hub_requests;
+mod hub_server;
 mod idempotency;
+mod identity;
 mod issuer_keys;
 mod leaving;
 mod membership;
@@ -45,9 +56,12 @@ mod running;
 mod secret_file;
 mod seed_check;
 mod servers;
+mod silence_file;
+mod standalone;
 mod takeover;
 mod trimming;
 mod view;
+mod websocket;
 mod worker;
 
 pub use error::NodeError;

@@ -9,18 +9,20 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, MAX_EVICTIONS, METERED_WITH_LAYOUT, Member, MemberListError, driver::MemberListRead,
+    Eviction, METERED_WITH_LAYOUT, Member, MemberListError, MemberListSnapshot, PriorMembership,
+    driver::MemberListRead,
 };
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::PartitionId;
-use grapevine_sync::engine::EvictedStores;
 use grapevine_util::warnings::Warnings;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{
-    absence::{AbsenceTracker, LocalProgress},
     advertiser::{AdvertisedAddresses, Advertiser},
     context::{KnownMembers, NodeContext, read_member_list},
+    copies::SharedStoreIds,
+    evictor::{Evictor, RoundMembers},
+    identity::OwnIncarnations,
 };
 
 /// The time between two rounds. A round sends nothing.
@@ -29,12 +31,11 @@ const ROUND_PERIOD: Duration = Duration::from_millis(200);
 /// The same for a node that knows of no other, until its data or its links change.
 const IDLE_ROUND_PERIOD: Duration = Duration::from_secs(2);
 
-/// The least time between two reads of the member list. It is read when the root digest has
-/// changed.
-const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
+/// A round visits every member. So the node pauses this long for each, between the two periods above.
+const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 
-/// How long a member with this node's name and address may be silent before this node replaces it.
-const REPLACED_AFTER: Duration = Duration::from_secs(5);
+/// The least time between two reads of the member list. It is read when it has changed.
+const MEMBER_LIST_READ_PERIOD: Duration = Duration::from_millis(500);
 
 /// Maximum number of bytes of a peer's address.
 const MAX_ADDRESS_BYTES: usize = 256;
@@ -44,17 +45,19 @@ pub(super) struct Membership {
     pub(super) node: Arc<NodeContext>,
     pub(super) ourselves: Member,
     pub(super) replica: ReplicaId,
+    pub(super) incarnations: OwnIncarnations,
+    pub(super) shared_ids: SharedStoreIds,
     pub(super) advertiser: Advertiser,
-    pub(super) absence: AbsenceTracker,
+    pub(super) evictor: Evictor,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(super) namesakes: BTreeSet<ReplicaId>,
     pub(super) warnings: Warnings,
 }
 
-/// The time of the last read of the member list, and the root digest at that time.
+/// The time of the last read of the member list, and its version at that time.
 struct LastRead {
     at: Instant,
-    version: (u64, Option<u64>),
+    version: u64,
 }
 
 impl Membership {
@@ -62,7 +65,6 @@ impl Membership {
     pub(super) async fn run(mut self) {
         let stopping = self.node.stopping.clone();
         let mut seeds = self.node.seeds.subscribe();
-        let started = Instant::now();
         let mut ticks = interval(ROUND_PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_read: Option<LastRead> = None;
@@ -75,7 +77,7 @@ impl Membership {
                     .is_some_and(|read| read.version == self.watched_version())
             {
                 tokio::select! {
-                    () = stopping.cancelled() => return,
+                    () = stopping.cancelled() => break,
                     _ = commits.changed() => {}
                     _ = links.changed() => {}
                     Ok(()) = seeds.changed() => {}
@@ -83,7 +85,7 @@ impl Membership {
                 }
             }
             tokio::select! {
-                () = stopping.cancelled() => return,
+                () = stopping.cancelled() => break,
                 _ = ticks.tick() => {}
             }
             if self.ourselves.metered
@@ -92,14 +94,20 @@ impl Membership {
             {
                 tracing::error!(repeated, "{METERED_WITH_LAYOUT}");
             }
-            if let Err(error) = self.round(&mut last_read, started.elapsed()).await {
+            if let Err(error) = self.round(&mut last_read).await {
                 // On a full disk, this fails in every round.
                 let warning = "cannot update the member list";
                 if let Some(repeated) = self.warnings.due(warning) {
                     tracing::warn!(%error, repeated, "{warning}");
                 }
             }
+            let members = self.node.known().incarnations.len();
+            let pause = PAUSE_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX);
+            if pause > ROUND_PERIOD {
+                ticks.reset_after(pause.min(IDLE_ROUND_PERIOD));
+            }
         }
+        self.evictor.close().await;
     }
 
     fn is_alone(&self) -> bool {
@@ -107,16 +115,12 @@ impl Membership {
         self.node.seeds.borrow().is_empty() && known.incarnations.iter().eq([&self.replica])
     }
 
-    async fn round(
-        &mut self,
-        last_read: &mut Option<LastRead>,
-        uptime: Duration,
-    ) -> Result<(), MemberListError> {
+    async fn round(&mut self, last_read: &mut Option<LastRead>) -> Result<(), MemberListError> {
         // A write gets a wrong time while the clock is wrong. A node that leaves must not add
         // itself again.
         let may_write = self.node.driver.clock_fault().is_none() && !self.node.is_leaving();
         if may_write && self.node.store.replica() != Some(self.replica) {
-            self.replica = self.node.member_list.enter(&self.ourselves).await?;
+            self.replica = self.enter().await?;
             tracing::warn!(replica = %self.replica, "this node started a new incarnation");
         }
         let version = self.watched_version();
@@ -124,8 +128,11 @@ impl Membership {
         let peers = self.node.gossip.peers().await;
         // After a failed attempt to leave, this node must add itself again.
         let is_unlisted = may_write && !self.node.known().member_list.contains_key(&self.replica);
+        // This node may be able to overrule its eviction once more members are alive.
+        let store = self.ourselves.store_id;
+        let is_evicted = self.node.known().evictions_of(store).next().is_some();
         let read_again = last_read.as_ref().is_none_or(|last_read| {
-            (last_read.version != version || self.has_earlier_entry() || is_unlisted)
+            (last_read.version != version || self.has_earlier_entry() || is_unlisted || is_evicted)
                 && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
         let mut known = KnownMembers::clone(&self.node.known());
@@ -141,18 +148,19 @@ impl Membership {
             let state = self.node.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
-            known.set_member_list(read_member_list(&self.node.member_list).await?);
+            known.set_member_list(self.read_list(may_write).await?);
         }
         self.follow_network(&known);
         self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();
         self.set_addresses(&known).await;
+        known.copy_warnings = self.warn_of_copies(&known);
         let known = Arc::new(known);
         self.node.known.send_replace(Arc::clone(&known));
         let alive = self.node.driver.reachable().await;
         if read_again {
             let member_list = MemberListRead {
                 members: Arc::new(known.incarnations.clone()),
-                evicted: Arc::new(evicted(&known.evictions)),
+                evicted: Arc::new(Eviction::by_store(&known.evictions)),
                 read,
                 alone: self.node.seeds.borrow().is_empty(),
             };
@@ -164,32 +172,58 @@ impl Membership {
         if may_write {
             let entry = known.member_list.get(&self.replica);
             if entry.is_some_and(|entry| *entry != self.ourselves) {
-                self.node.member_list.enter(&self.ourselves).await?;
+                self.enter().await?;
             }
-            self.note_absence(&known, &alive, uptime).await;
-            self.evict(&known, uptime).await?;
-            self.clear_evictions(&known).await?;
+            let members = RoundMembers {
+                ourselves: &self.ourselves,
+                replica: self.replica,
+                known: &known,
+                alive: &alive,
+            };
+            self.evictor.round(members).await?;
         }
         Ok(())
     }
 
-    /// Returns numbers whose changes make this node read the member list: the changes of that list,
-    /// and all commits. With a layout, commits do not count, so that the cost of a write does not
-    /// grow with the number of members.
-    fn watched_version(&self) -> (u64, Option<u64>) {
+    /// Returns a number that changes with the member list.
+    fn watched_version(&self) -> u64 {
         let snapshot = self.node.store.snapshot();
-        let state = snapshot.state();
-        let commits = state.layout().is_none().then(|| snapshot.group());
-        (state.partition(PartitionId::member_list()).steps, commits)
+        snapshot.state().partition(PartitionId::member_list()).steps
     }
 
-    /// Returns true if the member list has another incarnation of this store.
+    async fn enter(&mut self) -> Result<ReplicaId, MemberListError> {
+        self.incarnations
+            .enter(&self.node.member_list, &self.ourselves)
+            .await
+    }
+
+    /// Returns true if the member list may have an earlier incarnation of this node.
     fn has_earlier_entry(&self) -> bool {
-        let known = self.node.known();
-        let mut members = known.member_list.iter();
-        members.any(|(replica, member)| {
-            member.store_id == self.ourselves.store_id && *replica != self.replica
-        })
+        self.incarnations.has_earlier() || !self.rolled_back(&self.node.known()).is_empty()
+    }
+
+    /// Returns the incarnations that ran at this node's address, before the directory was set back
+    /// to a snapshot.
+    fn rolled_back(&self, known: &KnownMembers) -> BTreeSet<ReplicaId> {
+        let entries = known.member_list.iter().filter(|(replica, member)| {
+            member.store_id == self.ourselves.store_id
+                && !self.incarnations.contains(**replica)
+                && known.has_same_address(&self.ourselves, member)
+        });
+        entries.map(|(replica, _)| *replica).collect()
+    }
+
+    /// Logs the warnings about copies of a data directory, and returns them.
+    fn warn_of_copies(&mut self, known: &KnownMembers) -> Vec<String> {
+        let is_sharded = self.node.store.snapshot().state().layout().is_some();
+        let warnings = self.shared_ids.update(&known.member_list, is_sharded);
+        for warning in warnings
+            .iter()
+            .filter(|warning| self.warnings.is_due(warning))
+        {
+            tracing::error!("{warning}");
+        }
+        warnings
     }
 
     /// Takes the addresses that this node has now. Without a network, it keeps the last ones. A
@@ -217,6 +251,8 @@ impl Membership {
     async fn set_addresses(&self, known: &KnownMembers) {
         let ours = &self.ourselves;
         let metered = known.metered_addresses();
+        self.node.driver.set_hubs(known.hubs()).await;
+        self.node.gossip.set_other_nodes(known.gossip.len());
         let is_dialled = |address: &&String| {
             // A metered node does not listen, so a peer may have its address.
             let is_ours = **address == ours.peer && !ours.metered;
@@ -237,10 +273,10 @@ impl Membership {
 
     /// Removes the entries of earlier incarnations of this node. Adds this node again if it was
     /// removed, for example by a copy of its directory, or by the other members after a long
-    /// absence. Live members are not removed, so two running copies do not remove each other.
+    /// absence. The entries of copies stay, because they may have writes that nobody else has.
     ///
     /// A node with this node's name but another store is a different node. It is only reported,
-    /// unless it also has this node's address ([`Self::evict`]).
+    /// unless it also has this node's address ([`Evictor`]).
     ///
     /// This node may be on the list before it has rejoined every partition: the other members then
     /// wait for its report and collect no garbage meanwhile.
@@ -250,17 +286,15 @@ impl Membership {
         alive: &BTreeSet<ReplicaId>,
     ) -> Result<(), MemberListError> {
         if !known.member_list.contains_key(&self.replica) {
-            self.node.member_list.enter(&self.ourselves).await?;
+            self.enter().await?;
         }
-        for (replica, member) in &known.member_list {
-            let same_store = member.store_id == self.ourselves.store_id;
-            if *replica != self.replica && same_store && !alive.contains(replica) {
-                tracing::info!(%replica, "removing an earlier incarnation of this node from the member list");
-                self.node
-                    .member_list
-                    .remove_earlier(*replica, self.replica)
-                    .await?;
-            }
+        let member_list = &self.node.member_list;
+        self.incarnations
+            .remove_earlier(member_list, self.replica, alive)
+            .await?;
+        for replica in self.rolled_back(known).difference(alive) {
+            tracing::warn!(%replica, "this node replaces a member with its name and address, and a copy of its data directory; unless you restored a snapshot, rename one of them");
+            member_list.remove_earlier(*replica, self.replica).await?;
         }
         self.warn_of_namesakes(known, alive);
         let has_zones = known
@@ -278,21 +312,11 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns true if this node replaces `member`: it had the same name and address, but another
-    /// store, for example because its directory was lost. Nodes that nobody dials can share a name
-    /// and an address by mistake, and are often silent, so they never replace each other.
-    fn replaces(&self, member: &Member) -> bool {
-        let ours = &self.ourselves;
-        let is_dialled = !ours.metered && !member.metered && !ours.peer.is_empty();
-        let is_alike = member.name == ours.name && member.peer == ours.peer;
-        is_dialled && is_alike && member.store_id != ours.store_id
-    }
-
     /// Logs each incarnation of another node with this node's name, once.
     fn warn_of_namesakes(&mut self, known: &KnownMembers, alive: &BTreeSet<ReplicaId>) {
         let others = known.member_list.iter().filter(|(replica, member)| {
             let is_other = member.store_id != self.ourselves.store_id;
-            let is_replaced = self.replaces(member) && !alive.contains(replica);
+            let is_replaced = known.replaces(&self.ourselves, member) && !alive.contains(replica);
             member.name == self.ourselves.name && is_other && !is_replaced
         });
         let namesakes: BTreeSet<ReplicaId> = others.map(|(replica, _)| *replica).collect();
@@ -304,100 +328,24 @@ impl Membership {
         self.namesakes = namesakes;
     }
 
-    /// Records which members are alive, and what reports and bundles show of the others.
-    async fn note_absence(
-        &mut self,
-        known: &KnownMembers,
-        alive: &BTreeSet<ReplicaId>,
-        uptime: Duration,
-    ) {
-        let others = known.incarnations.iter();
-        let others = others.filter(|member| **member != self.replica);
-        self.absence.note(others.clone(), alive, uptime);
-        // The status of a member is expensive, and only matters here if the member is away.
-        let mut statuses = Vec::new();
-        if others.clone().any(|member| !alive.contains(member)) {
-            let peers = self.node.driver.peers().await;
-            statuses.extend(peers.into_iter().map(|peer| peer.status));
+    /// Reads the member list. The evictions of a minority are undone before anything acts on them.
+    async fn read_list(&self, may_write: bool) -> Result<MemberListSnapshot, MemberListError> {
+        let list = &self.node.member_list;
+        let current = read_member_list(list).await?;
+        if !may_write || current.evictions.is_empty() {
+            return Ok(current);
         }
-        let members = known.member_list.iter();
-        let absent = members.filter(|(replica, _)| !alive.contains(replica));
-        let absent = absent.map(|(replica, member)| {
-            let status = statuses.iter().find(|status| status.replica == *replica);
-            (
-                *replica,
-                member.store_id,
-                status.and_then(|status| status.bundle),
-            )
-        });
-        let snapshot = self.node.store.snapshot();
-        let partitions = snapshot.state().partitions();
-        let written = partitions.map(|(_, state)| state.vector.get(self.replica).get());
-        let now = LocalProgress {
-            uptime,
-            unix_ms: self.node.clock.unix_ms(),
-            written: written.sum(),
+        let known = self.node.known();
+        let alive = self.node.driver.reachable().await;
+        let prior = PriorMembership {
+            ourselves: &self.ourselves,
+            members: &known.member_list,
+            evictions: &known.evictions,
+            alive: &alive,
         };
-        self.absence.note_bundles(absent, now);
-        let reported = statuses
-            .iter()
-            .filter_map(|status| Some((status.replica, status.reported_unix_ms?)));
-        self.absence.note_reports(reported, now);
-    }
-
-    /// Evicts members that have been silent for too long while this node was running. A member that
-    /// this node replaces is evicted much sooner.
-    ///
-    /// With a layout, silence evicts nobody: two sites would evict each other, and neither has all
-    /// partitions for the other to rejoin from.
-    async fn evict(&self, known: &KnownMembers, uptime: Duration) -> Result<(), MemberListError> {
-        let is_sharded = self.node.store.snapshot().state().layout().is_some();
-        let max_offline = if is_sharded {
-            Duration::MAX
-        } else {
-            Duration::from_secs(self.node.config.max_offline_s)
-        };
-        for replica in self.absence.longer_than(max_offline, uptime) {
-            let name = known.member_list.get(&replica).map(|member| &member.name);
-            tracing::warn!(%replica, name, "evicting a member that was silent, or acknowledged no write, for too long");
-            self.node.member_list.evict(replica).await?;
+        if prior.overrule(list, &current).await? {
+            return read_member_list(list).await;
         }
-        for replica in self.absence.longer_than(REPLACED_AFTER, uptime) {
-            let member = known.member_list.get(&replica);
-            if member.is_some_and(|member| self.replaces(member)) {
-                tracing::warn!(%replica, "this node replaces another store that had the same name and address");
-                self.node.member_list.evict(replica).await?;
-            }
-        }
-        Ok(())
+        Ok(current)
     }
-
-    /// Deletes the eviction records of this node once it has rejoined, and the oldest records
-    /// beyond [`MAX_EVICTIONS`].
-    async fn clear_evictions(&self, known: &KnownMembers) -> Result<(), MemberListError> {
-        let returned = self.node.driver.returned();
-        let ours = |eviction: &&Eviction| {
-            eviction.store == self.ourselves.store_id && returned.contains(&eviction.id())
-        };
-        for eviction in known.evictions.iter().filter(ours) {
-            let by = eviction.by;
-            tracing::info!(%by, "this node was evicted and has rejoined");
-            self.node.member_list.clear(*eviction).await?;
-        }
-        let too_many = known.evictions.len().saturating_sub(MAX_EVICTIONS);
-        for eviction in known.evictions.iter().take(too_many) {
-            self.node.member_list.clear(*eviction).await?;
-        }
-        Ok(())
-    }
-}
-
-/// Returns the evicted stores, each with the members that evicted it.
-fn evicted(evictions: &[Eviction]) -> EvictedStores {
-    let mut stores = EvictedStores::new();
-    for eviction in evictions {
-        let by = stores.entry(eviction.store).or_default();
-        by.insert(eviction.id());
-    }
-    stores
 }

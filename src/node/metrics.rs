@@ -47,14 +47,19 @@ pub(super) async fn export(
     let totals = node.driver.totals();
     totals.traffic.measure(out);
     totals.measure(out);
-    let members = view.members().await;
-    export_members(node, &members, out).await;
+    let members = view.known_members().await;
+    export_traffic(node, out).await;
+    export_members(node, &members, out);
     node.gossip.totals().measure(out);
     if let Some(export_features) = node.feature_metrics.get() {
         export_features(out);
     }
     export_health(&view.health().await, &members, out);
-    let refused = view.refused();
+    node.eviction_status.borrow().export(out);
+    let mut refused = view.refused();
+    // A URL may only be unreachable. If its hub refuses this node, the hub counts that.
+    refused
+        .retain(|peer| peer.replica.is_some() || !grapevine_util::network::is_url(&peer.address));
     let help = "Peers whose handshake was refused in the last minutes";
     out.gauge("grapevine_peers_refused", help, to_f64(refused.len()));
     let help = "1 if the clock of this node is wrong, so that it refuses writes";
@@ -101,7 +106,7 @@ fn export_census(count: &LastCensus, out: &mut Exposition) {
     );
 }
 
-async fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut Exposition) {
+async fn export_traffic(node: &NodeContext, out: &mut Exposition) {
     let traffic = node.driver.traffic_by_peer();
     let bytes = |count: fn(&TrafficTotals) -> u64| {
         let of_peer = traffic.iter().map(move |(name, totals)| {
@@ -129,14 +134,26 @@ async fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut 
         help,
         waiting.take(MAX_NAMED_PEERS),
     );
+}
 
+fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut Exposition) {
     let help = "Nodes on the member list or alive, including this node";
     out.gauge("grapevine_members", help, to_f64(members.len()));
     let ourselves = node.store.replica();
     let others = members
         .iter()
         .filter(|member| Some(member.replica) != ourselves);
-    let peers = by_name(others);
+    // A leaf knows only the state of its hub. Without a link, it reaches none of the hubs.
+    let is_leaf = node.driver.local().metered;
+    let has_link = others.clone().any(|member| member.alive);
+    let is_known = |member: &&MemberStatus| !is_leaf || member.alive || !(has_link || member.leaf);
+    let mut others: Vec<_> = others.filter(is_known).collect();
+    // Alerts need the members with a problem, so these get the limited names first.
+    others.sort_by_key(|member| {
+        let is_late = member.transfer.behind.is_some() || member.transfer.stalled;
+        (member.leaf, !is_late, member.alive)
+    });
+    let peers = by_name(others.into_iter());
     let each = |value: fn(&MemberStatus) -> Option<f64>| {
         let values = peers.iter().filter_map(move |(name, member)| {
             let value = value(member)?;
@@ -173,6 +190,11 @@ async fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut 
         "grapevine_peer_lag_writes",
         "Writes of this node that the peer lacked when it last reported",
         each(|member| member.lag.map(to_f64)),
+    );
+    out.gauges(
+        "grapevine_peer_behind_seconds",
+        "How long the live peer has lacked a write of this node; 0 below about two minutes",
+        each(|member| Some(member.transfer.behind.unwrap_or_default().as_secs_f64())),
     );
     out.gauges(
         "grapevine_peer_missing_writes",

@@ -9,10 +9,9 @@ use std::{
 use grapevine_cluster::{
     Gossip, GossipConfig, Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
-    transport::{LinkConfig, NetworkSwitch, Switched, TcpConnector},
+    transport::{LinkConfig, NetworkSwitch, Switched},
 };
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_crdt::raw::ReplicaId;
 use grapevine_secret::Keyring;
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
@@ -23,16 +22,19 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     NodeError,
-    absence::AbsenceTracker,
     addresses::PeerAddresses,
     advertiser::{AdvertisedAddresses, Advertiser},
     catching_up::received_writes,
     checkpoints::tombstone_retention,
-    context::{NodeContext, read_member_list},
+    context::NodeContext,
+    copies::SharedStoreIds,
+    evictor::Evictor,
     features::StartingFeatures,
+    identity::OwnIncarnations,
     membership::Membership,
     peer_audit::PeerAudit,
     secret_file,
+    websocket::PeerConnector,
 };
 
 /// The result of the start.
@@ -60,7 +62,11 @@ pub(super) async fn start(
     let mut ourselves = Member::new(&local, store.identity().store_id);
     ourselves.secret_fingerprints = keyring.fingerprints();
     let member_list = MemberList::new(store.clone());
-    let replica = enter(&member_list, &ourselves).await?;
+    let mut incarnations = OwnIncarnations::read(&config.data, &store).await?;
+    let replica = incarnations.enter(&member_list, &ourselves).await?;
+    incarnations
+        .remove_earlier(&member_list, replica, &BTreeSet::new())
+        .await?;
     let writes_before = received_writes(&store);
     let audit = PeerAudit::open(&config, &store).await?;
 
@@ -71,7 +77,7 @@ pub(super) async fn start(
         settings.max_redial_period = 5 * settings.min_redial_period;
     }
     let listener = Switched(listener, switch.clone());
-    let connector = Switched(TcpConnector, switch.clone());
+    let connector = Switched(PeerConnector::default(), switch.clone());
     let driver = Driver::start(settings, store.clone(), clock.clone(), listener, connector);
     let features = StartingFeatures::start(&config, &store, &driver, &clock).await?;
 
@@ -97,6 +103,7 @@ pub(super) async fn start(
         driver,
         gossip,
         known: watch::Sender::default(),
+        eviction_status: watch::Sender::default(),
         feature_metrics: OnceLock::new(),
         leaving: false.into(),
         stop_announced: false.into(),
@@ -109,7 +116,9 @@ pub(super) async fn start(
         ourselves,
         replica,
         advertiser,
-        absence: AbsenceTracker::default(),
+        evictor: Evictor::open(Arc::clone(&node)).await,
+        incarnations,
+        shared_ids: SharedStoreIds::default(),
         namesakes: BTreeSet::new(),
         warnings: Warnings::default(),
     };
@@ -120,17 +129,6 @@ pub(super) async fn start(
         audit,
         writes_before,
     })
-}
-
-/// Adds this incarnation to the member list, and removes earlier ones of the same store.
-async fn enter(member_list: &MemberList, member: &Member) -> Result<ReplicaId, NodeError> {
-    let replica = member_list.enter(member).await?;
-    for (earlier, entry) in read_member_list(member_list).await?.members {
-        if entry.store_id == member.store_id && earlier != replica {
-            member_list.remove_earlier(earlier, replica).await?;
-        }
-    }
-    Ok(replica)
 }
 
 fn driver_config(config: &NodeConfig, local: LocalPeer, keyring: Keyring) -> DriverConfig {
@@ -166,6 +164,7 @@ fn local_peer(config: &NodeConfig, advertiser: &Advertiser) -> LocalPeer {
         http,
         peer,
         metered,
+        ephemeral: config.ephemeral,
         zone: config.zone.clone().unwrap_or_default(),
         weight: config.weight,
         features: config.features,

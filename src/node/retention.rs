@@ -404,7 +404,7 @@ mod tests {
             .find(|other| {
                 !is_chosen(
                     store.replica().expect("the store has written"),
-                    &[*other],
+                    &[store.replica().expect("the store has written"), *other],
                     "count",
                 )
             });

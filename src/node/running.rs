@@ -7,7 +7,8 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster, found_cluster,
+    ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster,
+    found_cluster, start_without_seeds,
 };
 use grapevine_config::NodeConfig;
 use grapevine_http::InProcessApi;
@@ -36,13 +37,16 @@ use super::{
     expiry::Expiry,
     features::{self, RunningFeatures},
     first_token::FirstAccessToken,
+    hub_server,
     idempotency::IdempotencyWorker,
+    identity::prepare_new_store_id,
     issuer_keys::KeyLoader,
     metrics::WorkerMetrics,
     peer_audit::PeerAudit,
     peering,
     retention::TopicRetention,
     seed_check::SeedCheck,
+    standalone,
     takeover::Takeover,
     trimming::TrimWorker,
     view::NodeView,
@@ -51,6 +55,9 @@ use super::{
 
 /// The time that coordinators get to hear that a replica stops, before it refuses their connections.
 const STOP_NOTICE: Duration = Duration::from_millis(100);
+
+/// How long an ephemeral node tries to leave its cluster when it stops.
+const EPHEMERAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parts that every running node has, whether it serves clients or is embedded.
 pub struct NodeCore {
@@ -77,6 +84,12 @@ impl NodeCore {
         })
     }
 
+    /// Returns the settings with which the node has started.
+    #[must_use]
+    pub fn config(&self) -> &NodeConfig {
+        &self.node.config
+    }
+
     /// Returns the seeds, which can change while the node runs.
     #[must_use]
     pub fn seeds(&self) -> watch::Sender<Vec<String>> {
@@ -91,13 +104,11 @@ impl NodeCore {
         http: Option<SocketAddr>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let options = store_options(config);
-        let store_clock = Arc::clone(&clock);
-        // Replaying the write-ahead log may take seconds.
-        let store = blocking(move || Store::open(options, store_clock)).await?;
+        let store = open_store(config, &clock).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = async {
             check_guarded(config, &store)?;
+            standalone::check_tokens(config, &store).await?;
             features::check_layout(&store, config.features)?;
             let config = config_for(config, &store)?;
             Self::run(config, addresses, advertiser, store.clone(), clock).await
@@ -181,6 +192,13 @@ impl NodeCore {
             tracing::debug!(%error, "cannot write the last checkpoint");
         }
         self.features.shutdown().await;
+        // This comes after the last write, so that the other members get all of them.
+        if self.node.config.ephemeral
+            && !self.node.is_leaving()
+            && let Err(error) = self.cluster.leave(EPHEMERAL_LEAVE_TIMEOUT).await
+        {
+            tracing::warn!(%error, "this ephemeral node could not leave its cluster");
+        }
         self.node.driver.shutdown().await;
         if let Some(audit) = self.audit
             && let Err(error) = audit.round().await
@@ -199,10 +217,13 @@ impl NodeCore {
         store: Store,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let is_new = store.snapshot().state().cluster_mark() != ClusterMark::Founded;
+        let state = store.snapshot().state().clone();
+        let is_new = state.cluster_mark() != ClusterMark::Founded && !state.is_standalone();
         let is_founder = config.seeds.is_empty() || config.new_cluster;
-        if is_founder {
+        if config.new_cluster {
             found_cluster(&store).await?;
+        } else if is_founder {
+            start_without_seeds(&store).await?;
         } else {
             expect_cluster(&store).await?;
         }
@@ -231,6 +252,7 @@ impl NodeCore {
             catching_up: catch_up.start(),
         });
         start_workers(&node, &cluster, metrics);
+        node.spawn(hub_server::run(Arc::clone(&node), Arc::clone(&cluster)));
 
         let mut options = ServiceOptions {
             clock: Arc::clone(&node.clock),
@@ -284,6 +306,10 @@ pub(super) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
         config.cluster_secrets = Secrets::read(path)?;
     }
     config.validate()?;
+    // As an owner of partitions, it would count in their majorities.
+    if config.ephemeral {
+        config.weight = 0;
+    }
     Ok(features::select(config)?)
 }
 
@@ -315,6 +341,29 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
         cluster: cluster.clone(),
         rounds: 0.into(),
     });
+}
+
+/// Opens the store. A copy of another store gets an id of its own.
+async fn open_store(config: &NodeConfig, clock: &Arc<dyn WallClock>) -> Result<Store, StoreError> {
+    let open = |renew_id| {
+        let options = StoreOptions {
+            renew_id,
+            ..store_options(config)
+        };
+        let clock = Arc::clone(clock);
+        // Replaying the write-ahead log may take seconds.
+        blocking(move || Store::open(options, clock))
+    };
+    let store = open(false).await?;
+    let renews = prepare_new_store_id(config, &store).await;
+    if matches!(renews, Ok(false)) {
+        return Ok(store);
+    }
+    store.close().await;
+    drop(store);
+    renews?;
+    tracing::info!("the data directory may be a copy, so this node takes a new store id");
+    open(true).await
 }
 
 async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {

@@ -48,10 +48,18 @@ impl SeedCheck {
     /// See [`ClusterView::unmet`](grapevine_cluster::ClusterView::unmet).
     pub(super) fn unmet(&self) -> Option<String> {
         (!self.node.has_met_cluster()).then(|| {
+            let refused = self.node.driver.refused();
+            let seeds = &self.node.config.seeds;
+            let cause = match refused.iter().find(|peer| seeds.contains(&peer.address)) {
+                Some(seed) => format!(
+                    "it cannot sync with its seed {} ({})",
+                    seed.address, seed.reason
+                ),
+                None => self.cause.borrow().clone(),
+            };
             format!(
-                "this node has not met its cluster: {}; connect it to a member, or import a bundle \
-                 of one. If no cluster exists yet, start it with --new-cluster",
-                *self.cause.borrow()
+                "this node has not met its cluster: {cause}; connect it to a member, or import a \
+                 bundle of one. If no cluster exists yet, start it with --new-cluster"
             )
         })
     }

@@ -13,7 +13,7 @@ use grapevine_util::{
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::{NodeCore, NodeError, addresses::Addresses, running::prepare};
+use super::{NodeCore, NodeError, addresses::Addresses, running::prepare, websocket};
 
 /// A running node that serves clients. Stop it with [`Self::shutdown`].
 #[derive(Debug)]
@@ -75,7 +75,8 @@ impl Node {
             let stopping = stopping.clone();
             servers.extend(core.features.serve_redis(listener, tls, stopping));
         }
-        let (state, routes) = core.http_parts();
+        let (state, mut routes) = core.http_parts();
+        routes.push(websocket::routes(&core.node));
         let mut state = state
             .allowing(config.cors_origins)
             .trusting(config.trusted_proxies);

@@ -270,7 +270,7 @@ mod tests {
         };
         let chosen_before_us = (1..=255)
             .map(replica)
-            .find(|other| !is_chosen(ours, &[*other], "ada"))
+            .find(|other| !is_chosen(ours, &[ours, *other], "ada"))
             .expect("about half of the ids are chosen");
         cluster.set(vec![ours, chosen_before_us]);
         trimming.round().await.expect("the round succeeds");

@@ -13,19 +13,18 @@ use grapevine_cluster::{
 };
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::FeatureSet;
+use grapevine_sync::engine::BarrierKind;
 use grapevine_telemetry::metrics::Exposition;
-use tokio::time::{sleep, sleep_until};
 
 use super::{
+    barrier,
     catching_up::{CatchUpStatus, has_downloaded},
     context::{KnownMembers, NodeContext, read_member_list},
+    hub_requests::{HubRequest, HubView},
     metrics::{self, WorkerMetrics},
     seed_check::SeedCheck,
     takeover::Takeover,
 };
-
-/// How often the members are compared again while a request waits for them to agree.
-const CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 /// A member still counts as alive for this long after its links have ended. Links are made again
 /// at once when the cluster secret changes, for example.
@@ -56,6 +55,18 @@ impl ClusterView for NodeView {
     }
 
     async fn members(&self) -> Vec<MemberStatus> {
+        let mut members = self.known_members().await;
+        let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
+        if self.node.driver.local().metered
+            && !members.iter().all(is_known)
+            && let Some(view) = HubRequest::Members.send::<HubView>(&self.node.driver).await
+        {
+            view.apply(self.node().root, &mut members);
+        }
+        members
+    }
+
+    async fn known_members(&self) -> Vec<MemberStatus> {
         let mut known = self.node.known();
         match read_member_list(&self.node.member_list).await {
             Ok(listed) => Arc::make_mut(&mut known).set_member_list(listed),
@@ -71,6 +82,9 @@ impl ClusterView for NodeView {
     }
 
     async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
+        if self.node.driver.local().metered {
+            return Err(ForgetError::Leaf);
+        }
         let failed = |error: MemberListError| ForgetError::MemberList(error.to_string());
         let member_list = read_member_list(&self.node.member_list)
             .await
@@ -112,6 +126,12 @@ impl ClusterView for NodeView {
         self.node.driver.refused()
     }
 
+    fn membership_warnings(&self) -> Vec<String> {
+        let mut warnings = self.node.known().copy_warnings.clone();
+        warnings.extend(self.node.eviction_status.borrow().warnings());
+        warnings
+    }
+
     fn clock_fault(&self) -> Option<String> {
         self.node.driver.clock_fault()
     }
@@ -122,6 +142,19 @@ impl ClusterView for NodeView {
 
     fn unmet(&self) -> Option<String> {
         self.seeds.unmet()
+    }
+
+    async fn unjoined_seed(&self) -> Option<String> {
+        let list = read_member_list(&self.node.member_list).await;
+        if self.node.config.new_cluster || list.is_ok_and(|list| list.into_stores().len() > 1) {
+            return None;
+        }
+        for seed in &self.node.config.seeds {
+            if self.node.driver.identify(seed).await != Ok(None) {
+                return Some(seed.clone());
+            }
+        }
+        None
     }
 
     fn catching_up(&self) -> Option<String> {
@@ -151,33 +184,7 @@ impl ClusterView for NodeView {
     }
 
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
-        let began = Instant::now();
-        let deadline = tokio::time::Instant::from_std(began + wait);
-        let mut changes = self.node.driver.changes();
-        let mut commits = self.node.store.changes();
-        let (poll, _polling) = self.node.driver.poll();
-        loop {
-            changes.borrow_and_update();
-            commits.borrow_and_update();
-            let has_met = self.unmet().is_none();
-            let is_late = began.elapsed() >= wait;
-            // Directly after a start, running members are not alive here yet.
-            let is_connecting =
-                self.catching_up().is_some() && self.node.driver.reachable().await.is_empty();
-            let disagreeing = self.disagreeing(poll).await;
-            if has_met && disagreeing.is_empty() && (is_late || !is_connecting) {
-                return Ok(());
-            }
-            if is_late {
-                return Err(disagreeing);
-            }
-            tokio::select! {
-                Ok(()) = changes.changed() => {}
-                Ok(()) = commits.changed() => {}
-                () = sleep(CHECK_PERIOD) => {}
-                () = sleep_until(deadline) => {}
-            }
-        }
+        barrier::wait(&self.node, self, BarrierKind::Convergence, wait).await
     }
 
     fn probe_peers(&self) {
@@ -186,29 +193,6 @@ impl ClusterView for NodeView {
 }
 
 impl NodeView {
-    /// Returns the live members that do not hold this node's present data. A member counts as
-    /// agreeing only if it reported the present root digest after it had seen `poll`.
-    async fn disagreeing(&self, poll: u64) -> Vec<MemberStatus> {
-        // The cached member list may lack a member that has just joined, and has lost its link.
-        let members = self.members().await;
-        let reports = self.node.driver.peers().await;
-        let agreed = |replica| {
-            let mut statuses = reports.iter().map(|report| &report.status);
-            statuses.any(|status| {
-                status.replica == replica
-                    && status.agrees
-                    && status.replicas_agree
-                    && status.poll_seen >= Some(poll)
-            })
-        };
-        let ourselves = self.node.store.replica();
-        members
-            .into_iter()
-            .filter(|member| member.alive && Some(member.replica) != ourselves)
-            .filter(|member| !agreed(member.replica))
-            .collect()
-    }
-
     /// Combines the member list and the reports into one list, sorted by name. It includes connected
     /// nodes that are not on the member list yet.
     fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
@@ -217,6 +201,8 @@ impl NodeView {
             let status = MemberStatus {
                 version: member.version_number().to_owned(),
                 features: member.features(),
+                leaf: member.metered,
+                ephemeral: member.ephemeral,
                 secret_fingerprints: member.secret_fingerprints.clone(),
                 ..unheard_member(*replica, &member.name, &member.http, &member.peer)
             };
@@ -224,7 +210,9 @@ impl NodeView {
         }
         for info in reports.iter().filter_map(|report| report.info.as_ref()) {
             let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
-            members.entry(info.replica).or_insert_with(entry);
+            let member = members.entry(info.replica).or_insert_with(entry);
+            member.leaf = info.metered;
+            member.ephemeral = info.ephemeral;
         }
         let traffic = self.node.driver.traffic_by_peer();
         let conditions = self.node.driver.conditions();
@@ -263,6 +251,7 @@ impl NodeView {
                 missing: status.backlog.map(|backlog| backlog.incoming),
                 remaining: status.remaining_ms.map(Duration::from_millis),
                 stalled: status.is_stalled,
+                behind: status.behind_ms.map(Duration::from_millis),
             };
         }
         if let Some(replica) = self.node.store.replica() {
@@ -274,6 +263,8 @@ impl NodeView {
                 secret_fingerprints: listed
                     .map(|member| member.secret_fingerprints)
                     .unwrap_or_default(),
+                leaf: local.metered,
+                ephemeral: local.ephemeral,
                 alive: true,
                 condition: conditions
                     .get(&self.node.store.identity().store_id)
@@ -303,6 +294,8 @@ fn unheard_member(replica: ReplicaId, name: &str, http: &str, peer: &str) -> Mem
         version: String::new(),
         features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
+        leaf: false,
+        ephemeral: false,
         alive: false,
         condition: None,
         agrees: false,

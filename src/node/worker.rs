@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use grapevine_cluster::{ClusterView, ShardMap};
+use grapevine_cluster::{ClusterView, MemberStatus, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
@@ -10,11 +10,17 @@ use uuid::Uuid;
 
 pub(super) use grapevine_service::worker::{Worker, blocking};
 
-/// Returns the live members.
+/// Returns the live members that share the background work.
 pub(super) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
-    let members = cluster.members().await;
-    let alive = members.iter().filter(|member| member.alive);
-    alive.map(|member| member.replica).collect()
+    workers(cluster.known_members().await)
+}
+
+/// Returns the live hubs among `members`, or without one the live leaves. Leaves do not know of each
+/// other who is alive, so many of them would do the same work.
+fn workers(mut members: Vec<MemberStatus>) -> Vec<ReplicaId> {
+    let has_hub = members.iter().any(|member| member.alive && !member.leaf);
+    members.retain(|member| member.alive && !(has_hub && member.leaf));
+    members.iter().map(|member| member.replica).collect()
 }
 
 /// Writes the cells that `decide` returns for an entity.
@@ -61,11 +67,9 @@ impl WorkShare {
         feature: FeatureName,
     ) -> Option<Self> {
         let mut share = Self::new(store, cluster).await?;
-        for member in cluster.members().await {
-            if !member.features.contains(feature) {
-                share.alive.retain(|replica| *replica != member.replica);
-            }
-        }
+        let mut members = cluster.known_members().await;
+        members.retain(|member| member.features.contains(feature));
+        share.alive = workers(members);
         share.alive.contains(&share.ours).then_some(share)
     }
 
@@ -101,14 +105,15 @@ pub(super) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool
         bytes.extend_from_slice(key.as_bytes());
         (short_hash(&bytes), replica)
     };
-    alive.iter().all(|other| weight(*other) <= weight(ours))
+    let chosen = alive.iter().max_by_key(|replica| weight(**replica));
+    chosen.is_none_or(|chosen| *chosen == ours)
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use std::{collections::BTreeSet, sync::Mutex, time::Duration};
 
-    use grapevine_cluster::{ForgetError, Health, MemberStatus, NodeStatus, ShardNode};
+    use grapevine_cluster::{ForgetError, Health, NodeStatus, ShardNode};
     use grapevine_crdt::raw::{Dot, Seq, Timestamp};
     use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet, Root};
 
@@ -249,6 +254,8 @@ pub(super) mod tests {
                 version: String::new(),
                 features,
                 secret_fingerprints: Vec::new(),
+                leaf: false,
+                ephemeral: false,
                 alive: true,
                 agrees: true,
                 lag: None,

@@ -22,6 +22,8 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
         version: "1.2.3".to_owned(),
         features: FeatureSet::ALL,
         secret_fingerprints: vec!["8447fcd5".to_owned()],
+        leaf: false,
+        ephemeral: false,
         alive: true,
         agrees,
         lag: (!agrees).then_some(3),
@@ -52,6 +54,7 @@ async fn the_cluster_has_the_promised_shape() {
             missing: Some(30),
             remaining: Some(Duration::from_secs(4)),
             stalled: true,
+            behind: Some(Duration::from_secs(200)),
         },
         ..member("beta", false)
     };
@@ -64,6 +67,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": true, "lag": null, "last_heard_ms": 40,
         "clock_offset_ms": -12, "route": "direct", "via": [], "received_bytes": 0, "sent_bytes": 0,
         "missing": null, "remaining_ms": null, "stalled": false, "condition": null,
+        "leaf": false, "ephemeral": false, "behind_ms": null,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][0], alpha);
@@ -72,6 +76,7 @@ async fn the_cluster_has_the_promised_shape() {
         "peer": "127.0.0.1:2", "alive": true, "agrees": false, "lag": 3, "last_heard_ms": null,
         "clock_offset_ms": null, "route": "relayed", "via": ["home", "port"], "received_bytes": 10,
         "sent_bytes": 20, "missing": 30, "remaining_ms": 4_000, "stalled": true, "condition": null,
+        "leaf": false, "ephemeral": false, "behind_ms": 200_000,
         "version": "1.2.3", "missing_features": [], "secret_fingerprints": ["8447fcd5"],
     });
     assert_eq!(cluster["members"][1], beta);

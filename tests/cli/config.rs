@@ -330,7 +330,10 @@ fn every_setting_can_be_given_as_flag_variable_and_in_the_file() {
     for setting in &*SETTINGS {
         let others = needed.iter().filter(|(of, _)| of.key() != setting.key());
         let value = (setting, good_value(setting, secret));
-        let given: Vec<_> = others.cloned().chain([value]).collect();
+        let mut given: Vec<_> = others.cloned().chain([value]).collect();
+        if setting.key() == "websocket_peers" {
+            given.push((self::setting("cluster_secret_file"), secret.to_owned()));
+        }
         let lines = given.iter().map(|(setting, value)| {
             let is_bare = limits(setting).is_some() || setting.allowed() == "true or false";
             let written = match (is_bare, setting.is_list()) {
@@ -514,8 +517,10 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         "seeds" => "db.example:7901",
         "cluster_secret_file" => secret,
         "compact_at_start"
+        | "ephemeral"
         | "insecure"
         | "new_cluster"
+        | "websocket_peers"
         | "redis_allow_flush"
         | "redis_allow_set_nx_ttl" => "true",
         "merge_cards" | "peer_compression" => "false",

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_config::NodeConfig;
+use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
 use reqwest::Method;
@@ -70,7 +70,7 @@ async fn import(node: &Node, bundle: &[u8]) -> Result<Value, String> {
 }
 
 /// Carries a full bundle.
-async fn carry(from: &Node, to: &Node) -> Result<Value, String> {
+pub(crate) async fn carry(from: &Node, to: &Node) -> Result<Value, String> {
     import(to, &export(from, None).await).await
 }
 
@@ -146,6 +146,8 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
         assert!(began.elapsed() < MAX_OFFLINE * 9, "nothing is collected");
         days.tick().await;
         for node in all {
+            // Neither site has a majority, so a silent member would show as a warning.
+            assert_eq!(node.cluster().membership_warnings(), [""; 0]);
             put(node.store(), node.name(), b"news").await;
         }
         swap([&home, &bridge], &mut tokens).await;
@@ -192,7 +194,12 @@ async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
 async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
     let site = Site::new();
     let home = start(impatient(site.config("home", &[]))).await;
-    let ship = start(forgetful(site.config("ship", &[]))).await;
+    // The ship is a leaf, so the one hub is a majority.
+    let ship = start(NodeConfig {
+        link: LinkKind::Metered,
+        ..forgetful(site.config("ship", &[]))
+    })
+    .await;
     let edited = create(&home, "Ada").await;
     let deleted = create(&home, "Bo").await;
     carry(&home, &ship).await.expect("the bundle is accepted");

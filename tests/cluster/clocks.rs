@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_config::NodeConfig;
+use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_node::Node;
 use grapevine_util::clock::{SystemClock, WallClock};
 use reqwest::StatusCode;
@@ -323,6 +323,27 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     for node in [ann, bob, carol] {
         node.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaves_with_wrong_clocks_stop_no_hub() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    for (name, offset_ms) in [("early", -HOUR_MS), ("late", HOUR_MS), ("later", HOUR_MS)] {
+        let config = NodeConfig {
+            link: LinkKind::Metered,
+            ..site.config(name, &[&ann])
+        };
+        let shop = start(config, &MovedClock::moved_by(offset_ms)).await;
+        refused(&ann, name).await;
+        // Only one hub disagrees with the shop, so the shop accepts writes too.
+        for node in [&ann, &shop] {
+            let (status, _, problem) = client_put(node, "key").await;
+            assert_eq!(status, StatusCode::NO_CONTENT, "{problem}");
+        }
+        shop.shutdown().await;
+    }
+    ann.shutdown().await;
 }
 
 /// A leap within the skew that peers tolerate. A logical clock never goes back, and peers refuse

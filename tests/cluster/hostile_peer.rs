@@ -75,7 +75,7 @@ async fn garbage_of_every_kind_does_no_harm() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_breaks_the_protocol_is_disconnected_and_changes_nothing() {
     let site = Site::new();
-    let ann = site.start("ann", &[]).await;
+    let ann = site.start_founder("ann").await;
     let before = root(&ann);
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
     // A write whose causal context contains the write itself.
@@ -118,6 +118,7 @@ async fn a_second_hello_ends_the_link() {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        ephemeral: false,
         unix_ms: 0,
         clock: Timestamp::ZERO,
     };
@@ -146,13 +147,17 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        ephemeral: false,
         unix_ms: 1_000,
         clock: Timestamp::ZERO,
     };
     let frame = Frame::encode(&Message::Hello(hello)).expect("the message is small");
     assert!(link.sender.send_control(frame));
     while let Ok(Ok(Some(received))) = timeout(DEADLINE, link.receiver.receive()).await {
-        assert!(matches!(received.message, Message::Hello(_)));
+        assert!(matches!(
+            received.message,
+            Message::Hello(_) | Message::Refused(_)
+        ));
     }
     eventually("the peer is refused", async || {
         (ann.sync_totals().refusals == 1).then_some(())

@@ -199,7 +199,7 @@ async fn is_disconnected(node: &Node, times: u64, lie: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn valid_frames_with_impossible_contents_change_nothing() {
     let site = Site::new();
-    let ann = site.start("ann", &[]).await;
+    let ann = site.start_founder("ann").await;
     put(ann.store(), "kept", b"value").await;
     let now = ann.store().snapshot().state().clock();
     let count = lies(replica(7), replica(1), now).len();
@@ -233,7 +233,7 @@ async fn valid_frames_with_impossible_contents_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
     let site = Site::new();
-    let ann = site.start("ann", &[]).await;
+    let ann = site.start_founder("ann").await;
     let before = root(&ann);
     // The test sends the node's own hello back to it, as another replica.
     let mut hello = TcpStream::connect(ann.peer_addr())
@@ -288,7 +288,7 @@ async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
     let site = Site::new();
-    let ann = site.start("ann", &[]).await;
+    let ann = site.start_founder("ann").await;
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
     let writer = replica(7);
     let now = ann.store().snapshot().state().clock();

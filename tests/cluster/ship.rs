@@ -197,6 +197,41 @@ async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
     close(vec![ann, bob, home]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_and_a_leave_end_while_writes_go_on() {
+    let site = Site::new();
+    let shape = Shape {
+        delay: Duration::from_millis(50),
+        ..CABLE
+    };
+    let home = start(config(&site, "home", &[])).await;
+    let (ann, _ann_link) = ship(&site, "ann", &home, shape).await;
+    let (bob, _bob_link) = ship(&site, "bob", &home, shape).await;
+    sees_alive(&ann, &["ann", "bob", "home"]).await;
+    let writes = async {
+        let mut ticks = tokio::time::interval(Duration::from_millis(25));
+        for (number, writer) in [&home, &bob].into_iter().cycle().enumerate() {
+            ticks.tick().await;
+            put(writer.store(), &number.to_string(), b"sale").await;
+        }
+    };
+    let waits = async {
+        for (waiter, writer, reader, key) in [(&home, &ann, &bob, "a"), (&ann, &bob, &ann, "b")] {
+            put(writer.store(), key, b"earlier").await;
+            agrees(waiter).await;
+            assert!(get(reader.store(), key).is_some());
+        }
+        put(ann.store(), "last", b"words").await;
+        assert_eq!(ann.cluster().leave(Duration::from_secs(30)).await, Ok(()));
+        assert!(get(home.store(), "last").is_some());
+    };
+    tokio::select! {
+        () = writes => {}
+        () = waits => {}
+    }
+    close(vec![ann, bob, home]).await;
+}
+
 /// Returns the bytes that `node` has sent to its peers.
 async fn sent_bytes(node: &Node) -> u64 {
     let members = node.cluster().members().await;

@@ -73,6 +73,33 @@ async fn without_a_common_version_both_peers_name_both_ranges() {
     bob.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_above_the_limit_of_links_is_told_so_until_a_link_is_free() {
+    let site = Site::new();
+    let network = MemoryNetwork::default();
+    let start = async |name: &str| {
+        let peer = Peer::start(site.data(name), &network, name, network.clone(), |config| {
+            config.max_links = 1;
+        });
+        peer.await
+    };
+    let [hub, ann, bob] = [start("hub").await, start("ann").await, start("bob").await];
+    ann.knows(&["hub"]);
+    all_equal(&[&hub, &ann]).await;
+    bob.knows(&["hub"]);
+    for (peer, other) in [(&hub, "bob"), (&bob, "hub")] {
+        let refused = eventually("a refusal", async || peer.driver.refused().pop()).await;
+        assert_eq!(refused.name, other);
+        assert!(refused.reason.contains("limit of 1 "), "{refused:?}");
+    }
+    ann.stop().await;
+    all_equal(&[&hub, &bob]).await;
+    for peer in [hub, bob] {
+        assert_eq!(peer.driver.refused(), []);
+        peer.stop().await;
+    }
+}
+
 /// Passes on one side's part of the handshake, with `max` as the newest version in its preface.
 async fn relay(from: &mut DuplexStream, to: &mut DuplexStream, max: u8) {
     let mut bytes = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];

@@ -85,6 +85,7 @@ fn messages() -> Vec<Message> {
         http: "h".to_owned(),
         peer: "p".to_owned(),
         metered: true,
+        ephemeral: false,
         unix_ms: 14,
         clock,
     };
@@ -133,7 +134,7 @@ fn messages() -> Vec<Message> {
         root,
         cut: from_fields(&(writers, vec![partition], 19_u64, 20_u128)),
         settled: true,
-        exported: false,
+        kind: grapevine_sync::ReportKind::Full,
         catching_up: true,
         links: vec![replica],
         poll: Some(21),
@@ -209,7 +210,7 @@ fn messages() -> Vec<Message> {
         Message::Call {
             message: "c".into(),
         },
-        Message::Reports(vec![report]),
+        Message::Reports(vec![report.clone()]),
         Message::Confirm {
             release: 25,
             layout,
@@ -223,6 +224,19 @@ fn messages() -> Vec<Message> {
             is_confirmed: true,
         },
         Message::Condition(grapevine_model::Condition::DiskFull),
+        Message::HubReport {
+            stable: Some(grapevine_sync::StableCut {
+                cut: report.cut.clone(),
+                member_list: 40,
+                blockers: vec![(replica, grapevine_sync::engine::BlockCause::Ahead)],
+            }),
+            report: Box::new(Report {
+                kind: grapevine_sync::ReportKind::ForLeaf,
+                ..report
+            }),
+        },
+        Message::StableUnknown,
+        Message::Refused("no".to_owned()),
     ]
 }
 

@@ -419,8 +419,11 @@ async fn a_node_that_has_never_reached_its_seeds_founds_nothing() {
         .local_addr()
         .expect("the socket is bound")
         .to_string();
-    // It has run without seeds, so it counts as having met a cluster.
-    let mut start = NodeProcess::start(Start::new("ann", directory.path(), &[])).kill_nine();
+    // It has founded a cluster of its own, so it accepts commands.
+    let mut start = Start::new("ann", directory.path(), &[]);
+    start.more.push("--new-cluster".into());
+    let mut start = NodeProcess::start(start).kill_nine();
+    start.more.clear();
     start.seeds = vec![seed];
     let node = NodeProcess::start(start);
     for flags in [&[][..], &["--anew"]] {

@@ -86,6 +86,10 @@ async fn a_lost_node_can_be_removed_by_its_name_although_another_node_has_the_na
     status_with(&ann, &["bob"], &["ann", "bob", "bob"]).await;
     // The lost node counts as alive for a second. Then only two of the three members do.
     all_see_all(&[ann.clone(), bob.clone()]).await;
+    // One wrong name removes nobody.
+    let mistyped =
+        run(grapevine().args(["cluster", "forget", "bob", "bop", "--node", &ann_runs.url()]));
+    assert!(!mistyped.status.success() && mistyped.stdout.is_empty());
     let forgotten = run(grapevine().args(["cluster", "forget", "bob", "--node", &ann_runs.url()]));
     assert!(forgotten.status.success(), "{forgotten:?}");
     let stdout = String::from_utf8_lossy(&forgotten.stdout).into_owned();

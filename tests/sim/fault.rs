@@ -40,6 +40,10 @@ pub(crate) enum Fault {
     JoinsReports,
     /// After an eviction, a node uses a report whose origin had not read of the eviction.
     TrustsUnsettledReports,
+    /// A leaf collects although it lacks writes that its hub had.
+    CollectsBehindTheHub,
+    /// A leaf collects although it knows members for which its hub has not waited.
+    CollectsWithOtherMembers,
     /// A node shows a pushed write before the earlier writes to its entity.
     ShowsPushesTooEarly,
     /// A node gives up a page that takes long, although its bytes keep arriving.
@@ -52,6 +56,22 @@ pub(crate) enum Fault {
     ReturnsAsAnybody,
     /// Evicted nodes sync with each other.
     MeetsAmongTheEvicted,
+    /// A leaf evicts silent members.
+    EvictsAsLeaf,
+    /// A hub evicts silent members although it reaches no majority of the hubs.
+    EvictsInMinority,
+    /// The hubs accept the evictions that a minority made under an earlier release.
+    ObeysMinorities,
+    /// A leaf has a vote, like a hub.
+    CountsLeaves,
+    /// An ephemeral node is treated like any other hub.
+    IgnoresEphemeral,
+    /// The clock sample of a connected peer expires.
+    ExpiresLiveClocks,
+    /// A restart resets the measured silence of members.
+    ForgetsSilence,
+    /// Silence counts while the observer is in a minority.
+    CountsSilenceInMinority,
     /// A rejoin keeps what the other side has dropped.
     RejoinsWithoutDropping,
     /// A rejoin writes no edit again.
@@ -93,6 +113,8 @@ pub(crate) enum Fault {
     TrustsEvictedReplicas,
     /// A bootstrap ends without the horizon of its source.
     IgnoresHorizons,
+    /// A barrier trusts reports from before its beginning.
+    IgnoresPolls,
 }
 
 /// The number of random runs in which a check must find a fault.
@@ -152,6 +174,8 @@ impl Fault {
             reads_the_member_list: fault != Some(Self::CollectsBeforeReading),
             replaces_reports: fault != Some(Self::JoinsReports),
             waits_for_settled: fault != Some(Self::TrustsUnsettledReports),
+            covers_hub: fault != Some(Self::CollectsBehindTheHub),
+            compares_members: fault != Some(Self::CollectsWithOtherMembers),
             checks_early_pushes: fault != Some(Self::ShowsPushesTooEarly),
             checks_frontier_of_pulls: fault != Some(Self::PullsBelowTheFrontier),
             checks_frontier_of_pushes: fault != Some(Self::PushesBelowTheFrontier),
@@ -166,6 +190,7 @@ impl Fault {
             waits_for_owners: fault != Some(Self::CollectsDuringMoves),
             excludes_evicted_replicas: fault != Some(Self::TrustsEvictedReplicas),
             waits_for_horizon: fault != Some(Self::IgnoresHorizons),
+            waits_for_poll: fault != Some(Self::IgnoresPolls),
         }
     }
 }

@@ -8,6 +8,7 @@
 //! The simulation checks the invariants of the design at every step. Each has a file under
 //! `invariants`, with a test that the check finds a fault.
 
+mod barrier;
 mod bundles;
 mod client;
 mod conflicts;
@@ -18,9 +19,13 @@ mod directed_bundles;
 mod directed_gc;
 mod directed_offline_client;
 mod directed_past;
+mod directed_quorum;
+mod directed_votes;
 mod fault;
+mod fleet;
 mod history;
 mod invariants;
+mod leaves;
 mod links;
 mod member_list;
 mod model_check;

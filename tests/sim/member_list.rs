@@ -34,7 +34,7 @@ pub(crate) const fn store_id(store: u32) -> Uuid {
 }
 
 /// The id of the entry that says that `by` evicted `store`, for the time `mark`.
-fn eviction_id(store: u32, by: u32, mark: u64) -> EntityId {
+pub(crate) fn eviction_id(store: u32, by: u32, mark: u64) -> EntityId {
     let key = format!("evicted/{store}/{by}/{mark}");
     EntityId::new(Collection::Members, key).expect("a short key")
 }
@@ -216,6 +216,8 @@ impl World {
             // The node now runs on another directory: its operator reports that the old one is
             // gone.
             let was_this = self.owners.get(&other) == Some(&number);
+            // A leaf does not see whether a copy of its directory is running.
+            let alive = alive || (self.is_leaf(number) && !was_this);
             if (of == store || was_this) && other != incarnation && !alive {
                 if of != store && of != DELETING {
                     let id = eviction_id(of, store, self.now_ms);

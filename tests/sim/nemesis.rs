@@ -154,10 +154,15 @@ impl World {
         }
         for number in 0..self.nodes.len() {
             let apart = !self.network.reach(number, victim);
-            if number != victim && apart && self.rng.random_bool(0.3) {
+            if number != victim && apart && self.rng.random_bool(0.3) && !self.is_leaf(number) {
                 self.remove(number, victim);
             }
-            if number != victim && apart && self.settings.disturbs && self.rng.random_bool(0.2) {
+            if number != victim
+                && apart
+                && self.settings.disturbs
+                && self.rng.random_bool(0.2)
+                && !self.is_leaf(victim)
+            {
                 // With a layout, stores that evicted each other return as old data.
                 self.disturbed |= self.is_sharded();
                 self.remove(victim, number);
@@ -193,7 +198,7 @@ impl World {
             return;
         }
         let incarnation = self.mint(number);
-        let engine = self.engine(self.nodes[number].store);
+        let engine = self.engine(number, self.nodes[number].store);
         let before = self.nodes[number].state.clone();
         self.nodes[number].restart(incarnation, engine, self.fault);
         self.check(&Observation::Restarted {

@@ -151,10 +151,15 @@ impl World {
         one != other && !self.settings.missing_links.contains(&pair)
     }
 
-    /// A node with only one link is metered.
-    pub(crate) fn is_metered(&self, number: usize) -> bool {
-        let links = (0..self.settings.nodes).filter(|other| self.has_link(number, *other));
-        !self.settings.missing_links.is_empty() && links.count() == 1
+    pub(crate) fn is_leaf(&self, number: usize) -> bool {
+        self.settings.leaves.contains(&number)
+    }
+
+    /// Returns false if `one` is a leaf, and has another hub or `other` is no hub.
+    fn accepts(&self, one: usize, other: usize) -> bool {
+        let mut peers = self.nodes[one].sees.keys();
+        !self.is_leaf(one)
+            || (!self.is_leaf(other) && peers.all(|peer| *peer == self.nodes[other].incarnation))
     }
 
     pub(crate) fn arrives(&mut self, packet: Packet) {
@@ -185,6 +190,7 @@ impl World {
                     !there.up
                         || there.incarnation != **incarnation
                         || !self.network.reach(number, **peer)
+                        || !self.accepts(**peer, number)
                 })
                 .map(|(incarnation, _)| *incarnation)
                 .collect();
@@ -219,11 +225,11 @@ impl World {
         if connected || !here.up || !there.up || !reaches {
             return;
         }
-        let mut ours = self.hello(one);
-        let mut theirs = self.hello(other);
-        // The engines of all nodes have the same settings, so both ends learn it from the other.
-        ours.metered = self.is_metered(one) || self.is_metered(other);
-        theirs.metered = ours.metered;
+        if !self.accepts(one, other) || !self.accepts(other, one) {
+            return;
+        }
+        let ours = self.hello(one);
+        let theirs = self.hello(other);
         let accepted = check_hello(&ours, &theirs, MAX_CLOCK_SKEW_MS)
             .and_then(|()| check_hello(&theirs, &ours, MAX_CLOCK_SKEW_MS));
         if accepted.is_ok() {
@@ -234,7 +240,7 @@ impl World {
         }
     }
 
-    fn hello(&self, number: usize) -> PeerInfo {
+    pub(crate) fn hello(&self, number: usize) -> PeerInfo {
         let node = &self.nodes[number];
         PeerInfo {
             version: PROTOCOL_VERSION,
@@ -244,7 +250,8 @@ impl World {
             store: store_id(node.store),
             http: String::new(),
             peer: String::new(),
-            metered: false,
+            metered: self.is_leaf(number),
+            ephemeral: self.settings.ephemeral.contains(&number),
             unix_ms: self.wall_ms(number),
             clock: node.state.clock(),
         }

@@ -33,6 +33,10 @@ pub(crate) struct Settings {
     /// The pairs of nodes that never have a connection, the smaller number first. The other links
     /// connect all nodes.
     pub(crate) missing_links: BTreeSet<(usize, usize)>,
+    /// The nodes that connect to one hub at a time. The links between hubs connect all hubs.
+    pub(crate) leaves: BTreeSet<usize>,
+    /// The nodes that are ephemeral.
+    pub(crate) ephemeral: BTreeSet<usize>,
     /// The partitions of user data. With only some of them, the operator applies layouts.
     pub(crate) partitions: PartitionSet,
     /// The number of offline clients.
@@ -67,6 +71,8 @@ impl Settings {
             duplication: if chaos { rng.random_range(0..=20) } else { 0 },
             reorders: chaos,
             bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
+            leaves: choose_leaves(nodes, &missing_links),
+            ephemeral: BTreeSet::new(),
             missing_links,
             partitions: PartitionSet::USER,
             offline_clients: rng.random_range(0..=3),
@@ -111,6 +117,8 @@ impl Settings {
             reorders: false,
             bandwidth: None,
             missing_links: BTreeSet::new(),
+            leaves: BTreeSet::new(),
+            ephemeral: BTreeSet::new(),
             partitions: PartitionSet::USER,
             offline_clients: 0,
             collects: false,
@@ -126,6 +134,15 @@ impl Settings {
             },
         }
     }
+}
+
+/// Where links are missing, a node is a leaf if no later node has a link to it. So no node depends
+/// on a leaf, and some leaves can change their hub.
+fn choose_leaves(nodes: usize, missing: &BTreeSet<(usize, usize)>) -> BTreeSet<usize> {
+    let is_last = |node: &usize| (node + 1..nodes).all(|later| missing.contains(&(*node, later)));
+    (1..nodes)
+        .filter(|node| !missing.is_empty() && is_last(node))
+        .collect()
 }
 
 /// In half of the runs, all nodes have links to each other. In the others, the links are a random

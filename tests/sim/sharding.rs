@@ -4,7 +4,7 @@
 //! have no owner, so that a run spends its time on partitions with data.
 
 mod random;
-mod scenarios;
+pub(crate) mod scenarios;
 
 use std::{collections::BTreeSet, sync::Arc};
 

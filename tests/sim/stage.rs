@@ -147,7 +147,7 @@ impl World {
             self.disconnect(number, peer);
         }
         let now_ms = self.now_ms;
-        let engine = self.engine(store);
+        let engine = self.engine(number, store);
         let node = &mut self.nodes[number];
         node.staged = None;
         node.jobs.clear();

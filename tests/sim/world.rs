@@ -138,7 +138,7 @@ impl World {
         for number in 0..world.settings.nodes {
             let incarnation = world.mint(number);
             let store = u32::try_from(number).expect("few nodes");
-            let engine = world.engine(store);
+            let engine = world.engine(number, store);
             world.nodes.push(Node::new(
                 incarnation,
                 store,
@@ -150,9 +150,10 @@ impl World {
     }
 
     /// Returns an engine for a node with this store.
-    pub(crate) fn engine(&self, store: u32) -> Engine {
+    pub(crate) fn engine(&self, number: usize, store: u32) -> Engine {
         Engine::new(EngineConfig {
             store: store_id(store),
+            metered: self.is_leaf(number),
             ..self.settings.engine.clone()
         })
     }
@@ -403,10 +404,15 @@ impl World {
             && (!self.is_sharded() || self.shards_converged())
     }
 
+    /// Returns the number for a new poll.
+    pub(crate) const fn new_poll(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
     /// Every node asks all members for a new report.
     pub(crate) fn poll(&mut self) {
-        self.serial += 1;
-        let poll = self.serial;
+        let poll = self.new_poll();
         for number in 0..self.nodes.len() {
             self.feed(number, Event::Poll(poll));
         }
@@ -418,7 +424,13 @@ impl World {
             let view = node.view();
             let peers = node.engine.peers(&view, self.now(number));
             let up: Vec<_> = peers.iter().filter(|peer| peer.is_reachable()).collect();
-            up.len() + 1 == self.nodes.len()
+            // A leaf knows only its hub.
+            let known = if self.is_leaf(number) {
+                1
+            } else {
+                self.nodes.len() - 1
+            };
+            up.len() == known
                 && up.iter().all(|peer| {
                     peer.agrees && peer.replicas_agree && peer.backlog == Some(Backlog::default())
                 })

@@ -130,6 +130,13 @@ impl Site {
     pub(crate) async fn start(&self, name: &str, seeds: &[&Node]) -> Node {
         start(self.config(name, seeds)).await
     }
+
+    /// Starts a node that founds its cluster at once. So its first link does not change its digest.
+    pub(crate) async fn start_founder(&self, name: &str) -> Node {
+        let mut config = self.config(name, &[]);
+        config.new_cluster = true;
+        start(config).await
+    }
 }
 
 pub(crate) async fn start(config: NodeConfig) -> Node {

@@ -694,10 +694,14 @@ export interface ClusterStatus {
    */
   node: NodeStatus;
   /**
-   * Peers that the node refuses, with the reason.
+   * Up to 128 peers that the node has refused in the last minutes, or that have refused it.
    */
   refused: RefusedPeer[];
   sharding: ShardingStatus | null;
+  /**
+   * Problems with members that need an operator, as sentences that say what to do.
+   */
+  warnings: string[];
 }
 /**
  * A contact.
@@ -1692,6 +1696,11 @@ export interface Member {
    */
   alive: boolean;
   /**
+   * If the member is alive and lacks an old write of the answering node: a lower bound for the
+   * age of that write, in milliseconds. Null if it only lacks writes of the last minutes.
+   */
+  behind_ms: number | null;
+  /**
    * How far its clock is ahead, in milliseconds; null without a connection.
    */
   clock_offset_ms: number | null;
@@ -1700,6 +1709,10 @@ export interface Member {
    * without a connection to it.
    */
   condition: string | null;
+  /**
+   * True if it leaves when it is stopped, and counts in no majority.
+   */
+  ephemeral: boolean;
   /**
    * Its HTTP address.
    */
@@ -1713,6 +1726,10 @@ export interface Member {
    * The time since it was last alive, in milliseconds.
    */
   last_heard_ms: number | null;
+  /**
+   * True for a leaf (`--link metered`), false for a hub.
+   */
+  leaf: boolean;
   /**
    * How many of its writes the answering node lacks; null if it has not reported yet.
    */
@@ -2584,11 +2601,11 @@ export interface RecoveryReport {
   skipped: RecoveryKey[];
 }
 /**
- * A peer that the node refuses.
+ * A peer that the node refuses, or that refuses the node.
  */
 export interface RefusedPeer {
   /**
-   * Its address.
+   * The address that the node dialled, or from which the peer connected.
    */
   address: string;
   /**

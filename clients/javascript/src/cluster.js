@@ -22,7 +22,7 @@ export class Cluster {
     return this.#client.request("GET", "/v1/cluster/layout");
   }
   /**
-   * Waits until all members have the same data as the node that responds, for at most `wait`
+   * Waits until all members have the writes that were made before the call, for at most `wait`
    * seconds (up to 60). A member that is not alive cannot be compared: then `converged` is false,
    * unless `live` is set.
    * @param {{ wait?: number, live?: boolean, signal?: AbortSignal }} [options]

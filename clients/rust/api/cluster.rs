@@ -18,8 +18,12 @@ pub struct ClusterStatus {
     /// The state of the partitions; null without a layout.
     #[schema(required)]
     pub sharding: Option<ShardingStatus>,
-    /// Peers that the node refuses, with the reason.
+    /// Up to 128 peers that the node has refused in the last minutes, or that have refused it.
     pub refused: Vec<RefusedPeer>,
+    /// Problems with members that need an operator, as sentences that say what to do.
+    #[serde(default)]
+    #[schema(required)]
+    pub warnings: Vec<String>,
     /// Names that more than one node uses.
     pub namesakes: Vec<Namesakes>,
     /// The progress of garbage collection, and what blocks it.
@@ -72,6 +76,7 @@ pub struct NodeStatus {
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct Member {
     /// Its name.
     pub name: String,
@@ -90,6 +95,14 @@ pub struct Member {
     /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
     /// `none` stands for no secret.
     pub secret_fingerprints: Vec<String>,
+    /// True for a leaf (`--link metered`), false for a hub.
+    #[serde(default)]
+    #[schema(required)]
+    pub leaf: bool,
+    /// True if it leaves when it is stopped, and counts in no majority.
+    #[serde(default)]
+    #[schema(required)]
+    pub ephemeral: bool,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,
     /// `healthy`, `stopping`, `catching_up`, `disk_full`, `disk_stalled` or `disk_failed`; null
@@ -126,6 +139,10 @@ pub struct Member {
     pub remaining_ms: Option<u64>,
     /// True if the member is alive, but the backlog has not shrunk for two minutes.
     pub stalled: bool,
+    /// If the member is alive and lacks an old write of the answering node: a lower bound for the
+    /// age of that write, in milliseconds. Null if it only lacks writes of the last minutes.
+    #[schema(required)]
+    pub behind_ms: Option<u64>,
 }
 
 /// How data gets from the answering node to a member.
@@ -144,7 +161,7 @@ pub enum Route {
     Unreachable,
 }
 
-/// A peer that the node refuses.
+/// A peer that the node refuses, or that refuses the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedPeer {
     /// Its name; empty if it is not known.
@@ -152,7 +169,7 @@ pub struct RefusedPeer {
     /// Its replica id, if it sent one.
     #[schema(required)]
     pub replica: Option<String>,
-    /// Its address.
+    /// The address that the node dialled, or from which the peer connected.
     pub address: String,
     /// Why it is refused.
     pub reason: String,

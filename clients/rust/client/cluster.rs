@@ -24,7 +24,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The result of comparing the members with the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Convergence {
-    /// True if all members that the call waited for have the same data.
+    /// True if all members that the call waited for have all earlier writes.
     pub converged: bool,
     /// The names of the live members that have other data.
     pub disagreeing: Vec<String>,
@@ -110,7 +110,7 @@ impl Cluster<'_> {
         self.0.send(Call::delete(path)).await.map(drop)
     }
 
-    /// Waits until all members have the same data as the node that answers, for at most `wait` (up
+    /// Waits until all members have the writes that were made before the call, for at most `wait` (up
     /// to 60 s). It also waits for members that are not alive.
     ///
     /// Cancel safe.

@@ -5,7 +5,7 @@ use std::{env, io, path::PathBuf, sync::Arc};
 
 use anyhow::Context as _;
 use clap::Args;
-use grapevine_cluster::make_copy;
+use grapevine_cluster::{found_cluster, make_copy};
 use grapevine_model::{ClusterMark, PartitionId, rfc3339};
 use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_secret::Secrets;
@@ -139,6 +139,11 @@ impl Restore {
             let finish = |store: &Store| {
                 if refuses_tokens && has_tokens(store) {
                     return Err(io::Error::other(UNSEALED_TOKENS));
+                }
+                // The backup has the members and the tokens, so the node need not wait for a seed.
+                if store.snapshot().state().is_standalone() {
+                    let founded = Handle::current().block_on(found_cluster(store));
+                    founded.map_err(io::Error::other)?;
                 }
                 let cluster = copy.then(|| Handle::current().block_on(make_copy(store)));
                 new_cluster = cluster.transpose().map_err(io::Error::other)?;

@@ -22,7 +22,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_founded};
+use super::{
+    Member, MemberList, MemberListError, MemberListSnapshot, PriorMembership, driver::Driver,
+    founding::mark_founded,
+};
 
 /// How long an export waits for a settled report, and how often it asks.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
@@ -78,7 +81,9 @@ impl BundleLink {
         let _importing = self.driver.as_ref().map(Driver::importing);
         let us = self.store.identity().store_id;
         let mut membership: Option<BundleMembership> = None;
+        let was_standalone = self.store.snapshot().state().is_standalone();
         let mut returned = None;
+        let before = self.member_list().read()?;
         let stats = importer.import(input, &mut |header| {
             let theirs = match &mut membership {
                 Some(decoded) => decoded,
@@ -99,7 +104,7 @@ impl BundleLink {
             }
         })?;
         if let Some(evictions) = returned {
-            self.finish_return(&evictions)
+            self.finish_return(&evictions, &before)
                 .map_err(|error| match error {
                     MemberListError::Store(error) => BundleError::Store(error),
                     MemberListError::Codec(error) => BundleError::Codec(error),
@@ -107,12 +112,13 @@ impl BundleLink {
                 })?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
         }
-        // Version 0.2.0 wrote no mark, and its nodes count as having met their cluster.
+        // Standalone nodes and those of version 0.2.0 have no mark, but have met their cluster.
         let mark = membership
             .as_ref()
             .map(|membership| ClusterMark::read(&membership.evictions.vector));
         let has_met = self.store.snapshot().state().has_met_cluster();
-        if is_trusted && !has_met && mark == Some(ClusterMark::Missing) {
+        let meets_founder = !has_met && mark == Some(ClusterMark::Missing);
+        if is_trusted && (was_standalone || meets_founder) {
             Handle::current().block_on(mark_founded(&self.store))?;
         }
         if let (Some(driver), Some(membership)) = (&self.driver, membership)
@@ -126,13 +132,26 @@ impl BundleLink {
     }
 
     /// Adds this node to the member list, and only then clears its evictions. So a member that
-    /// accepts its data also waits for its reports.
-    fn finish_return(&self, evictions: &BTreeSet<EvictionId>) -> Result<(), MemberListError> {
+    /// accepts its data also waits for its reports. If a minority has evicted it, the members from
+    /// `before` the import return with it.
+    fn finish_return(
+        &self,
+        evictions: &BTreeSet<EvictionId>,
+        before: &MemberListSnapshot,
+    ) -> Result<(), MemberListError> {
         let member_list = self.member_list();
         let runtime = Handle::current();
         let us = self.store.identity().store_id;
         if let Some(driver) = &self.driver {
-            runtime.block_on(member_list.enter(&Member::new(&driver.local(), us)))?;
+            let ourselves = Member::new(&driver.local(), us);
+            runtime.block_on(member_list.enter(&ourselves))?;
+            let prior = PriorMembership {
+                ourselves: &ourselves,
+                members: &before.members,
+                evictions: &before.evictions,
+                alive: &runtime.block_on(driver.reachable()),
+            };
+            runtime.block_on(prior.overrule(&member_list, &member_list.read()?))?;
         }
         for eviction in member_list.read()?.evictions {
             if eviction.store == us && evictions.contains(&eviction.id()) {

@@ -4,6 +4,10 @@
 //! itself wait for a seed that does not respond. So each new node records in the member list which
 //! nodes its seeds lead to. A node founds the cluster once all nodes that it reaches by these
 //! records have a record too.
+//!
+//! A new node without seeds is *standalone*: it works as a cluster of one, but founds that cluster
+//! only when it meets another node. A package starts a node before the operator has set its seeds,
+//! and such a node must still wait for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +28,7 @@ const FORMAT: u8 = 1;
 pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
     let state = store.snapshot().state().clone();
     let member_list = PartitionId::member_list();
-    if state.partition(member_list).vector.is_empty() {
+    if state.partition(member_list).vector.is_empty() || state.is_standalone() {
         store
             .apply_all(vec![ClusterMark::New.to_op(member_list)])
             .await
@@ -33,6 +37,24 @@ pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
         mark_founded(store).await
     } else {
         Ok(())
+    }
+}
+
+/// Prepares the store of a node without seeds, before its first write at each start.
+pub async fn start_without_seeds(store: &Store) -> Result<(), StoreError> {
+    let state = store.snapshot().state().clone();
+    if state.is_standalone() {
+        Ok(())
+    } else if state
+        .partition(PartitionId::member_list())
+        .vector
+        .is_empty()
+    {
+        store
+            .apply_all(vec![ClusterMark::New.to_op(PartitionId::tokens())])
+            .await
+    } else {
+        found_cluster(store).await
     }
 }
 

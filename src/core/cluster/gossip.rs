@@ -36,6 +36,9 @@ const PHI_THRESHOLD: f64 = 8.0;
 /// The number of heartbeat intervals from which the usual interval is computed.
 const SAMPLED_INTERVALS: usize = 100;
 
+/// The usual interval until it is measured, in rounds. A large cluster skips most exchanges.
+const ROUNDS_PER_HEARTBEAT: u32 = 10;
+
 /// The pause before chitchat is restarted after a failure.
 const RESTARTED_AFTER: Duration = Duration::from_secs(1);
 
@@ -105,6 +108,8 @@ struct Shared {
     advertised: watch::Sender<String>,
     /// The addresses to which nothing is sent.
     excluded: watch::Sender<BTreeSet<SocketAddr>>,
+    /// The number of other nodes that gossip.
+    others: watch::Sender<usize>,
 }
 
 impl Gossip {
@@ -119,6 +124,7 @@ impl Gossip {
             current: Mutex::new(None),
             advertised: watch::Sender::default(),
             excluded: watch::Sender::default(),
+            others: watch::Sender::default(),
         };
         Self {
             shared: Arc::new(shared),
@@ -154,6 +160,7 @@ impl Gossip {
             sealer: Mutex::new(Sealer::new(keyring, random)),
             tcp_fallback,
             excluded: shared.excluded.subscribe(),
+            others: shared.others.subscribe(),
             switch: shared.config.switch.clone(),
             warnings: Warnings::default(),
         }));
@@ -193,6 +200,11 @@ impl Gossip {
             }
         }
         self.shared.excluded.send_replace(excluded);
+    }
+
+    /// Sets the number of other nodes that gossip. The more there are, the rarer the exchanges.
+    pub fn set_other_nodes(&self, count: usize) {
+        self.shared.others.send_replace(count);
     }
 
     /// Publishes the replica id of this node.
@@ -257,8 +269,8 @@ impl Shared {
             failure_detector_config: FailureDetectorConfig {
                 phi_threshold: PHI_THRESHOLD,
                 sampling_window_size: SAMPLED_INTERVALS,
-                max_interval: config.interval * 20,
-                initial_interval: config.interval,
+                max_interval: config.interval * ROUNDS_PER_HEARTBEAT * 20,
+                initial_interval: config.interval * ROUNDS_PER_HEARTBEAT,
                 dead_node_grace_period: DEAD_NODE_GRACE,
             },
             marked_for_deletion_grace_period: DEAD_NODE_GRACE,

@@ -4,139 +4,43 @@
 //! [`Member`] after a format byte. A new incarnation writes its own entry and deletes those of
 //! earlier incarnations of the same store.
 //!
-//! A member that is removed while it is away is *evicted*. Besides the tombstone, its entry then
-//! has a register for each eviction, which names the evicted store and the store that evicted it.
-//! The other members go on without it, so when it comes back, it has to rejoin. After that it
-//! clears the evictions that it knew of. An eviction that it did not know of stays, and the node
-//! rejoins once more, because the evicting node did not know of its return and no longer waited for
-//! it.
-//!
 //! Invariants: an entry that cannot be read (because a later version wrote it, for example) still
 //! counts as a member. A tombstone counts only once the version vector covers it. The member list
 //! arrives in parts, so the tombstone of an incarnation can arrive before the entry of the next
 //! one. Without this rule, garbage collection would then wait for neither.
+
+mod eviction;
+mod member;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
 };
 
-use grapevine_crdt::raw::{
-    Dot, Entity, Field, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
-};
-use grapevine_model::{Collection, FeatureSet, Layout, PartitionId};
+use grapevine_crdt::raw::{Field, FieldCell, ReplicaId, Value, VersionVector};
+use grapevine_model::{Collection, Layout, PartitionId};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, break_if};
-use grapevine_sync::engine::{EvictionId, KnownEvictions};
-use grapevine_util::codec::{self, CodecError};
-use serde::{Deserialize, Serialize};
+use grapevine_sync::engine::KnownEvictions;
+use grapevine_util::codec::CodecError;
 use uuid::Uuid;
 
-use super::{build_version, driver::LocalPeer, losses};
+pub use self::{
+    eviction::{Eviction, MAX_EVICTIONS},
+    member::Member,
+};
+use self::{
+    eviction::{evicted, eviction_cell, evictions_of},
+    member::{bytes_of, field},
+};
+use super::losses;
 use crate::entries::{cell, entry_id, write_entry};
 
 /// Maximum number of members that are read. If there are more, those with the lowest replica ids
 /// are read.
 pub(crate) const MAX_MEMBERS: usize = 10_000;
 
-/// Maximum number of evictions that are remembered. If there are more, those of the youngest
-/// incarnations are kept. If the eviction of a node is forgotten before the node returns, it does
-/// not have to rejoin.
-pub const MAX_EVICTIONS: usize = 1_000;
-
-const FIELD: &str = "member";
-const FORMAT: u8 = 4;
-/// Prefix of the register that records an eviction. The evicted store, the evicting store and the
-/// time (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
-/// node can only clear an eviction that it has seen.
-const EVICTED: &str = "evicted/";
-
 /// How often [`MemberList::enter`] tries again when the incarnation changes while it runs.
 const MAX_ATTEMPTS: usize = 8;
-
-/// An entry of the member list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    /// The name of the node.
-    pub name: String,
-    /// The address at which it serves HTTP (`host:port`).
-    pub http: String,
-    /// The address at which it listens for peers (`host:port`).
-    pub peer: String,
-    /// True if it pays for every byte. Other members do not dial it.
-    pub metered: bool,
-    /// Its zone; empty for the default zone.
-    pub zone: String,
-    /// Its share of the data in the next layout, from 0 to 1,000.
-    pub weight: u16,
-    /// The id of its store. All incarnations share it.
-    pub store_id: Uuid,
-    /// The version of its program, with the features that it lacks: see [`Self::features`].
-    pub version: String,
-    /// The fingerprints of its cluster secrets. It sends with the first; `none` is no secret.
-    pub secret_fingerprints: Vec<String>,
-}
-
-impl Member {
-    /// Returns the entry of this node, without fingerprints.
-    #[must_use]
-    pub fn new(local: &LocalPeer, store_id: Uuid) -> Self {
-        Self {
-            name: local.name.clone(),
-            http: local.http.clone(),
-            peer: local.peer.clone(),
-            metered: local.metered,
-            zone: local.zone.clone(),
-            weight: local.weight,
-            store_id,
-            version: build_version::encode(local.features),
-            secret_fingerprints: Vec::new(),
-        }
-    }
-
-    /// Returns the version of its program, such as `0.3.0`.
-    #[must_use]
-    pub fn version_number(&self) -> &str {
-        build_version::decode(&self.version).0
-    }
-
-    /// Returns the features that the node has.
-    #[must_use]
-    pub fn features(&self) -> FeatureSet {
-        build_version::decode(&self.version).1
-    }
-
-    /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.
-    #[must_use]
-    pub fn read(entity: &Entity) -> Option<Self> {
-        codec::decode_versioned(FORMAT, bytes_of(entity)?).ok()
-    }
-}
-
-/// An eviction that the evicted node has not cleared yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Eviction {
-    /// The evicted incarnation.
-    pub incarnation: ReplicaId,
-    /// The id of the evicted store. All incarnations share it.
-    pub store: Uuid,
-    /// The id of the store that evicted it.
-    pub by: Uuid,
-    /// The timestamp of the eviction. It distinguishes several evictions of one incarnation.
-    pub mark: u64,
-    /// The write that records it.
-    pub dot: Dot,
-}
-
-impl Eviction {
-    /// Returns the name under which the engine knows it.
-    #[must_use]
-    pub const fn id(&self) -> EvictionId {
-        EvictionId {
-            by: self.by,
-            mark: self.mark,
-        }
-    }
-}
 
 /// The content of the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -228,13 +132,17 @@ impl MemberList {
         Self { store }
     }
 
+    /// Returns the incarnation of the next write. Starts one if there is none yet.
+    pub async fn incarnation(&self) -> Result<ReplicaId, StoreError> {
+        write_entry(&self.store, entry_id(Uuid::nil()), |_| Vec::new()).await
+    }
+
     /// Writes the entry of the current incarnation and returns its id. Starts an incarnation if
     /// there is none yet.
     pub async fn enter(&self, member: &Member) -> Result<ReplicaId, MemberListError> {
-        let bytes = codec::encode_versioned(FORMAT, member)?;
+        let bytes = member.encode()?;
         for _ in 0..MAX_ATTEMPTS {
-            // An empty write returns the current incarnation, which is the key of the entry.
-            let replica = write_entry(&self.store, entry_id(Uuid::nil()), |_| Vec::new()).await?;
+            let replica = self.incarnation().await?;
             let bytes = bytes.clone();
             let writer = write_entry(&self.store, entry_id(replica), move |edit| {
                 if edit.dot.replica != replica || bytes_of(edit.entity) == Some(&bytes) {
@@ -296,15 +204,47 @@ impl MemberList {
                     .map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
             };
             let mut cells = vec![cell(edit, field(), Value::Tombstone)];
-            let member = codec::decode_versioned::<Member>(FORMAT, bytes);
+            let member = Member::decode(bytes);
             let store = member.map_or(Uuid::nil(), |member| member.store_id);
             if store != by && !store.is_nil() {
-                let key = evicted(store, by, edit.time.as_u64());
-                cells.push(cell(edit, key, Value::Bytes(Vec::new())));
+                cells.push(eviction_cell(edit, store, by));
             }
             cells
         })
         .await
+    }
+
+    /// Evicts an incarnation of `store`, also if its entry is already deleted.
+    pub(crate) async fn evict_store(
+        &self,
+        replica: ReplicaId,
+        store: Uuid,
+    ) -> Result<(), MemberListError> {
+        let by = self.store.identity().store_id;
+        self.change(replica, move |edit| {
+            vec![
+                cell(edit, field(), Value::Tombstone),
+                eviction_cell(edit, store, by),
+            ]
+        })
+        .await
+    }
+
+    /// Writes the entry of another node again. It wins over a deletion that is still arriving.
+    pub(crate) async fn restore(
+        &self,
+        replica: ReplicaId,
+        member: &Member,
+    ) -> Result<(), MemberListError> {
+        let value = Value::Bytes(member.encode()?);
+        self.change(replica, |edit| vec![cell(edit, field(), value)])
+            .await
+    }
+
+    /// Returns true if the cluster is sharded.
+    #[must_use]
+    pub fn has_layout(&self) -> bool {
+        self.store.snapshot().state().layout().is_some()
     }
 
     /// Clears an eviction: the node has rejoined, or the eviction is too old.
@@ -369,7 +309,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
                 return ControlFlow::Continue(());
             };
             let incarnation = ReplicaId::from_bytes(*incarnation.as_bytes());
-            match bytes_of(&entity).map(|bytes| codec::decode_versioned(FORMAT, bytes)) {
+            match bytes_of(&entity).map(|bytes| Member::decode(bytes)) {
                 Some(Ok(member)) => {
                     listed.members.insert(incarnation, member);
                 }
@@ -390,50 +330,6 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
             break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
         })?;
     Ok(listed)
-}
-
-/// Returns the evictions of `incarnation` that are not cleared. An eviction counts as cleared only
-/// once the version vector covers the tombstone that clears it.
-fn evictions_of(
-    incarnation: ReplicaId,
-    entity: &Entity,
-    is_whole: impl Fn(Dot) -> bool,
-) -> impl Iterator<Item = Eviction> {
-    entity.fields().filter_map(move |(key, field)| {
-        let FieldKey::Register(name) = key else {
-            return None;
-        };
-        let (store, rest) = name.strip_prefix(EVICTED)?.split_once('/')?;
-        let (by, mark) = rest.split_once('/')?;
-        let visible = field.winner();
-        if visible.value == Value::Tombstone && is_whole(visible.dot) {
-            return None;
-        }
-        Some(Eviction {
-            incarnation,
-            store: Uuid::parse_str(store).ok()?,
-            by: Uuid::parse_str(by).ok()?,
-            mark: u64::from_str_radix(mark, 16).ok()?,
-            dot: visible.dot,
-        })
-    })
-}
-
-fn evicted(store: Uuid, by: Uuid, mark: u64) -> FieldKey {
-    FieldKey::Register(format!("{EVICTED}{store}/{by}/{mark:016x}"))
-}
-
-fn field() -> FieldKey {
-    FieldKey::Register(FIELD.to_owned())
-}
-
-fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
-    match &entity.field(&field())?.winner().value {
-        Value::Bytes(bytes) => Some(bytes),
-        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => {
-            None
-        }
-    }
 }
 
 /// The key under which a restored copy (`copy`) stores the name of its cluster, and the name of

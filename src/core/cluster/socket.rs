@@ -31,6 +31,10 @@ use crate::mutex::lock;
 /// The pause after a failed receive, so that a lasting error does not use all of a CPU.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(10);
 
+/// A message names every node, so its size grows with the cluster. Of `n` nodes, each begins only
+/// this many in `n` of the exchanges that chitchat asks for. So its bytes stay the same.
+const FULL_RATE_NODES: usize = 2;
+
 /// One byte more than the largest datagram, so that a longer one is recognized.
 const BUFFER_BYTES: usize = datagram::MAX_DATAGRAM_BYTES + 1;
 
@@ -46,6 +50,8 @@ pub(super) struct SocketState {
     pub(super) tcp_fallback: Option<Driver>,
     /// No message is sent to these addresses.
     pub(super) excluded: watch::Receiver<BTreeSet<SocketAddr>>,
+    /// The number of other nodes that gossip.
+    pub(super) others: watch::Receiver<usize>,
     pub(super) switch: NetworkSwitch,
     pub(super) warnings: Warnings,
 }
@@ -70,6 +76,12 @@ impl Socket for DatagramSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let bound = &self.bound;
         if bound.excluded.borrow().contains(&to) || bound.switch.is_cut() {
+            return Ok(());
+        }
+        let others = *bound.others.borrow();
+        if matches!(message, ChitchatMessage::Syn { .. })
+            && rand::random_range(0..=others) >= FULL_RATE_NODES
+        {
             return Ok(());
         }
         let outgoing = lock(&bound.sealer).prepare(to, datagram::encode(&message));

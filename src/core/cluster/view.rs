@@ -8,6 +8,7 @@ use std::{
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Condition, FeatureSet, Root};
 use grapevine_telemetry::metrics::Exposition;
+use serde::{Deserialize, Serialize};
 
 use super::driver::{Driver, Health, RefusedStatus};
 
@@ -32,6 +33,7 @@ pub struct NodeStatus {
 
 /// The status of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct MemberStatus {
     /// The name of the node.
     pub name: String,
@@ -48,6 +50,10 @@ pub struct MemberStatus {
     /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
     /// `none` stands for no secret.
     pub secret_fingerprints: Vec<String>,
+    /// True for a leaf (`--link metered`), false for a hub.
+    pub leaf: bool,
+    /// True if it leaves when it is stopped, and counts in no majority.
+    pub ephemeral: bool,
     /// True if connections lead to it, directly or through other members. The answering node is
     /// always alive.
     pub alive: bool,
@@ -78,7 +84,7 @@ impl MemberStatus {
 }
 
 /// How data gets from this node to a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Route {
     /// No way is known.
     #[default]
@@ -107,6 +113,8 @@ pub struct TransferStatus {
     pub remaining: Option<Duration>,
     /// True if it is alive, but the backlog has not shrunk for two minutes.
     pub stalled: bool,
+    /// If it is alive and lacks an old write of this node: a lower bound for the age of that write.
+    pub behind: Option<Duration>,
 }
 
 /// The member was not removed. No state changed.
@@ -118,6 +126,9 @@ pub enum ForgetError {
     /// It is alive, and would add itself again.
     #[error("the member is alive; stop it first")]
     Alive,
+    /// This node is a leaf, and does not know which members are alive.
+    #[error("a leaf cannot remove a member; run the command on a hub")]
+    Leaf,
     /// The member list could not be written.
     #[error("{0}")]
     MemberList(String),
@@ -127,10 +138,12 @@ pub enum ForgetError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaveError {
     /// No other member is alive to take over the data.
-    #[error("no other member is alive to take over the data of this node")]
+    #[error(
+        "no other member is alive to take over the data of this node; leaves and ephemeral nodes cannot"
+    )]
     Alone,
     /// Some live members did not receive all data of this node in time.
-    #[error("these members do not have all data of this node yet: {}", .0.join(", "))]
+    #[error("these members do not have all data of this node yet: {}", name_list(.0))]
     Behind(Vec<String>),
     /// Another rebalance has given it partitions.
     #[error("another rebalance has given partitions to this node; run the command again")]
@@ -149,8 +162,14 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Returns the status of this node.
     fn node(&self) -> NodeStatus;
 
-    /// Returns the status of all members, this node included, ordered by name.
+    /// Returns the status of all members, this node included, ordered by name. A leaf asks its hub,
+    /// which costs a round trip and bytes for each member.
     async fn members(&self) -> Vec<MemberStatus>;
+
+    /// Like [`Self::members`], but asks nobody. A leaf knows only of its hub that it is alive.
+    async fn known_members(&self) -> Vec<MemberStatus> {
+        self.members().await
+    }
 
     /// Returns the state of the partitions.
     async fn health(&self) -> Health;
@@ -187,6 +206,11 @@ pub trait ClusterView: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// Returns the problems with members that need an operator, each with what to do.
+    fn membership_warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns why this node should accept no writes now, if it knows that its own clock is wrong.
     fn clock_fault(&self) -> Option<String> {
         None
@@ -201,6 +225,11 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Returns why this node has not met its cluster (invariant 31), and what the operator can do.
     /// Returns `None` from the moment when it has, also after a restart.
     fn unmet(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns a seed that leads to another node or to none, if this node is the only member.
+    async fn unjoined_seed(&self) -> Option<String> {
         None
     }
 
@@ -229,9 +258,10 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Adds the metrics of the store, sync, gossip and the members.
     async fn measure(&self, _out: &mut Exposition) {}
 
-    /// Waits at most `wait` until every live member has the same data as this node. Returns those
-    /// that do not. With a layout, it compares the live replicas of each partition, also of those
-    /// that this node lacks.
+    /// Waits at most `wait` until every live member has the writes that any of them had when it
+    /// heard of this call. Returns those that do not. Without later writes, all then have the same
+    /// data. With a layout, it compares the live replicas of each partition, also of those that
+    /// this node lacks.
     ///
     /// After a start, it also waits for the first links. It never succeeds while the cluster is
     /// [unmet](Self::unmet); the error may then name no member.
@@ -240,4 +270,21 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for
     /// the result.
     fn probe_peers(&self);
+}
+
+/// Joins the names of members for a message. Of a long list, it names only the first ten.
+///
+/// ```
+/// use grapevine_cluster::name_list;
+///
+/// assert_eq!(name_list(&["a", "b"]), "a, b");
+/// assert!(name_list(&["shop"; 200]).ends_with("shop and 190 more"));
+/// ```
+#[must_use]
+pub fn name_list<S: std::borrow::Borrow<str>>(names: &[S]) -> String {
+    const MAX_NAMES: usize = 10;
+    match names.len().saturating_sub(MAX_NAMES) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names[..MAX_NAMES].join(", ")),
+    }
 }

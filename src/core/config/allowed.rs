@@ -19,6 +19,9 @@ pub(crate) const MAX_NAME_CHARS: usize = 63;
 /// Maximum number of values of a setting that is a list.
 pub const MAX_LIST_VALUES: usize = 64;
 
+/// Maximum number of characters of the path in the URL of a seed.
+const MAX_URL_PATH_CHARS: usize = 128;
+
 /// Maximum number of characters of the host of a seed, which is also the limit of a DNS name.
 const MAX_HOST_CHARS: usize = 253;
 
@@ -134,15 +137,16 @@ pub(super) fn reachable_host() -> CheckedParser<String> {
     )
 }
 
-/// One of several addresses `host:port`.
+/// One of several addresses `host:port`, or the URL of a hub.
 pub(super) fn seed() -> CheckedParser<String> {
     let description = format!(
-        "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port from 1 to 65535"
+        "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port \
+         from 1 to 65535, or URLs such as https://office.example/"
     );
     allowed(description, |text| {
         let text =
             socket_address(text).map_or_else(|| text.to_owned(), |address| address.to_string());
-        is_host_and_port(&text).then_some(text)
+        (is_host_and_port(&text) || is_hub_url(&text)).then_some(text)
     })
 }
 
@@ -264,6 +268,18 @@ fn is_origin(text: &str) -> bool {
         && !scheme.is_empty()
         && scheme.bytes().all(in_scheme)
         && host.bytes().all(in_host)
+}
+
+/// Returns true for an HTTP URL without credentials and without a query.
+pub(super) fn is_hub_url(text: &str) -> bool {
+    let Some(("http" | "https", rest)) = text.split_once("://") else {
+        return false;
+    };
+    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let in_path = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
+    (is_host_and_port(host) || is_host_and_port(&format!("{host}:443")))
+        && path.len() <= MAX_URL_PATH_CHARS
+        && path.bytes().all(in_path)
 }
 
 fn is_host_and_port(text: &str) -> bool {

@@ -161,6 +161,14 @@ pub enum ConfigError {
         /// The setting that is missing.
         missing: &'static str,
     },
+    /// A setting does not work with the others.
+    #[error("{given} needs {needed}")]
+    Needs {
+        /// The setting.
+        given: &'static str,
+        /// Its condition, and how to meet it.
+        needed: &'static str,
+    },
     /// The command chooses this setting itself.
     #[error("`{key}` = `{value}` (from {origin}) cannot be set here: {reason}")]
     NotHere {

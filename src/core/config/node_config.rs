@@ -14,8 +14,9 @@ use serde_json::Value;
 use super::{
     ConfigError, Origin,
     allowed::{
-        address, choice, claim_value, key_source, locale, name, network, node_url, number, origin,
-        path, reachable, reachable_host, region, right_template, seed, switch, write_concern,
+        address, choice, claim_value, is_hub_url, key_source, locale, name, network, node_url,
+        number, origin, path, reachable, reachable_host, region, right_template, seed, switch,
+        write_concern,
     },
     setting::{settings, text_of},
 };
@@ -35,10 +36,10 @@ pub enum AuditLog {
 /// The cost of a node's network connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkKind {
-    /// The node gossips, and connects to every member.
+    /// A hub: the node gossips, and accepts connections.
     #[default]
     Normal,
-    /// The node pays for every byte. It opens one connection to one member, and accepts none.
+    /// A leaf: the node opens one connection to one hub, and accepts none.
     Metered,
 }
 
@@ -77,16 +78,24 @@ settings! {
     /// Default: the address of `peer`; for 0.0.0.0, the address from which the node reaches its
     /// first seed
     advertise_peer: Option<String>, "HOST:PORT", reachable_host();
-    /// Peer addresses of nodes to join through; repeat the flag, or separate them with commas
+    /// Peer addresses of nodes to join through, or for a leaf also URLs of hubs; repeat the flag,
+    /// or separate them with commas
     seeds as "seed": Vec<String>, "HOST:PORT", seed();
     /// Found a new cluster without waiting for the seeds; use it for one start of one node, and
     /// only if no cluster exists yet
     new_cluster: bool = false, "BOOL", switch();
-    /// Kind of the node's network connection; a metered node keeps one outgoing connection to one
-    /// member, accepts none, and does not gossip
+    /// Makes the node a hub (normal), which gossips and accepts peers, or a leaf (metered), which
+    /// keeps one outgoing connection to one hub. Both have the cluster secret, so a device that must
+    /// not see all data runs a client instead
     #[serde(skip)]
     link: LinkKind = "normal", "KIND",
         choice(&[("normal", LinkKind::Normal), ("metered", LinkKind::Metered)]);
+    /// Accept leaves on the HTTP port too, over a WebSocket, so that their seed can be a URL; needs
+    /// a cluster secret
+    websocket_peers: bool = false, "BOOL", switch();
+    /// Mark the node as short-lived: it leaves the cluster when it stops, is evicted after a minute
+    /// of silence, and counts in no majority of the other nodes
+    ephemeral: bool = false, "BOOL", switch();
     /// Name for the nodes that fail or are cut off together; sharding puts the copies of a
     /// partition into different zones
     ///
@@ -114,7 +123,7 @@ settings! {
     pull_interval_ms: u64 = 1_000, "MS", number(50..=60_000, "milliseconds");
     /// Largest allowed difference between the clocks of two nodes
     max_clock_skew_ms: u64 = 60_000, "MS", number(1_000..=3_600_000, "milliseconds");
-    /// How long a member may be silent, while this node runs, before it is evicted
+    /// How long a member may be silent, while this hub reaches most hubs, before it is evicted
     max_offline_s: u64 = 2_592_000, "S", number(10..=315_360_000, "seconds");
     /// Number of replicas that make a write durable before the response, if the request names none
     write_concern: WriteConcern = 1, "REPLICAS", write_concern();
@@ -340,6 +349,7 @@ impl NodeConfig {
         {
             return Err(ConfigError::Unsealed { address: self.peer });
         }
+        self.check_websockets()?;
         self.check_jwt()?;
         let (given, missing) = match (&self.tls_cert, &self.tls_key) {
             (Some(_), None) => ("tls_cert", "tls_key"),
@@ -347,6 +357,34 @@ impl NodeConfig {
             (Some(_), Some(_)) | (None, None) => return Ok(()),
         };
         Err(ConfigError::Alone { given, missing })
+    }
+
+    /// Checks that only a leaf dials a URL, that only a hub accepts it, and that both encrypt.
+    fn check_websockets(&self) -> Result<(), ConfigError> {
+        let has_url = self.seeds.iter().any(|seed| is_hub_url(seed));
+        for (is_given, given, link, needed) in [
+            (
+                has_url,
+                "a URL in `seeds`",
+                LinkKind::Metered,
+                "a leaf; add --link metered",
+            ),
+            (
+                self.websocket_peers,
+                "`websocket_peers`",
+                LinkKind::Normal,
+                "a hub; remove it, or --link metered",
+            ),
+        ] {
+            if is_given && self.link != link {
+                return Err(ConfigError::Needs { given, needed });
+            }
+            if is_given && self.cluster_secrets.accept_anybody() {
+                let needed = "a cluster secret, without `none`; set --cluster-secret-file";
+                return Err(ConfigError::Needs { given, needed });
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the settings for JWTs are complete, and keep the users apart.

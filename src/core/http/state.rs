@@ -2,14 +2,14 @@
 
 use std::{
     env,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::Deref,
     path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use axum::{body::Bytes, response::Response};
+use axum::{body::Bytes, http::HeaderMap, response::Response};
 use grapevine_api::WriteBody;
 use grapevine_config::NodeConfig;
 use grapevine_model::EntityId;
@@ -151,6 +151,12 @@ impl Deref for HttpState {
 }
 
 impl HttpState {
+    /// Returns the address of the client of a request from `peer`, also behind trusted proxies.
+    #[must_use]
+    pub fn client_ip(&self, peer: SocketAddr, headers: &HeaderMap) -> IpAddr {
+        self.proxies.client(peer, headers).ip()
+    }
+
     /// The state of an API over `service`.
     #[must_use]
     pub fn new(service: Arc<Service>, limits: HttpLimits) -> Self {

@@ -5,7 +5,7 @@
 //!
 //! - for a session token that names a moment: before the client gets it (invariant 36);
 //! - for positions: before a client gets the first one after a pause, and then once in each period
-//!   in which clients got new ones;
+//!   in which clients got new ones. With many leaves, both times are longer (`spacing`);
 //! - otherwise rarely, so that the horizon rises.
 //!
 //! Only the origin of a moment knows its cut, and that node may be gone when the client comes back.
@@ -20,6 +20,7 @@
 //! one, so a cluster without client writes comes to rest.
 
 mod pruning;
+mod spacing;
 mod tokens;
 
 use std::{
@@ -42,6 +43,7 @@ use tokio::{
     time::timeout,
 };
 
+use self::spacing::Spacing;
 use crate::{Activity, CutView, Positions, TombstoneRetention};
 
 /// A checkpoint lists an incarnation in full if its writes arrived within this time, because more
@@ -85,6 +87,7 @@ struct LastCheckpoint {
     /// The newest moment that session tokens name, with its state.
     token_moment: Option<(Moment, State)>,
     activity: Activity,
+    spacing: Spacing,
     /// The time of the last refresh of the known cut for a checkpoint.
     refreshed_ms: u64,
     /// The result of `member_list_steps` before the last refresh that reached every partition. A
@@ -202,10 +205,14 @@ impl Checkpoints {
         // Every member sends its checkpoints to every other, but with a layout a write goes only to
         // its replicas. So the threshold grows with the square of the number of members.
         let regular_writes = REGULAR_AFTER_WRITES * known.members().pow(2);
+        let period_ms = self.tombstone_retention.checkpoints.period_ms;
         self.publish_if(|last, view| {
-            self.positions.newest_moment_number() > Some(last.cut_number)
-                || user_writes(&view.state) >= last.writes + regular_writes
-                || self.clock.unix_ms().abs_diff(last.attempted_ms) >= regular_ms
+            let age_ms = self.clock.unix_ms().abs_diff(last.attempted_ms);
+            // The caller pauses for one period itself.
+            let has_paused = age_ms >= last.spacing.scale(period_ms) - period_ms;
+            (has_paused && self.positions.newest_moment_number() > Some(last.cut_number))
+                || user_writes(&view.state) >= last.writes + last.spacing.scale(regular_writes)
+                || age_ms >= regular_ms
         })
         .await
     }
@@ -299,7 +306,7 @@ impl Checkpoints {
         let period_ms = self.tombstone_retention.checkpoints.period_ms;
         if last.incarnation != self.store.replica()
             || view.number <= last.cut_number
-            || self.clock.unix_ms().abs_diff(last.attempted_ms) < period_ms
+            || self.clock.unix_ms().abs_diff(last.attempted_ms) < last.spacing.scale(period_ms)
         {
             return;
         }
@@ -318,7 +325,14 @@ impl Checkpoints {
             let now_ms = self.clock.unix_ms();
             last.attempted_ms = now_ms;
             last.activity.record(&view.state, now_ms, ACTIVE_FOR_MS);
-            let members = MemberList::new(self.store.clone()).read()?.incarnations();
+            let member_list = MemberList::new(self.store.clone()).read()?;
+            let store_id = self.store.identity().store_id;
+            let leaves = || member_list.members.values().filter(|member| member.metered);
+            last.spacing = Spacing {
+                leaves: leaves().count() as u64,
+                is_leaf: leaves().any(|leaf| leaf.store_id == store_id),
+            };
+            let members = member_list.incarnations();
             let can_hash = last.knows_ended_incarnations(&self.store.snapshot(), view);
             let is_active = |replica| {
                 !can_hash || members.contains(&replica) || last.activity.includes(replica)

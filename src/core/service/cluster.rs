@@ -27,6 +27,8 @@ const PROBE_KEY: &str = "readiness";
 
 /// How often a request that waits for convergence looks whether absent members are back.
 const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
+/// The same at a leaf, which has to ask its hub.
+const LEAF_ABSENCE_PERIOD: Duration = Duration::from_secs(2);
 
 /// The members that are not known to hold the same data as this node.
 #[derive(Clone, Debug)]
@@ -74,6 +76,7 @@ impl Service {
             node: self.node_status(),
             sharding: self.router.map().as_deref().map(count_partitions),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
+            warnings: self.cluster.membership_warnings(),
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
@@ -97,7 +100,7 @@ impl Service {
         Ok(status)
     }
 
-    /// Waits until all members hold the same data as this node, at most for `wait`. With
+    /// Waits until all members have the writes that any of them has now, at most for `wait`. With
     /// `only_live`, it does not wait for members that are not alive. Fails if a partition still has
     /// too few copies then.
     pub async fn convergence(
@@ -108,6 +111,15 @@ impl Service {
     ) -> Result<Convergence, ServiceError> {
         caller.check_sees_cluster()?;
         let until = Instant::now() + wait;
+        let is_leaf = self
+            .cluster
+            .driver()
+            .is_some_and(|driver| driver.local().metered);
+        let absence_period = if is_leaf {
+            LEAF_ABSENCE_PERIOD
+        } else {
+            ABSENCE_PERIOD
+        };
         self.unless_closing(async {
             loop {
                 let mut maps = self.router.changes();
@@ -125,7 +137,7 @@ impl Service {
                 }
                 // A comparison costs bytes on every link. So the next one waits for all members.
                 loop {
-                    sleep_until(until.min(Instant::now() + ABSENCE_PERIOD)).await;
+                    sleep_until(until.min(Instant::now() + absence_period)).await;
                     if Instant::now() >= until {
                         return Ok(convergence);
                     }
@@ -186,7 +198,9 @@ impl Service {
         let forgotten = self.cluster.forget(replica).await;
         audited.record(forgotten.map_err(|error| match error {
             ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
-            ForgetError::Alive => ServiceError::conflict(None, error.to_string()),
+            ForgetError::Alive | ForgetError::Leaf => {
+                ServiceError::conflict(None, error.to_string())
+            }
             ForgetError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
         }))
     }
@@ -370,6 +384,8 @@ fn member(mut member: MemberStatus, caller: &Caller) -> Member {
         version: member.version,
         missing_features: member.features.missing().names(),
         secret_fingerprints: member.secret_fingerprints,
+        leaf: member.leaf,
+        ephemeral: member.ephemeral,
         alive: member.alive,
         condition: member
             .condition
@@ -385,6 +401,7 @@ fn member(mut member: MemberStatus, caller: &Caller) -> Member {
         missing: member.transfer.missing,
         remaining_ms: member.transfer.remaining.map(milliseconds),
         stalled: member.transfer.stalled,
+        behind_ms: member.transfer.behind.map(milliseconds),
     }
 }
 

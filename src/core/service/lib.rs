@@ -70,6 +70,7 @@ pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
 pub use fencing::checks::{check_lease, check_lease_text, read_holder};
 pub use grapevine_access as access;
+pub use grapevine_cluster::name_list;
 pub use grapevine_positions::{
     ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,
 };

@@ -30,7 +30,7 @@ impl NodeNames {
 
     /// Reads the members that this node knows now.
     pub async fn read(service: &Service) -> Result<Self, ServiceError> {
-        let members = service.cluster().members().await.into_iter();
+        let members = service.cluster().known_members().await.into_iter();
         let mut current: BTreeMap<_, _> = members
             .map(|member| (member.replica, member.name))
             .collect();

@@ -22,6 +22,7 @@ impl Service {
         draft: TokenDraft,
     ) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
+        self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let now_ms = self.now_ms();
         let draft = grant_draft(draft, now_ms)?;
@@ -33,7 +34,7 @@ impl Service {
     /// needs a token.
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
-        self.require_cluster()?;
+        self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let creating = self.grants.create_first(self.now_ms());
         audit_creation(caller, CREATE, creating).await
@@ -47,6 +48,7 @@ impl Service {
         body: RevokeAllBody,
     ) -> Result<NewToken, ServiceError> {
         caller.require(Role::Admin)?;
+        self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let keep: Option<_> = body.keep.iter().map(|id| GrantId::parse(id)).collect();
         let detail = "keep must be a list of token ids, as the list of tokens shows them";
@@ -54,6 +56,21 @@ impl Service {
         let grants = self.grants_for(caller);
         let revoking = grants.revoke_all(keep, self.now_ms());
         audit_creation(caller, "tokens revoke-all", revoking).await
+    }
+
+    /// Refuses to create a token that another cluster would accept later (invariant 31).
+    async fn check_token_creation(&self) -> Result<(), ServiceError> {
+        self.require_cluster()?;
+        // Up to 0.3.0, a node that ran without seeds founded a cluster at once.
+        if !self.grants.has_tokens()?
+            && let Some(seed) = self.cluster.unjoined_seed().await
+        {
+            return Err(ServiceError::Unavailable(format!(
+                "this node has not joined its seed {seed}, whose cluster would accept the token; \
+                 connect it, or start it with --new-cluster"
+            )));
+        }
+        Ok(())
     }
 
     /// Makes a suspended access token valid again. With `rights`, it must have exactly these.

@@ -117,8 +117,11 @@ impl Store {
             alarm: alarm.clone(),
         };
         let (Files { wal, data }, RecoveredState { live, base }) = opener.start()?;
+        if opener.options.renew_id {
+            data.renew_id()?;
+        }
         let identity = Identity {
-            store_id: data.store_id()?,
+            store_id: data.current_id()?,
             boots: data.count_boot()?,
         };
         let publication = Arc::new(Publication::new(live, limits));
@@ -130,6 +133,7 @@ impl Store {
             publication: publication.clone(),
             clock: clock.clone(),
             opener,
+            files_id: wal.store_id(),
             storage: Storage::Open(OpenStorage::new(wal, flusher)),
             incarnation: Incarnation::new(identity.store_id),
             store_id: identity.store_id,

@@ -39,6 +39,8 @@ pub struct StoreOptions {
     /// Whether a start compacts `data.redb` when more than half of it is free. Compaction copies
     /// all data, and the node serves nothing until it is done. Default false.
     pub compact_at_start: bool,
+    /// Gives the store a new id for good, because a copy of it has the same. Default false.
+    pub renew_id: bool,
     /// The limits of the history of contacts. Default 20 versions of each contact, 30 days.
     pub history: HistoryLimits,
 }
@@ -59,6 +61,7 @@ impl StoreOptions {
             idle_apply_bytes: 1024 * 1024,
             reopen_period_ms: 1_000,
             compact_at_start: false,
+            renew_id: false,
             history: HistoryLimits::default(),
         }
     }
@@ -83,10 +86,10 @@ pub(super) struct BatchLimits {
     pub(super) idle_apply_bytes: usize,
 }
 
-/// The identity of a store. It does not change as long as its directory exists.
+/// The identity of a store. It does not change while the store is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Created with the directory.
+    /// Created with the directory, or by [`StoreOptions::renew_id`].
     pub store_id: Uuid,
     /// The number of times that the store was opened, including this one.
     pub boots: u64,

@@ -113,6 +113,13 @@ impl State {
         ClusterMark::read(&self.partition(PartitionId::member_list()).vector)
     }
 
+    /// Returns true if the node has only run without seeds, and has never met another node.
+    #[must_use]
+    pub fn is_standalone(&self) -> bool {
+        let tokens = ClusterMark::read(&self.partition(PartitionId::tokens()).vector);
+        self.cluster_mark() == ClusterMark::Missing && tokens == ClusterMark::New
+    }
+
     /// Returns true if this node knows the members and the access tokens of its cluster
     /// (invariant 31). On a running node, that never becomes false again.
     #[must_use]

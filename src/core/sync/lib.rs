@@ -15,6 +15,6 @@ pub use messages::{
     Channel, CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints,
     LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,
 };
-pub use report::{CompactCut, MAX_REPORTED, Report};
+pub use report::{CompactCut, MAX_REPORTED, Report, ReportKind, StableCut};
 pub use shard_report::{ShardReport, ShardStatus};
 pub use versions::{PROTOCOL_VERSION, VersionRange};

@@ -16,7 +16,7 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::Report;
+use crate::{Report, StableCut};
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
@@ -49,6 +49,8 @@ pub struct PeerInfo {
     pub peer: String,
     /// True if it pays for every byte. It keeps one connection, which it has opened.
     pub metered: bool,
+    /// True if it leaves its cluster when it stops.
+    pub ephemeral: bool,
     /// Its wall clock (milliseconds since 1970-01-01T00:00:00Z).
     pub unix_ms: u64,
     /// Its hybrid logical clock.
@@ -56,6 +58,12 @@ pub struct PeerInfo {
 }
 
 impl PeerInfo {
+    /// Returns true if it counts in the majorities of other nodes.
+    #[must_use]
+    pub const fn is_voting_hub(&self) -> bool {
+        !self.metered && !self.ephemeral
+    }
+
     /// Returns the address at which it accepts connections. A metered node accepts none, and
     /// another node may have the same private address.
     #[must_use]
@@ -289,7 +297,7 @@ pub enum Message {
     },
     /// Introduces the sender of a connection for calls. It takes the place of [`Self::Hello`].
     CallHello(PeerInfo, Channel),
-    /// A request or a response. It comes only on a connection for calls.
+    /// A request or a response. It comes on a connection for calls, or on the link of a leaf.
     Call {
         /// The message, encoded.
         message: Bytes,
@@ -321,6 +329,17 @@ pub enum Message {
     },
     /// The condition of the sender. It follows [`Self::Hello`], and each change.
     Condition(Condition),
+    /// The report of a hub for one of its leaves.
+    HubReport {
+        /// A report of the kind [`ForLeaf`](crate::ReportKind::ForLeaf).
+        report: Box<Report>,
+        /// The writes that the hub had found causally stable before it made the report.
+        stable: Option<StableCut>,
+    },
+    /// The leaf could not decode the stable writes in a [`Self::HubReport`].
+    StableUnknown,
+    /// Why the sender refuses the receiver. It follows [`Self::Hello`], and ends the connection.
+    Refused(String),
 }
 
 /// The subject of the calls on a connection.

@@ -4,6 +4,8 @@
 //! replaces the older one. The two are never joined, because the result may describe a state that
 //! never existed.
 
+mod difference;
+
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Seq};
@@ -13,11 +15,57 @@ use uuid::Uuid;
 
 use crate::{
     ShardReport,
-    engine::{KnownVector, View},
+    engine::{BlockCause, KnownVector, View},
 };
 
 /// Maximum number of incarnations in each list of a report.
-pub const MAX_REPORTED: usize = 1_024;
+pub const MAX_REPORTED: usize = 4_096;
+
+/// Maximum number of entries that a short report names because they have changed.
+pub(crate) const MAX_CHANGED_ENTRIES: usize = 4_096;
+
+/// Maximum number of blocking members that a hub names to a leaf.
+pub(crate) const MAX_BLOCKERS: usize = 4;
+
+/// The purpose of a report, which decides the entries that its cut names. Bundles contain the
+/// first three, so the order must stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReportKind {
+    /// It names all entries of all members.
+    Full,
+    /// The same, made for a bundle.
+    Exported,
+    /// A short report of a leaf.
+    FromLeaf,
+    /// A short report of a hub, for one of its leaves. It is never relayed.
+    ForLeaf,
+}
+
+impl ReportKind {
+    /// Returns true if the report has at most one link. It names all entries of both ends of that
+    /// link, and of other replicas only the entries that have just changed.
+    pub(crate) const fn is_short(self) -> bool {
+        matches!(self, Self::FromLeaf | Self::ForLeaf)
+    }
+}
+
+/// The writes that a hub has found causally stable.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StableCut {
+    /// The difference from the last stable cut on this link, or from the report that it comes with.
+    /// Nothing may be collected in its open partitions.
+    pub cut: CompactCut,
+    /// The hash of the vector of the member list that the hub used.
+    pub member_list: u128,
+    /// Some of the members that block garbage collection.
+    pub blockers: Vec<(ReplicaId, BlockCause)>,
+}
+
+impl StableCut {
+    pub(crate) fn is_valid(&self) -> bool {
+        self.cut.is_sorted() && self.blockers.len() <= MAX_BLOCKERS
+    }
+}
 
 /// A report of one incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +84,8 @@ pub struct Report {
     /// True if the origin refused data from every store that its member list showed as evicted, and
     /// had stored all that it had accepted from them before.
     pub settled: bool,
-    /// True if it was made for a bundle.
-    pub exported: bool,
+    /// Says how to read `cut`.
+    pub kind: ReportKind,
     /// True if the origin had open partitions and was pulling. Its peers wait until it can claim the
     /// cells, because they would have to fetch them again after that.
     pub catching_up: bool,
@@ -56,24 +104,56 @@ impl Report {
     /// writes may differ at the receiver.
     #[must_use]
     pub fn new(
-        (origin, store): (ReplicaId, Uuid),
+        ids: (ReplicaId, Uuid),
         serial: u64,
         view: &dyn View,
         members: &BTreeSet<ReplicaId>,
+    ) -> Self {
+        Self::with_cut(
+            ids,
+            serial,
+            view,
+            ReportKind::Full,
+            CompactCut::new(view, members),
+        )
+    }
+
+    pub(crate) fn with_cut(
+        (origin, store): (ReplicaId, Uuid),
+        serial: u64,
+        view: &dyn View,
+        kind: ReportKind,
+        cut: CompactCut,
     ) -> Self {
         Self {
             origin,
             store,
             serial,
             root: view.root(),
-            cut: CompactCut::new(view, members),
+            cut,
             settled: false,
-            exported: false,
+            kind,
             catching_up: false,
             links: Vec::new(),
             poll: None,
             polls_seen: Vec::new(),
             shards: ShardReport::new(view),
+        }
+    }
+
+    /// Gives a short report its link. `vectors` are those of its origin.
+    pub(crate) fn with_link(mut self, peer: ReplicaId, vectors: &[KnownVector]) -> Self {
+        self.links = vec![peer];
+        self.cut.name_all(peer, vectors);
+        self
+    }
+
+    /// Turns a short report with these `vectors` into a full one that names `replicas`.
+    pub(crate) fn expand(&mut self, vectors: &[KnownVector], replicas: &BTreeSet<ReplicaId>) {
+        self.kind = ReportKind::Full;
+        self.cut.named.clear();
+        for replica in replicas.iter().take(MAX_REPORTED) {
+            self.cut.name_all(*replica, vectors);
         }
     }
 
@@ -83,12 +163,18 @@ impl Report {
         fn is_list<T, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> bool {
             list.len() <= MAX_REPORTED && list.is_sorted_by(|one, next| key(one) < key(next))
         }
-        let CompactCut { named, open, .. } = &self.cut;
+        let has_valid_size = if self.kind.is_short() {
+            self.links.len() <= 1
+                && self.shards.is_none()
+                && self.cut.named.len() <= MAX_CHANGED_ENTRIES + 2
+                && self.cut.named_entries() <= MAX_CHANGED_ENTRIES + 2 * PARTITIONS
+        } else {
+            self.cut.named.len() <= MAX_REPORTED
+        };
         is_list(&self.links, |peer| *peer)
             && is_list(&self.polls_seen, |poll| poll.0)
-            && is_list(open, |partition| *partition)
-            && is_list(named, |writer| writer.0)
-            && (named.iter()).all(|(_, writes)| is_list(writes, |write| write.0))
+            && has_valid_size
+            && self.cut.is_sorted()
             && self.shards.as_ref().is_none_or(ShardReport::is_valid)
     }
 
@@ -110,7 +196,7 @@ impl Report {
                 .all(|(id, theirs)| theirs.vector_hash == view.summary(id).vector_hash)
     }
 
-    /// Returns the vector of each partition. Returns `None` if the origin and this node have
+    /// Returns the vectors of a full report. Returns `None` if the origin and this node have
     /// different writes of an incarnation that is not named. The origin is assumed to have no writes of
     /// `unknown`, which are not named either.
     pub(crate) fn decode(
@@ -119,6 +205,10 @@ impl Report {
         unknown: &[ReplicaId],
     ) -> Option<Vec<KnownVector>> {
         let Some(shards) = &self.shards else {
+            if self.cut.equals(view) {
+                let states = PartitionId::all().map(|id| view.partition(id));
+                return Some(states.map(KnownVector::Ours).collect());
+            }
             let vectors = self.cut.decode(view, unknown, PartitionSet::ALL);
             let hashes = vectors.iter().map(KnownVector::hash);
             return (hash(hashes) == self.cut.hash).then_some(vectors);
@@ -152,8 +242,13 @@ impl CompactCut {
     fn new(view: &dyn View, members: &BTreeSet<ReplicaId>) -> Self {
         let states: Vec<_> = PartitionId::all().map(|id| view.partition(id)).collect();
         let partitions = || PartitionId::all().zip(&states);
+        let used: Vec<_> = partitions()
+            .filter(|(_, state)| !state.vector.is_empty())
+            .collect();
         let entries = |replica: &ReplicaId| {
-            let entries = partitions().map(|(id, state)| (id, state.vector.get(*replica)));
+            let entries = used
+                .iter()
+                .map(|(id, state)| (*id, state.vector.get(*replica)));
             let written = entries.filter(|(_, seq)| *seq > Seq::ZERO);
             (*replica, written.collect())
         };
@@ -165,6 +260,14 @@ impl CompactCut {
             writes: writes.fold(0, u64::saturating_add),
             hash: hash(states.iter().map(|state| state.vector_hash)),
         }
+    }
+
+    /// Returns true if all lists are sorted, without duplicates.
+    fn is_sorted(&self) -> bool {
+        let mut entries = self.named.iter().map(|(_, entries)| entries);
+        self.open.is_sorted_by(|one, next| one < next)
+            && self.named.is_sorted_by(|one, next| one.0 < next.0)
+            && entries.all(|entries| entries.is_sorted_by(|one, next| one.0 < next.0))
     }
 
     /// Names these replicas too, with their entries in `known`. This changes only the encoding: the
@@ -200,7 +303,7 @@ impl CompactCut {
     }
 
     /// Returns true if the local store has exactly these writes.
-    fn equals(&self, view: &dyn View) -> bool {
+    pub(crate) fn equals(&self, view: &dyn View) -> bool {
         self.hash == hash(PartitionId::all().map(|id| view.summary(id).vector_hash))
     }
 
@@ -219,11 +322,16 @@ impl CompactCut {
                     .map(|replica| (*replica, [].iter().peekable())),
             )
             .collect();
+        let entries = self.named.iter().flat_map(|(_, entries)| entries);
+        let used: PartitionSet = entries.map(|(id, _)| *id).collect();
         let decode = |id| {
             if !partitions.contains(id) {
                 return KnownVector::Unshared;
             }
             let ours = view.partition(id);
+            if ours.vector.is_empty() && !used.contains(id) {
+                return KnownVector::Ours(ours);
+            }
             let entries = named.iter_mut().map(|(replica, entries)| {
                 while entries.next_if(|entry| entry.0 < id).is_some() {}
                 let entry = entries.next_if(|entry| entry.0 == id);

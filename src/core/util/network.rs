@@ -1,8 +1,14 @@
-//! Groups addresses for limits: all addresses that one network customer can use count as one.
+//! Classifies addresses. For limits, all addresses that one network customer can use count as one.
 //!
 //! One IPv6 customer can use 2⁶⁴ addresses, so a limit on single addresses would not stop anybody.
 
 use std::net::{IpAddr, Ipv6Addr};
+
+/// Returns true if the address of a peer is a URL, and false if it is `host:port`.
+#[must_use]
+pub fn is_url(address: &str) -> bool {
+    address.starts_with("https://") || address.starts_with("http://")
+}
 
 /// Returns the IPv4 address, or the first 64 bits of the IPv6 address.
 #[must_use]

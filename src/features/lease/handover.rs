@@ -304,6 +304,10 @@ impl Handover<'_> {
         released: Option<&str>,
     ) -> Result<(), ServiceError> {
         let store = self.service.store();
+        // A leaf would have to ask its hub for the members.
+        if !self.lacks(&session) {
+            return Ok(());
+        }
         let connected = self.leasing.connected().await;
         let mut unconnected = self.service.cluster().members().await;
         unconnected.retain(|member| {

@@ -33,9 +33,13 @@ impl EvictedMembers {
         let replicas = list.vector.iter().map(|(replica, _)| replica);
         let ended = replicas
             .filter(|replica| Some(*replica) <= youngest && !list.members.contains_key(replica));
-        let latest = list.evictions.iter().map(|eviction| eviction.mark).max();
-        Ok(latest.map(|mark| Self {
-            since: Timestamp::from_u64(mark),
+        let latest = list
+            .evictions
+            .iter()
+            .map(|eviction| eviction.id().time())
+            .max();
+        Ok(latest.map(|since| Self {
+            since,
             writers: ended.map(Origin::from).collect(),
         }))
     }

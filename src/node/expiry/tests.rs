@@ -74,6 +74,7 @@ impl Fixture {
             http: String::new(),
             peer: String::new(),
             metered: false,
+            ephemeral: false,
             zone: String::new(),
             weight: 1,
             store_id: [1_u8; 16].to_vec().try_into().expect("16 bytes"),

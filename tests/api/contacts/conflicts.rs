@@ -88,6 +88,8 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
             version: String::new(),
             features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
+            leaf: false,
+            ephemeral: false,
             alive: false,
             agrees: false,
             lag: None,

@@ -73,6 +73,8 @@ fn count_as_alive(node: &Site, member: &Site) {
         version: String::new(),
         features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
+        leaf: false,
+        ephemeral: false,
         alive: true,
         agrees: false,
         lag: None,

@@ -107,5 +107,9 @@ async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why()
         other => Err(other),
     })
     .await;
+    let refused = home.cluster().refused().remove(0);
+    assert_eq!([refused.name, refused.address], ["ship", "127.0.0.1"]);
+    assert_eq!(ship.cluster().refused()[0].name, "home");
+    assert_eq!(home.cluster().members().await.len(), 1);
     close(vec![ship, home]).await;
 }

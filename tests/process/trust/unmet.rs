@@ -177,3 +177,83 @@ async fn a_node_meets_its_cluster_by_the_bundle_of_a_node_that_has_met_it() {
             .contains(UNMET)
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_ran_alone_waits_for_the_seeds_that_it_gets_later() {
+    let operator = Operator::new(SECRET);
+    let home = operator.start("home", SECRET, &[]);
+    operator.text(&home, "", "token bootstrap --out admin.token");
+    let home = home.terminate();
+    let shop = operator.start("shop", SECRET, &[]);
+    operator.text(&shop, "", "kv put early x");
+    let mut start = NodeProcess::start(shop.kill_nine()).kill_nine();
+    start.seeds = vec![home.peer.clone()];
+    let shop = NodeProcess::start(start);
+    until_unmet(&shop, &home.peer).await;
+    assert_claims_nothing(&operator, &shop).await;
+
+    let home = NodeProcess::start(home);
+    operator.text(&home, "admin.token", "cluster wait --members 2");
+    assert_eq!(put(&shop, "1").await, 401);
+    assert_eq!(
+        operator.text(&home, "admin.token", "kv get early").trim(),
+        "x"
+    );
+
+    // A founder that has had a member needs no seed.
+    let seeds = vec![shop.kill_nine().peer];
+    let home = NodeProcess::start(Start {
+        seeds,
+        ..home.kill_nine()
+    });
+    assert!(
+        !operator
+            .text(&home, "admin.token", "cluster status")
+            .contains(UNMET)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_first_hub_brings_the_tokens_that_it_made_alone_into_a_cluster() {
+    let operator = Operator::new(SECRET);
+    let [mut first, mut shop] = ["first", "shop"].map(|name| {
+        let node = operator.start(name, SECRET, &[]);
+        operator.text(&node, "", &format!("token bootstrap --out {name}.token"));
+        node.kill_nine()
+    });
+    let mut second = operator.node("second", SECRET, &[]);
+    let seeds = vec![first.peer.clone(), second.peer.clone()];
+    for start in [&mut first, &mut second, &mut shop] {
+        start.seeds.clone_from(&seeds);
+    }
+    let hubs = [first, second].map(NodeProcess::start);
+    // A service manager tries again.
+    for _ in 0..2 {
+        let Err(log) = NodeProcess::try_start(shop.clone()) else {
+            panic!("the shop has started");
+        };
+        assert!(log.contains("tokens before it had seeds"), "{log}");
+    }
+    for hub in &hubs {
+        until_ready(hub).await;
+        assert_eq!(put(hub, "1").await, 401);
+        assert!(operator.is_accepted(hub, "first.token").await);
+        assert!(!operator.is_accepted(hub, "shop.token").await);
+    }
+    shop.seeds.clear();
+    let shop = NodeProcess::start(shop);
+    assert!(operator.is_accepted(&shop, "shop.token").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_founder_with_a_silent_seed_hands_out_no_first_token() {
+    let operator = Operator::new(SECRET);
+    let mut start = operator.node("shop", SECRET, &[]);
+    start.more.push("--new-cluster".into());
+    let mut start = NodeProcess::start(start).kill_nine();
+    start.more.pop();
+    start.seeds = vec![operator.node("home", SECRET, &[]).peer];
+    let shop = NodeProcess::start(start);
+    let refused = operator.run_on(&shop, "", "token bootstrap --out admin.token");
+    assert_refused(&refused, "has not joined its seed");
+}

@@ -27,6 +27,7 @@ fn world(seed: u64) -> World {
     settings.nodes = settings.nodes.min(5);
     // Replicas must reach each other. Offline clients read through a coordinator.
     settings.missing_links.clear();
+    settings.leaves.clear();
     settings.offline_clients = 0;
     let written = (0..1_000).map(|_| tagged(client::draw(&mut rng).0).partition());
     settings.partitions = written.collect::<PartitionSet>();

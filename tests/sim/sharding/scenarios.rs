@@ -39,6 +39,15 @@ fn world(fault: Option<Fault>) -> World {
     world
 }
 
+/// Returns three nodes with a layout, of which node 0 lacks the partition of the value.
+pub(crate) fn world_with_a_gateway() -> World {
+    let mut world = world(None);
+    world.assign(0, &[1, 2]);
+    world.run_long();
+    assert_eq!(world.replica_numbers(), [1, 2]);
+    world
+}
+
 fn is_page(packet: &Packet, to: usize, of: PartitionId) -> bool {
     packet.to == to && matches!(packet.message, Message::Delta { id, .. } if id.partition == of)
 }

@@ -201,13 +201,28 @@ impl CallClient {
     }
 
     async fn dial(&self, node: Callee<'_>) -> Result<Arc<PeerConnection>, CallError> {
-        let address = self.address(node)?;
+        let peer = self.address(node)?;
+        let mut result = Err(CallError::NotRun("it has no address".to_owned()));
+        for address in self.0.driver.call_addresses(node.store, &peer) {
+            result = self.dial_at(&address, node).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn dial_at(
+        &self,
+        address: &str,
+        node: Callee<'_>,
+    ) -> Result<Arc<PeerConnection>, CallError> {
         let within = if self.is_metered() {
             METERED_DIAL_TIMEOUT
         } else {
             DIAL_TIMEOUT
         };
-        let dialing = self.0.driver.dial_for_calls(&address, self.0.channel);
+        let dialing = self.0.driver.dial_for_calls(address, self.0.channel);
         let dialed = timeout(within, dialing).await;
         let dialed =
             dialed.map_err(|_| CallError::NotRun("connecting took too long".to_owned()))?;

@@ -2,30 +2,23 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::Semaphore, time::sleep};
+use tokio::time::sleep;
 
 use super::{handshake_limit::counted_as, session, shared::Shared};
 use crate::transport::{Listener, Role};
 
-/// Maximum number of accepted connections that are open.
-pub const MAX_LINKS: usize = 1_024;
-
 /// The pause after a failed accept, for example because the process has too many open files.
 const PAUSED_AFTER_ERROR: Duration = Duration::from_millis(100);
 
-/// Accepts connections until the driver stops.
+/// Accepts connections until the driver stops. The handshake limits their number.
 pub(super) async fn run(shared: Arc<Shared>, mut listener: impl Listener) {
-    let permits = Arc::new(Semaphore::new(MAX_LINKS));
     loop {
         let accepted = tokio::select! {
             () = shared.stopping.cancelled() => return,
-            accepted = async {
-                let permit = Arc::clone(&permits).acquire_owned().await;
-                (permit, listener.accept().await)
-            } => accepted,
+            accepted = listener.accept() => accepted,
         };
         match accepted {
-            (Ok(permit), Ok(connection)) => {
+            Ok(connection) => {
                 let host = counted_as(&connection.remote);
                 let members = Arc::clone(&shared.addresses.borrow());
                 let is_of_member = members.iter().any(|member| counted_as(member) == host);
@@ -34,14 +27,12 @@ pub(super) async fn run(shared: Arc<Shared>, mut listener: impl Listener) {
                 let shared = Arc::clone(&shared);
                 tasks.spawn(async move {
                     session::run(&shared, connection, Role::Accepted, Some(waiting)).await;
-                    drop(permit);
                 });
             }
-            (_, Err(error)) => {
+            Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection");
                 sleep(PAUSED_AFTER_ERROR).await;
             }
-            (Err(_closed), Ok(_)) => return,
         }
     }
 }

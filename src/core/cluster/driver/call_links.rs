@@ -14,17 +14,55 @@
 use std::time::Duration;
 
 use grapevine_secret::Fingerprint;
-use grapevine_sync::Channel;
-use tokio::time::sleep;
+use grapevine_sync::{Channel, engine::Refusal};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
 
-use super::{handshake::Handshake, shared::Shared};
-use crate::transport::LinkSender;
+use super::{
+    handshake::{Handshake, HandshakeError, Purpose, establish},
+    hub_choice::addresses_of_hub,
+    shared::Shared,
+};
+use crate::transport::{LinkSender, Role};
 
 /// Maximum number of accepted connections of one channel that wait to be taken.
 pub(super) const MAX_CALL_LINKS_WAITING: usize = 64;
 
 /// The time between two checks that the secret of a connection is still accepted.
 const SECRET_CHECK_PERIOD: Duration = Duration::from_millis(500);
+
+/// Returns the addresses at which to call the node with this store and peer address, in order.
+pub(super) fn addresses(shared: &Shared, store: Uuid, peer: &str) -> Vec<String> {
+    let uplink = shared.uplink.load();
+    let uplink = uplink
+        .as_deref()
+        .map(|uplink| (uplink.store, uplink.address.as_str()));
+    addresses_of_hub(store, peer, &shared.addresses.borrow().seeds, uplink)
+}
+
+/// Opens a connection. Returns `None` if the address leads to this node itself.
+pub(super) async fn dial(
+    shared: &Shared,
+    address: &str,
+    channel: Channel,
+) -> Result<Option<Handshake>, String> {
+    let mut refused = String::new();
+    // While the secrets of the cluster are being changed, the other node may not accept our
+    // first one yet.
+    for attempt in 0..2 {
+        let connecting = shared.connector.connect(address);
+        let connected = timeout(shared.config.connect_timeout, connecting).await;
+        let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
+        let connection = connected.map_err(|error| error.to_string())?;
+        let role = Role::Dialled { attempt };
+        match establish(shared, connection, role, Purpose::Calls(channel)).await {
+            Ok(handshake) => return Ok(Some(handshake)),
+            Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
+            Err(error) => refused = error.to_string(),
+        }
+    }
+    Err(refused)
+}
 
 /// Hands an accepted connection to the layer above, and returns when it has ended.
 pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Channel) {

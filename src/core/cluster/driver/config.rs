@@ -8,6 +8,9 @@ use grapevine_sync::{VersionRange, engine::EngineConfig};
 
 use crate::transport::LinkConfig;
 
+/// The default of [`DriverConfig::max_links`].
+pub const MAX_LINKS: usize = 1_024;
+
 /// How this node introduces itself to peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalPeer {
@@ -21,6 +24,8 @@ pub struct LocalPeer {
     pub peer: String,
     /// True if it pays for every byte. It keeps one connection, which it has opened.
     pub metered: bool,
+    /// True if it leaves its cluster when it stops.
+    pub ephemeral: bool,
     /// Its zone; empty for the default zone.
     pub zone: String,
     /// Its share of the data in the next layout, from 0 to 1,000.
@@ -42,11 +47,15 @@ pub struct DriverConfig {
     pub max_clock_skew_ms: u64,
     /// The engine's settings.
     pub engine: EngineConfig,
+    /// Maximum number of accepted connections that have passed the handshake.
+    pub max_links: usize,
     /// The limits of each link.
     pub link: LinkConfig,
     /// The time between two keep-alives on a link with a metered end. It is shorter than the time
     /// after which NAT routers forget a connection. Such a link ends after three silent periods.
     pub metered_keep_alive_period: Duration,
+    /// A leaf looks for a better hub at a random moment within this time after it has connected.
+    pub failback_period: Duration,
     /// The timeout for connecting.
     pub connect_timeout: Duration,
     /// The timeout for each part of the handshake: proving the secret, and introducing oneself.
@@ -69,8 +78,10 @@ impl DriverConfig {
             versions: VersionRange::SUPPORTED,
             max_clock_skew_ms,
             engine: EngineConfig::default(),
+            max_links: MAX_LINKS,
             link: LinkConfig::default(),
             metered_keep_alive_period: Duration::from_secs(30),
+            failback_period: Duration::from_secs(300),
             connect_timeout: Duration::from_secs(15),
             handshake_timeout: Duration::from_secs(30),
             min_redial_period: Duration::from_millis(100),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_util::backoff::Backoff;
+use grapevine_util::{backoff::Backoff, network::is_url};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until, timeout},
@@ -50,13 +50,22 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut addresses = shared.addresses.clone();
     let (ended_sender, mut ended) = mpsc::channel(MAX_ATTEMPTS);
     let mut up = shared.up.subscribe();
+    let mut selections = shared.selection.subscribe();
     let mut candidates = BTreeMap::new();
     loop {
         let targets = Arc::clone(&addresses.borrow_and_update());
         update_candidates(&mut candidates, &targets, &shared.config);
         let connected = Arc::clone(&up.borrow_and_update());
         let now = Instant::now();
-        for (address, number) in due(&mut candidates, &connected, now) {
+        let selection = selections.borrow_and_update().clone();
+        let is_selected = |address: &String, candidate: &Candidate| {
+            selection.as_ref().is_none_or(|selection| {
+                selection.contains(address)
+                    || (targets.seeds.contains(address)
+                        && !selection.reaches(address, candidate.known_as))
+            })
+        };
+        for (address, number) in due(&mut candidates, &connected, is_selected, now) {
             let tasks = &shared.tasks;
             let shared = Arc::clone(&shared);
             let ended = ended_sender.clone();
@@ -65,14 +74,15 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 let _stopping = ended.send((address, attempt)).await;
             });
         }
-        // An address that is due but was not dialled has a link, or waits for another attempt to
-        // end. This loop wakes when a link or an attempt ends. An address that became due since
-        // `now` is dialled at once.
+        // An address that is due but was not dialled has a link, is not selected, or waits for
+        // another attempt to end. This loop wakes when that changes. An address that became due
+        // since `now` is dialled at once.
         let later = candidates.values().map(|candidate| candidate.due);
         let next = later.filter(|due| *due > now).min();
         tokio::select! {
             () = shared.stopping.cancelled() => return,
             changed = addresses.changed() => if changed.is_err() { return },
+            changed = selections.changed() => if changed.is_err() { return },
             changed = up.changed() => if changed.is_err() { return },
             Some((address, attempt)) = ended.recv() => {
                 if let Some(candidate) = candidates.get_mut(&address) {
@@ -88,14 +98,20 @@ pub(super) async fn run(shared: Arc<Shared>) {
 pub(super) async fn attempt(shared: &Shared, address: &str, number: usize) -> SessionEnd {
     let connecting = shared.connector.connect(address);
     let connecting = timeout(shared.config.connect_timeout, connecting);
-    match shared.stopping.run_until_cancelled(connecting).await {
+    let error = match shared.stopping.run_until_cancelled(connecting).await {
         Some(Ok(Ok(connection))) => {
             let role = Role::Dialled { attempt: number };
             return session::run(shared, connection, role, None).await;
         }
-        Some(Ok(Err(error))) => tracing::debug!(address, %error, "cannot connect to a peer"),
-        Some(Err(_late)) => tracing::debug!(address, "connecting to a peer took too long"),
-        None => {}
+        Some(Ok(Err(error))) => error.to_string(),
+        Some(Err(_late)) => "connecting took too long".to_owned(),
+        None => return SessionEnd::Unreachable,
+    };
+    if is_url(address) {
+        // The cause is often a certificate or a proxy, which an operator must fix.
+        session::refuse_stranger(shared, address, &error);
+    } else {
+        tracing::debug!(address, error, "cannot connect to a peer");
     }
     SessionEnd::Unreachable
 }
@@ -130,6 +146,7 @@ fn update_candidates(
 fn due(
     candidates: &mut BTreeMap<String, Candidate>,
     connected: &UpPeers,
+    is_selected: impl Fn(&String, &Candidate) -> bool,
     now: Instant,
 ) -> Vec<(String, usize)> {
     let listening: BTreeSet<&String> = connected.values().flatten().collect();
@@ -148,6 +165,7 @@ fn due(
         .filter(|(address, candidate)| {
             !candidate.busy && candidate.due <= now && !is_linked(address, candidate)
         })
+        .filter(|(address, candidate)| is_selected(address, candidate))
         .collect();
     waiting.sort_by_key(|(_, candidate)| candidate.due);
     let room = MAX_ATTEMPTS.saturating_sub(attempts);

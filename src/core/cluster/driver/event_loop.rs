@@ -6,13 +6,13 @@
 //! or for a socket, so one slow peer cannot stop the loop.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{CommitRecord, Condition};
 use grapevine_sync::{
     Message,
@@ -28,6 +28,7 @@ use super::{
     PeerReport,
     apply::{self, PendingOp},
     conditions::DiskMonitor,
+    overlay::Overlay,
     peers::Peers,
     serve::{self, PageRequest},
     shards::ShardMapSource,
@@ -39,6 +40,9 @@ use crate::transport::Frame;
 
 /// The time between two tick events for the engine.
 const TICK_PERIOD: Duration = Duration::from_millis(50);
+
+/// The same at a leaf. Its reports are rare, and pushes do not wait for a tick.
+const LEAF_TICK_PERIOD: Duration = Duration::from_millis(200);
 
 /// The time between two ticks of an idle node: one without peers, and without events for this long.
 const IDLE_TICK_PERIOD: Duration = Duration::from_secs(2);
@@ -53,11 +57,17 @@ const MAX_RESULTS_WAITING: usize = 1_024;
 /// A request from the layers above.
 pub(super) type Control = Box<dyn FnOnce(&mut EventLoop) + Send>;
 
+/// Records, and the peers that get them.
+pub(super) type Push = (Vec<ReplicaId>, Arc<[CommitRecord]>);
+
 pub(super) struct EventLoop {
     pub(super) shared: Arc<Shared>,
     pub(super) engine: Engine,
     rng: StdRng,
     pub(super) peers: Peers,
+    pub(super) overlay: Overlay,
+    /// The time from which a link has not been needed, by its number.
+    pub(super) surplus_since: BTreeMap<u64, Instant>,
     /// The local commits, while a peer is up. Without peers, a commit need not wake this task.
     pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
     /// The queue of the task that applies the operations of peers to the store.
@@ -96,6 +106,8 @@ impl EventLoop {
             }),
             rng: StdRng::from_rng(&mut rand::rng()),
             peers: Peers::default(),
+            overlay: Overlay::default(),
+            surplus_since: BTreeMap::new(),
             commits: None,
             apply_queue: apply::start(shared, result_sender.clone()),
             backlog: VecDeque::new(),
@@ -141,7 +153,10 @@ impl EventLoop {
                     let start = Instant::now();
                     self.tick();
                     is_idle = self.is_idle();
-                    let pause = pause_after_tick(start.elapsed(), is_idle);
+                    let mut pause = pause_after_tick(start.elapsed(), is_idle);
+                    if self.shared.config.local.metered {
+                        pause = pause.max(LEAF_TICK_PERIOD);
+                    }
                     next_tick.as_mut().reset(time::Instant::now() + pause);
                 }
                 Ok(()) = phase.changed() => self.update_condition(),
@@ -185,7 +200,7 @@ impl EventLoop {
             let info = self.peers.info(status.replica);
             PeerReport {
                 info: info.cloned(),
-                clock_offset_ms: info.and_then(|info| self.shared.clocks.offset_ms(info, now)),
+                clock_offset_ms: info.and_then(|info| self.shared.clocks().offset_ms(info, now)),
                 waiting_bytes: self.peers.waiting_bytes(status.replica),
                 status,
             }
@@ -199,6 +214,7 @@ impl EventLoop {
 
     /// Wakes the tasks that wait for a peer to come or go.
     pub(super) fn peers_changed(&mut self) {
+        self.shared.hub_calls.abort();
         self.publish_conditions();
         self.shared.up.send_replace(self.peers.up());
         self.shared.changes.send_modify(|number| *number += 1);
@@ -230,22 +246,24 @@ impl EventLoop {
         let state = view.snapshot.state();
         let clock = state.clock();
         self.shard_map.update(&self.shared, &self.engine, state);
+        let mut pushes = Vec::new();
         for command in commands.drain(..) {
-            self.execute(command, clock, memory);
+            self.execute(command, &mut pushes, memory);
         }
+        self.push(&pushes, clock);
         self.commands = commands;
     }
 
-    /// Executes one command of the engine, without waiting. A push announces `clock` to the peers.
+    /// Executes one command of the engine, without waiting. A push is only added to `pushes`.
     fn execute(
         &mut self,
         command: EngineCommand,
-        clock: Timestamp,
+        pushes: &mut Vec<Push>,
         memory: Option<&MemoryPermits>,
     ) {
         match command {
             EngineCommand::Send(replica, message) => self.send(replica, &message),
-            EngineCommand::Push(replicas, records) => self.push(&replicas, clock, &records),
+            EngineCommand::Push(replicas, records) => pushes.push((replicas, records)),
             EngineCommand::Serve(replica, request) => {
                 let Some(sender) = self.peers.sender(replica).cloned() else {
                     return;

@@ -10,20 +10,20 @@ use std::{
     time::Instant,
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_store::Store;
 use grapevine_sync::{
     Channel, PeerInfo, Report,
-    engine::{Event, EvictionId, MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal},
+    engine::{
+        Barrier, BarrierStatus, Clocks, Event, EvictionId, MAX_CLOCK_AHEAD_MS, MemberListRead,
+        Refusal,
+    },
 };
 use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
-use tokio::{
-    sync::{Semaphore, mpsc, oneshot, watch},
-    time::timeout,
-};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
@@ -31,18 +31,18 @@ use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
     accept,
     accounts::TrafficStats,
-    call_links::{MAX_CALL_LINKS_WAITING, guard},
-    clocks::Clocks,
+    call_links::{self, MAX_CALL_LINKS_WAITING, guard},
     dialer,
     event_loop::{Control, EventLoop},
     guards::Guards,
-    handshake::{Handshake, HandshakeError, Purpose, establish},
+    hub_calls::{HubCalls, LeafCall},
+    overlay::Hub,
     partials::PartialPages,
+    refusals::Refusals,
     scrub,
-    session::MAX_ROOM_OF_ALL_BYTES,
+    session::{self, MAX_ROOM_OF_ALL_BYTES},
     shared::{Addresses, Shared, UpPeers},
     store_view::StoreView,
-    strangers::Strangers,
     tcp_fallback::MAX_FALLBACK_WAITING,
     uplink,
 };
@@ -50,7 +50,7 @@ use crate::{
     MemberList, RefusedStatus, ShardMap,
     entries::{entry_id, write_entry},
     mutex::lock,
-    transport::{Connector, Link, Listener, Role, TrafficTotals},
+    transport::{Connection, Connector, Link, Listener, Role, TrafficTotals},
 };
 
 /// Maximum number of messages, of all links, that wait for the event loop.
@@ -90,9 +90,10 @@ impl Driver {
         let (gossip_sender, gossip_receiver) = mpsc::channel(MAX_FALLBACK_WAITING);
         let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
-        let clocks = Clocks::new(config.max_clock_skew_ms);
+        let clocks = Clocks::new(config.max_clock_skew_ms).into();
         let shared = Arc::new(Shared {
             local: ArcSwap::from_pointee(config.local.clone()),
+            link_permits: Arc::new(Semaphore::new(config.max_links)),
             config,
             store,
             clock,
@@ -101,7 +102,7 @@ impl Driver {
             counters: Mutex::default(),
             warnings: Warnings::default(),
             clocks,
-            strangers: Strangers::default(),
+            refusals: Refusals::default(),
             handshakes: Arc::default(),
             gossip_sender,
             call_links: [lease_sender, replica_sender],
@@ -114,6 +115,7 @@ impl Driver {
             returned: watch::Sender::new(BTreeSet::new()),
             horizon: ArcSwap::default(),
             stable: watch::Sender::default(),
+            hub_calls: HubCalls::new(),
             partials: PartialPages::default(),
             last_poll: AtomicU64::new(0),
             polls: Guards::default(),
@@ -122,6 +124,9 @@ impl Driver {
             stopped: CancellationToken::new(),
             tasks: TaskTracker::new(),
             addresses: targets,
+            selection: watch::Sender::default(),
+            overlay_hubs: ArcSwap::default(),
+            uplink: ArcSwapOption::empty(),
             connector: Box::new(connector),
             changes: watch::Sender::default(),
         });
@@ -143,8 +148,33 @@ impl Driver {
         }
     }
 
+    /// Chooses the links to `hubs`, which include this node. Call it regularly, and before
+    /// [`Self::set_addresses`] gets their addresses. Without it, the driver dials every address.
+    pub async fn set_hubs(&self, hubs: BTreeMap<ReplicaId, Hub>) {
+        let (sender, done) = oneshot::channel();
+        self.submit(move |event_loop| {
+            event_loop.follow_overlay(hubs);
+            let _gave_up = sender.send(());
+        })
+        .await;
+        let _stopped = done.await;
+    }
+
+    /// Returns the reachable hubs with their stores, if the cluster is too large for a full mesh.
+    /// Most of them have no link to this node, but they take calls.
+    #[must_use]
+    pub fn overlay_hubs(&self) -> Arc<BTreeMap<ReplicaId, Uuid>> {
+        self.shared.overlay_hubs.load_full()
+    }
+
+    /// Dials all hubs for a minute. Returns false if this node does so anyway.
+    pub async fn request_full_mesh(&self) -> bool {
+        self.request(|event_loop| event_loop.overlay.request_full_mesh(Instant::now()))
+            .await
+    }
+
     /// Sets the addresses (`host:port`) at which peers may be. The driver keeps trying them until
-    /// they are removed. A metered node tries `seeds` first, in their order.
+    /// they are removed. A leaf tries `seeds` first, which can also be URLs.
     pub fn set_addresses(&self, seeds: Vec<String>, mut members: BTreeSet<String>) {
         members.retain(|member| !seeds.contains(member));
         let addresses = Addresses { seeds, members };
@@ -157,11 +187,46 @@ impl Driver {
         });
     }
 
-    /// Asks all members for new reports, until the guard is dropped. A member has answered when its
-    /// `PeerStatus::poll_seen` is at least the returned number.
+    /// Asks all members for new reports, until the guard is dropped. Returns the number of the poll,
+    /// for a [`Barrier`].
     pub fn poll(&self) -> (u64, Guard) {
         let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
         (number, self.shared.polls.enter())
+    }
+
+    /// Advances `barrier` by the newest reports. Returns `None` once the driver has stopped.
+    pub async fn check_barrier(&self, mut barrier: Barrier) -> Option<(Barrier, BarrierStatus)> {
+        let (sender, response) = oneshot::channel();
+        self.submit(move |driver| {
+            let view = StoreView::new(&driver.shared);
+            let status = driver
+                .engine
+                .check_barrier(&mut barrier, &view, driver.shared.now());
+            for peer in &status.probes {
+                driver.step(Event::Probe(*peer));
+            }
+            drop(sender.send((barrier, status)));
+        })
+        .await;
+        response.await.ok()
+    }
+
+    /// Sends a request of this leaf to its hub. Returns `None` without a link, or when the link
+    /// ends. The caller must limit the time.
+    pub async fn call_hub(&self, request: Vec<u8>) -> Option<Vec<u8>> {
+        let (sender, response) = oneshot::channel();
+        self.submit(move |driver| {
+            if let Some(link) = driver.peers.links().next() {
+                driver.shared.hub_calls.send(&link.sender, request, sender);
+            }
+        })
+        .await;
+        response.await.ok()
+    }
+
+    /// Returns the next request of a leaf. Cancel safe.
+    pub async fn accept_leaf_call(&self) -> LeafCall {
+        self.shared.hub_calls.accept().await
     }
 
     /// Returns a new report of this node and the newest ones of the other members, for a bundle.
@@ -332,16 +397,13 @@ impl Driver {
     /// at most [`MAX_REFUSED`](super::MAX_REFUSED) of each.
     #[must_use]
     pub fn refused(&self) -> Vec<RefusedStatus> {
-        let now = self.shared.now();
-        let mut refused = self.shared.clocks.refused(now);
-        refused.extend(self.shared.strangers.recent(now));
-        refused
+        self.shared.refusals.recent(self.shared.now())
     }
 
     /// Returns why this node should accept no writes now, if its own clock is wrong.
     #[must_use]
     pub fn clock_fault(&self) -> Option<String> {
-        self.shared.clocks.fault(self.shared.now())
+        self.shared.clocks().fault(self.shared.now())
     }
 
     /// Returns why peers refuse this node although its clock is right: no peer is up, and the store
@@ -352,7 +414,7 @@ impl Driver {
         let stored = self.shared.store.snapshot().state().clock();
         let ahead_ms = stored.unix_ms().saturating_sub(now.unix_ms);
         let alone = self.shared.up.borrow().is_empty();
-        (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks.are_known(now)).then(|| {
+        (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks().are_known(now)).then(|| {
             format!(
                 "peers refuse this node: its data has timestamps {ahead_ms} ms ahead of its clock, written while the clock was wrong; \
                  stop the node and run `grapevine repair-clock`"
@@ -427,7 +489,7 @@ impl Driver {
         address: &str,
         channel: Channel,
     ) -> Result<(PeerInfo, Link), String> {
-        let handshake = self.dial(address, channel).await?;
+        let handshake = call_links::dial(&self.shared, address, channel).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
         let shared = Arc::clone(&self.shared);
         let sealed_with = handshake.sealed_with;
@@ -439,32 +501,26 @@ impl Driver {
 
     /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
     pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
-        let handshake = self.dial(address, Channel::Replicas).await?;
+        let handshake = call_links::dial(&self.shared, address, Channel::Replicas).await?;
         Ok(handshake.map(|handshake| {
             handshake.link.sender.finish();
             handshake.theirs.replica
         }))
     }
 
-    /// Returns `None` if the address leads to this node itself.
-    async fn dial(&self, address: &str, channel: Channel) -> Result<Option<Handshake>, String> {
+    /// Returns the addresses at which to call the node with this store and peer address, in order.
+    pub(crate) fn call_addresses(&self, store: Uuid, peer: &str) -> Vec<String> {
+        call_links::addresses(&self.shared, store, peer)
+    }
+
+    /// Serves a connection that came through the HTTP port, within the limits of the peer port.
+    /// Returns when it has ended.
+    pub async fn serve_tunnel(&self, connection: Connection) {
         let shared = &self.shared;
-        let mut refused = String::new();
-        // While the secrets of the cluster are being changed, the other node may not accept our
-        // first one yet.
-        for attempt in 0..2 {
-            let connecting = shared.connector.connect(address);
-            let connected = timeout(shared.config.connect_timeout, connecting).await;
-            let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
-            let connection = connected.map_err(|error| error.to_string())?;
-            let role = Role::Dialled { attempt };
-            match establish(shared, connection, role, Purpose::Calls(channel)).await {
-                Ok(handshake) => return Ok(Some(handshake)),
-                Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
-                Err(error) => refused = error.to_string(),
-            }
-        }
-        Err(refused)
+        // A proxy on the host of a member must not lend the permits of members to strangers.
+        let waiting = shared.handshakes.enter(&connection.remote, false);
+        let session = session::run(shared, connection, Role::Accepted, Some(waiting));
+        shared.tasks.track_future(Box::pin(session)).await;
     }
 }
 

@@ -10,9 +10,9 @@ use grapevine_sync::{
     Channel, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
-use tokio::time::timeout;
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
-use super::{clocks::base_ms, shared::Shared};
+use super::{refusals::host, shared::Shared};
 use crate::transport::{
     AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
 };
@@ -52,6 +52,8 @@ pub(super) struct Handshake {
     pub(super) base_ms: i64,
     pub(super) sealed_with: Option<Fingerprint>,
     pub(super) link: Link,
+    /// An accepted connection holds this until it ends.
+    pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Handshake {
@@ -109,24 +111,55 @@ pub(super) async fn establish(
         unix_ms: now.unix_ms,
         ..local_hello
     };
-    if let Err(refusal) = check(shared, &ours, &theirs, purpose, now) {
-        // The link ends after our introduction is sent, because that tells the peer the reason.
-        link.sender.finish();
-        let _already_refused = linger(&mut link.receiver).await;
-        return Err(refusal.into());
-    }
+    let checked = check(shared, &ours, &theirs, purpose, now);
+    let permit = match checked.and_then(|()| acquire_permit(shared, role)) {
+        Ok(permit) => permit,
+        Err(refusal) => {
+            if purpose == Purpose::Data {
+                record_refusal(
+                    shared,
+                    &theirs,
+                    visible_address(&link.remote, role),
+                    &refusal,
+                );
+                // The peer may have other limits, so our introduction does not tell it the reason.
+                link.sender
+                    .send_control(Frame::encode(&Message::Refused(refusal.to_string()))?);
+                // Its first messages must not end the link before it has read that.
+                link.receiver.trust();
+            }
+            link.sender.finish();
+            let _already_refused = linger(&mut link.receiver).await;
+            return Err(refusal.into());
+        }
+    };
     shared.accounts.name(&traffic, &theirs.name);
     Ok(Handshake {
         ours,
         theirs,
         purpose,
-        base_ms: base_ms(now),
+        base_ms: now.base_ms(),
         sealed_with,
         link,
+        permit,
     })
 }
 
-/// Checks the introduction of a peer. On a connection for data, it also records the result.
+/// Returns the address under which a refused connection with `remote` is shown.
+pub(super) fn visible_address(remote: &str, role: Role) -> &str {
+    match role {
+        Role::Dialled { .. } => remote,
+        Role::Accepted => host(remote),
+    }
+}
+
+fn acquire_permit(shared: &Shared, role: Role) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+    let acquire = || Arc::clone(&shared.link_permits).try_acquire_owned();
+    let permit = (role == Role::Accepted).then(acquire).transpose();
+    permit.map_err(|_| Refusal::TooManyLinks(shared.config.max_links))
+}
+
+/// Checks the introduction of a peer. On a connection for data, it also records its clock.
 fn check(
     shared: &Shared,
     ours: &PeerInfo,
@@ -139,14 +172,18 @@ fn check(
         (Purpose::Calls(Channel::Leases), Err(refusal)) if refusal.is_about_clock() => Ok(()),
         (Purpose::Calls(_), checked) => checked,
         (Purpose::Data, checked) => {
-            shared.clocks.heard(theirs, checked.as_ref().err(), now);
-            checked.inspect_err(|refusal| log_refusal(shared, theirs, refusal))
+            shared.clocks().heard(theirs, checked.as_ref().err(), now);
+            checked?;
+            if theirs.metered && shared.store.snapshot().state().layout().is_some() {
+                return Err(Refusal::LeafWithLayout);
+            }
+            Ok(())
         }
     }
 }
 
-/// Logs a refused peer. Warnings are rate-limited for each peer and kind.
-fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
+/// Records and logs a refused peer. Warnings are rate-limited for each peer and kind.
+fn record_refusal(shared: &Shared, theirs: &PeerInfo, address: &str, refusal: &Refusal) {
     let kind = match refusal {
         Refusal::Ourselves => return,
         Refusal::TooLong(_) => {
@@ -154,19 +191,28 @@ fn log_refusal(shared: &Shared, theirs: &PeerInfo, refusal: &Refusal) {
             tracing::debug!("refused a peer: {refusal}");
             return;
         }
-        Refusal::Version { .. } if theirs.name.len() > MAX_HELLO_TEXT_BYTES => return,
+        Refusal::Version { .. }
+            if theirs.name.len().max(theirs.peer.len()) > MAX_HELLO_TEXT_BYTES =>
+        {
+            return;
+        }
         Refusal::Version { .. } => "version",
         Refusal::Cluster { .. } => "cluster",
         Refusal::WallClock { .. } => "wall clock",
         Refusal::LogicalClock { .. } => "logical clock",
+        Refusal::LeafWithLayout => "leaf",
+        Refusal::TooManyLinks(_) => "links",
     };
+    shared
+        .refusals
+        .record(Some(theirs), address, refusal.to_string(), shared.now());
     let PeerInfo { name, peer, .. } = theirs;
     if shared
         .warnings
         .is_due(&format!("refused {name} {peer}: {kind}"))
     {
         let replica = theirs.replica;
-        tracing::warn!("refused the peer {name} ({replica}, {peer}): {refusal}");
+        tracing::warn!("refused the peer {name} ({replica}, {address}): {refusal}");
     }
 }
 

@@ -5,7 +5,7 @@
 //! members have permits of their own, so strangers on other hosts cannot push members out.
 //!
 //! Invariants: at most [`MAX_HANDSHAKES`] connections from hosts of strangers wait, at most the
-//! same number from hosts of members, and at most [`MAX_HANDSHAKES_OF_ONE`] from one host.
+//! same number from hosts of members, and at most [`MAX_HANDSHAKES_OF_ONE`] of each from one host.
 
 use std::{
     collections::BTreeMap,
@@ -57,12 +57,12 @@ impl Handshakes {
             let oldest = matching.next().map(|(number, _)| *number);
             oldest.filter(|_| matching.count() + 1 >= limit)
         };
-        let replaced = oldest(&entries, MAX_HANDSHAKES_OF_ONE, &|entry| entry.host == host)
-            .or_else(|| {
-                oldest(&entries, MAX_HANDSHAKES, &|entry| {
-                    entry.is_of_member == is_of_member
-                })
-            });
+        let is_of_host = |entry: &Entry| entry.host == host && entry.is_of_member == is_of_member;
+        let replaced = oldest(&entries, MAX_HANDSHAKES_OF_ONE, &is_of_host).or_else(|| {
+            oldest(&entries, MAX_HANDSHAKES, &|entry| {
+                entry.is_of_member == is_of_member
+            })
+        });
         if let Some(entry) = replaced.and_then(|number| entries.remove(&number)) {
             entry.displaced.cancel();
         }

@@ -57,6 +57,11 @@ impl EventLoop {
         if let Message::Gossip { message } = message {
             return self.receive_gossip(replica, message);
         }
+        if let Message::Call { message } = &message
+            && let Some(link) = self.peers.sender(replica)
+        {
+            return self.shared.hub_calls.receive(replica, link, message);
+        }
         if let Message::Condition(condition) = message {
             self.peers.set_condition(replica, condition);
             return self.publish_conditions();
@@ -66,7 +71,7 @@ impl EventLoop {
         {
             sender.resume_pushes();
         }
-        let reported = matches!(message, Message::Reports(_));
+        let reported = matches!(message, Message::Reports(_) | Message::HubReport { .. });
         self.step_all([Event::Received(replica, message)], Some(memory));
         if reported {
             self.shared.changes.send_modify(|number| *number += 1);

@@ -12,8 +12,9 @@
 //! The event loop handles the events of links in `inbound`, and does its periodic work in `tick`.
 //!
 //! The layers above set the addresses to connect to, and `dialer` keeps trying them. Both sides may
-//! dial, so two links to one peer are allowed. One of them is used for sending. A metered node
-//! keeps only one link instead (`uplink`).
+//! dial, so two links to one peer are allowed. One of them is used for sending. In a large cluster,
+//! `overlay` selects a few of the addresses, and `surplus_links` closes the other links. A metered node
+//! keeps only one link instead (`uplink`), to the hub that it prefers (`hub_choice`, `failback`).
 //!
 //! Invariants: a peer is up if and only if it has passed the handshake on an open link. The engine
 //! does not hear of other peers. There are at most [`MAX_LINKS`] links. Received messages that are
@@ -21,7 +22,7 @@
 //! all.
 //!
 //! Gossip messages that are too large for a datagram pass through unread (`tcp_fallback`). With a
-//! cluster secret, a connection must prove that it has the secret before the handshake. `strangers`
+//! cluster secret, a connection must prove that it has the secret before the handshake. `refusals`
 //! lists those that failed. Connections for calls are handed to the layer above (`call_links`).
 //!
 //! This module does not know gossip, the member list, HTTP, or the meaning of messages.
@@ -30,43 +31,50 @@ mod accept;
 mod accounts;
 mod apply;
 mod call_links;
-mod clocks;
 mod conditions;
 mod config;
 mod counters;
 mod dialer;
 mod event_loop;
+mod failback;
 mod guards;
 mod handle;
 mod handshake;
 mod handshake_limit;
 mod health;
+mod hub_calls;
+mod hub_choice;
 mod inbound;
+mod overlay;
 mod partials;
 mod peers;
 mod pushes;
+mod refusals;
+mod rings;
 mod scrub;
 mod serve;
 mod session;
 mod shards;
 mod shared;
 mod store_view;
-mod strangers;
+mod surplus_links;
 mod tasks;
 mod tcp_fallback;
 mod tick;
 mod uplink;
 
-pub use accept::MAX_LINKS;
 pub use accounts::MAX_PEERS_COUNTED;
-pub use clocks::{MAX_REFUSED, RefusedStatus};
-pub use config::{DriverConfig, LocalPeer};
+pub use config::{DriverConfig, LocalPeer, MAX_LINKS};
 pub use counters::DriverTotals;
 pub use grapevine_sync::engine::MemberListRead;
 pub use guards::Guard;
 pub use handle::Driver;
 pub use handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
 pub use health::{Alarms, Health, PeerReport};
+pub use hub_calls::LeafCall;
+pub use overlay::Hub;
+pub use refusals::{MAX_REFUSED, RefusedStatus};
+pub use rings::MAX_FULL_MESH;
 pub use session::{MAX_ROOM_BYTES, MAX_ROOM_OF_ALL_BYTES};
 pub use tasks::MAX_IDS_A_STEP;
 pub use tcp_fallback::MAX_FALLBACK_BYTES;

@@ -71,7 +71,10 @@ impl Peers {
         let infos = self.0.values().map(|peer| &peer.info);
         let same =
             infos.filter(|old| new.metered && (old.store, &old.name) == (new.store, &new.name));
-        same.map(|old| old.replica).collect()
+        // Two copies of a directory must not replace each other in turn.
+        same.map(|old| old.replica)
+            .filter(|old| *old <= new.replica)
+            .collect()
     }
 
     /// Returns the links of all peers.
@@ -97,6 +100,28 @@ impl Peers {
             any = true;
         }
         any
+    }
+
+    /// Returns true if the peer has another link, which stays instead of this dialled one. If both
+    /// sides have dialled, the link of the smaller replica id stays.
+    pub(super) fn is_duplicate(&self, link: &OpenLink) -> bool {
+        self.links_of(link.id.peer).iter().any(|other| {
+            if other.is_dialled {
+                other.id.number < link.id.number
+            } else {
+                link.id.peer < link.ours
+            }
+        })
+    }
+
+    /// Ends a link after its queued frames. Later frames take the other link, if there is one.
+    pub(super) fn finish(&mut self, link: LinkId) {
+        if let Some(peer) = self.0.get_mut(&link.peer)
+            && let Some(index) = peer.links.iter().position(|open| open.id == link)
+        {
+            peer.links[index].sender.finish();
+            peer.links[index..].rotate_left(1);
+        }
     }
 
     pub(super) fn is_open(&self, link: LinkId) -> bool {

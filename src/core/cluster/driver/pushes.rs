@@ -1,17 +1,41 @@
 //! Encodes pushes, and passes them to the links.
 
+use std::collections::BTreeMap;
+
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::CommitRecord;
 
-use super::event_loop::EventLoop;
+use super::event_loop::{EventLoop, Push};
 use crate::transport::{Frame, FrameError};
 
 /// The approximate size of a frame of pushes. A larger group commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
 impl EventLoop {
+    /// Sends the pushes of one step. The engine forwards records one by one, but each peer gets them
+    /// together, because a burst of small frames would fill its queue.
+    pub(super) fn push(&self, pushes: &[Push], clock: Timestamp) {
+        if let [(replicas, records)] = pushes {
+            return self.push_records(replicas, clock, &records.iter().collect::<Vec<_>>());
+        }
+        let mut by_peer = BTreeMap::<ReplicaId, Vec<usize>>::new();
+        for (index, (replicas, _)) in pushes.iter().enumerate() {
+            for replica in replicas {
+                by_peer.entry(*replica).or_default().push(index);
+            }
+        }
+        let mut groups = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
+        for (replica, indexes) in by_peer {
+            groups.entry(indexes).or_default().push(replica);
+        }
+        for (indexes, replicas) in groups {
+            let records = indexes.iter().flat_map(|index| pushes[*index].1.iter());
+            self.push_records(&replicas, clock, &records.collect::<Vec<_>>());
+        }
+    }
+
     /// Sends records to several peers. Encodes them only once.
-    pub(super) fn push(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[CommitRecord]) {
+    fn push_records(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[&CommitRecord]) {
         let mut frames = Vec::new();
         if let Err(error) = push_frames(clock, records, &mut frames) {
             self.shared.warn(&format!("cannot send a push: {error}"));
@@ -28,7 +52,7 @@ impl EventLoop {
 /// single record.
 fn push_frames(
     clock: Timestamp,
-    records: &[CommitRecord],
+    records: &[&CommitRecord],
     frames: &mut Vec<Frame>,
 ) -> Result<(), FrameError> {
     let encoded = Frame::encode_push(clock, records);
@@ -73,7 +97,12 @@ mod tests {
     fn a_large_group_commit_is_pushed_in_small_frames_in_order() {
         let records: Vec<_> = (0..1_000).map(|seq| record(seq, 1_000)).collect();
         let mut frames = Vec::new();
-        push_frames(Timestamp::ZERO, &records, &mut frames).expect("the records fit");
+        push_frames(
+            Timestamp::ZERO,
+            &records.iter().collect::<Vec<_>>(),
+            &mut frames,
+        )
+        .expect("the records fit");
         let mut pushed = Vec::new();
         for frame in &frames {
             assert!(frame.bytes().len() <= PUSH_FRAME_BYTES);

@@ -10,18 +10,19 @@ use std::{
 };
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_sync::{Message, engine::Refusal};
+use grapevine_sync::{Message, PeerInfo, engine::Refusal};
 use tokio::sync::Semaphore;
-use uuid::Uuid;
 
 use super::{
     call_links,
-    handshake::{Handshake, HandshakeError, Purpose, establish, linger},
+    handshake::{Handshake, HandshakeError, Purpose, establish, linger, visible_address},
     handshake_limit::HandshakePermit,
-    shared::{Inbound, LinkId, OpenLink, Shared},
-    strangers::host,
+    shared::{Inbound, LinkId, OpenLink, Shared, Uplink},
 };
-use crate::transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role};
+use crate::{
+    founding::found_cluster,
+    transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role},
+};
 
 /// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame
 /// reserves the whole amount.
@@ -29,6 +30,9 @@ pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
 
 /// Maximum number of bytes of all links' received messages that are not stored yet: 256 MiB.
 pub const MAX_ROOM_OF_ALL_BYTES: usize = 256 * 1024 * 1024;
+
+/// Maximum number of characters that are shown of the reason for which a peer refuses this node.
+const MAX_REASON_CHARS: usize = 256;
 
 static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
 
@@ -59,10 +63,7 @@ pub(super) async fn run(
     waiting: Option<HandshakePermit>,
 ) -> SessionEnd {
     let remote = connection.remote.clone();
-    let address = match role {
-        Role::Dialled { .. } => &remote,
-        Role::Accepted => host(&remote),
-    };
+    let address = visible_address(&remote, role);
     let displaced = waiting.as_ref().map(|permit| permit.displaced.clone());
     let displaced = displaced.unwrap_or_default();
     let handshake = tokio::select! {
@@ -70,7 +71,7 @@ pub(super) async fn run(
         () = displaced.cancelled() => Err(HandshakeError::Displaced),
         handshake = establish(shared, connection, role, Purpose::Data) => handshake,
     };
-    let handshake = match handshake {
+    let mut handshake = match handshake {
         Ok(handshake) => handshake,
         Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
         Err(error) => {
@@ -79,18 +80,21 @@ pub(super) async fn run(
         }
     };
     drop(waiting);
+    let _permit = handshake.permit.take();
     let peer = handshake.theirs.replica;
     let since = Instant::now();
     let mut least = Duration::ZERO;
     if let Purpose::Calls(channel) = handshake.purpose {
         call_links::hand_over(shared, handshake, channel).await;
     } else {
-        // The host of an accepted connection may have other peers.
-        if role != Role::Accepted {
-            shared.strangers.forget(address);
+        if shared.store.snapshot().state().is_standalone()
+            && let Err(error) = found_cluster(&shared.store).await
+        {
+            shared.warn(&format!("cannot found the cluster: {error}"));
+            return SessionEnd::Refused;
         }
         let sealed_with = handshake.sealed_with;
-        run_data_link(shared, handshake).await;
+        run_data_link(shared, handshake, role).await;
         // A link that a change of the secret has ended was good, however short: no backoff.
         if !shared.config.keyring.accepts(sealed_with) {
             least = GOOD_AFTER;
@@ -101,7 +105,7 @@ pub(super) async fn run(
 }
 
 /// Gives a link to the event loop, and returns when it has ended.
-async fn run_data_link(shared: &Shared, handshake: Handshake) {
+async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
     let ours = handshake.ours;
     let theirs = handshake.theirs;
     let remote = handshake.link.remote;
@@ -111,8 +115,16 @@ async fn run_data_link(shared: &Shared, handshake: Handshake) {
     receiver.trust();
     if ours.metered || theirs.metered {
         let period = shared.config.metered_keep_alive_period;
+        sender.use_short_history();
         sender.set_keep_alive_period(period);
         receiver.end_after(3 * period);
+    }
+    if ours.metered {
+        shared.uplink.store(Some(Arc::new(Uplink {
+            store: theirs.store,
+            address: remote.clone(),
+            sender: sender.clone(),
+        })));
     }
     let peer = theirs.replica;
     let store = theirs.store;
@@ -124,10 +136,16 @@ async fn run_data_link(shared: &Shared, handshake: Handshake) {
         ours: ours.replica,
         base_ms: handshake.base_ms,
         sealed_with: handshake.sealed_with,
+        is_dialled: role != Role::Accepted,
         sender: sender.clone(),
     };
-    if shared.inbound.send(Inbound::Up(open, theirs)).await.is_ok() {
-        let result = forward(shared, link, store, &mut receiver).await;
+    if shared
+        .inbound
+        .send(Inbound::Up(open, theirs.clone()))
+        .await
+        .is_ok()
+    {
+        let result = forward(shared, link, &theirs, &remote, role, &mut receiver).await;
         let _stopping = shared.inbound.send(Inbound::Down(link)).await;
         if let Err(error) = result {
             if is_peer_fault(&error) {
@@ -182,17 +200,30 @@ fn log_closed(address: &str) {
 }
 
 /// Counts and logs a connection that was refused before the peer introduced itself.
-fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
+pub(super) fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
     let now = shared.now();
     shared
-        .strangers
-        .record_refusal(address, reason.to_owned(), now);
+        .refusals
+        .record(None, address, reason.to_owned(), now);
     let warning = format!("cannot sync with {address}: {reason}");
     if shared.warnings.is_due(&warning) {
         tracing::warn!("{warning}");
     } else {
         tracing::debug!("{warning}");
     }
+}
+
+/// Records and logs that a peer refuses this node.
+fn record_refusal_by(shared: &Shared, theirs: &PeerInfo, remote: &str, reason: &str) {
+    let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
+    let reason = format!("it refuses this node with the reason {reason:?}");
+    let name = &theirs.name;
+    if shared.warnings.is_due(&format!("refused by {name}")) {
+        tracing::warn!("cannot sync with {name} at {remote}: {reason}");
+    }
+    shared
+        .refusals
+        .record(Some(theirs), remote, reason, shared.now());
 }
 
 /// Returns true if the peer sent invalid data, and false if the connection failed.
@@ -209,10 +240,13 @@ fn is_peer_fault(error: &FrameError) -> bool {
 async fn forward(
     shared: &Shared,
     link: LinkId,
-    store: Uuid,
+    theirs: &PeerInfo,
+    remote: &str,
+    role: Role,
     receiver: &mut LinkReceiver,
 ) -> Result<(), FrameError> {
     let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
+    let mut is_accepted = false;
     loop {
         let arrived = tokio::select! {
             () = shared.stopped.cancelled() => return linger(receiver).await,
@@ -221,9 +255,19 @@ async fn forward(
         let Some(Received { message, bytes }) = arrived else {
             return Ok(());
         };
+        if let Message::Refused(reason) = &message {
+            record_refusal_by(shared, theirs, visible_address(remote, role), reason);
+            return Ok(());
+        }
+        if !is_accepted {
+            is_accepted = true;
+            shared.refusals.forget(theirs, remote);
+        }
         // Requests for pages follow these. The link that this one replaces has ended by now.
-        if matches!(message, Message::Summaries { .. } | Message::Reports(_))
-            && let Some(partial) = shared.partials.take(store)
+        if matches!(
+            message,
+            Message::Summaries { .. } | Message::Reports(_) | Message::HubReport { .. }
+        ) && let Some(partial) = shared.partials.take(theirs.store)
         {
             receiver.offer(partial);
         }

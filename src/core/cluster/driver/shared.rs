@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
@@ -15,7 +15,7 @@ use grapevine_secret::Fingerprint;
 use grapevine_store::{Snapshot, Store, StoreError, run_blocking};
 use grapevine_sync::{
     Message, PeerInfo,
-    engine::{EvictionId, Now},
+    engine::{Clocks, EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -23,8 +23,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
-    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, clocks::Clocks, guards::Guards,
-    handshake_limit::Handshakes, partials::PartialPages, strangers::Strangers,
+    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, guards::Guards,
+    handshake_limit::Handshakes, hub_calls::HubCalls, overlay::Selection, partials::PartialPages,
+    refusals::Refusals,
 };
 use crate::{
     ShardMap,
@@ -49,6 +50,8 @@ pub(super) struct OpenLink {
     pub(super) base_ms: i64,
     /// The secret that seals the link.
     pub(super) sealed_with: Option<Fingerprint>,
+    /// True if this node has opened it.
+    pub(super) is_dialled: bool,
     pub(super) sender: LinkSender,
 }
 
@@ -85,6 +88,15 @@ impl Addresses {
     }
 }
 
+/// The link of a leaf to its hub.
+pub(super) struct Uplink {
+    /// The store of the hub.
+    pub(super) store: Uuid,
+    /// The seed or the peer address that led to the hub.
+    pub(super) address: String,
+    pub(super) sender: LinkSender,
+}
+
 /// The state that all tasks share.
 pub(super) struct Shared {
     pub(super) config: DriverConfig,
@@ -97,8 +109,10 @@ pub(super) struct Shared {
     /// The traffic is counted in `accounts`.
     pub(super) counters: Mutex<DriverTotals>,
     pub(super) warnings: Warnings,
-    pub(super) clocks: Clocks,
-    pub(super) strangers: Strangers,
+    pub(super) clocks: Mutex<Clocks>,
+    pub(super) refusals: Refusals,
+    /// One permit for each accepted connection that has passed the handshake.
+    pub(super) link_permits: Arc<Semaphore>,
     pub(super) handshakes: Arc<Handshakes>,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
@@ -120,6 +134,7 @@ pub(super) struct Shared {
     pub(super) horizon: ArcSwap<Horizon>,
     /// For each partition, the writes that were causally stable at its last garbage collection.
     pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    pub(super) hub_calls: HubCalls,
     pub(super) partials: PartialPages,
     /// The number of the newest poll, and the callers that wait for a poll.
     pub(super) last_poll: AtomicU64,
@@ -134,6 +149,12 @@ pub(super) struct Shared {
     pub(super) tasks: TaskTracker,
     /// The addresses at which peers may be.
     pub(super) addresses: watch::Receiver<Arc<Addresses>>,
+    /// The last link of a leaf, which may have ended. A hub has none.
+    pub(super) uplink: ArcSwapOption<Uplink>,
+    /// Those of the addresses that are dialled; `None` for all.
+    pub(super) selection: watch::Sender<Option<Arc<Selection>>>,
+    /// The reachable hubs with their stores, if the cluster is too large for a full mesh.
+    pub(super) overlay_hubs: ArcSwap<BTreeMap<ReplicaId, Uuid>>,
     pub(super) connector: Box<dyn Connector>,
     /// Increases with every change in the state of peers.
     pub(super) changes: watch::Sender<u64>,
@@ -154,9 +175,14 @@ impl Shared {
             http: local.http.clone(),
             peer: local.peer.clone(),
             metered: local.metered,
+            ephemeral: local.ephemeral,
             unix_ms: self.clock.unix_ms(),
             clock: self.store.snapshot().state().clock(),
         })
+    }
+
+    pub(super) fn clocks(&self) -> MutexGuard<'_, Clocks> {
+        lock(&self.clocks)
     }
 
     pub(super) fn counters(&self) -> MutexGuard<'_, DriverTotals> {

@@ -11,9 +11,9 @@ use grapevine_sync::{
     engine::{Activity, Event},
 };
 
-use super::{PeerReport, clocks::base_ms, event_loop::EventLoop, shared::OpenLink};
+use super::{PeerReport, event_loop::EventLoop, shared::OpenLink};
 
-/// The time between two checks for members whose sync has stalled.
+/// The time between two checks for members whose sync has stalled. Clock samples are refreshed then.
 const STALL_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Clocks are measured again only if ours moved by at least this much, in milliseconds.
@@ -50,6 +50,8 @@ impl EventLoop {
         if self.stalls_checked.elapsed() >= STALL_CHECK_PERIOD {
             self.stalls_checked = Instant::now();
             self.warn_of_stalls();
+            let connected = self.peers.infos().map(|(info, _)| info);
+            self.shared.clocks().refresh(connected, self.shared.now());
         }
     }
 
@@ -108,15 +110,15 @@ impl EventLoop {
         self.shared.store.watch_clock();
         let now = self.shared.now();
         let tolerated_ms = (self.shared.config.max_clock_skew_ms / 6).max(LEAST_MOVE_MS);
-        let base_ms = base_ms(now);
+        let base_ms = now.base_ms();
         let has_moved = |link: &OpenLink| link.base_ms.abs_diff(base_ms) > tolerated_ms;
         if self.peers.break_off(has_moved) {
             self.shared.warn(
                 "the clock of this node was changed; peers will be asked for their time again",
             );
-            self.shared.clocks.moved(now);
+            self.shared.clocks().moved(now);
         }
-        let fault = self.shared.clocks.fault(now);
+        let fault = self.shared.clocks().fault(now);
         if fault.is_some() != self.clock_is_off {
             self.clock_is_off = fault.is_some();
             match fault {

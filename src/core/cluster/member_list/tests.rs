@@ -4,10 +4,13 @@ use std::{convert::Infallible, sync::Arc};
 
 use grapevine_model::EntityId;
 use grapevine_store::StoreOptions;
-use grapevine_util::clock::SystemClock;
+use grapevine_util::{clock::SystemClock, codec};
 use tempfile::TempDir;
 
-use super::*;
+use super::{
+    member::{EPHEMERAL_FORMAT, FORMAT},
+    *,
+};
 
 fn opened(directory: &TempDir) -> Store {
     let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
@@ -20,6 +23,7 @@ fn member(name: &str, store: &Store) -> Member {
         http: "127.0.0.1:1".to_owned(),
         peer: "127.0.0.1:2".to_owned(),
         metered: false,
+        ephemeral: false,
         zone: String::new(),
         weight: 100,
         store_id: store.identity().store_id,
@@ -109,6 +113,7 @@ fn two_incarnations_of_one_store_are_not_namesakes() {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        ephemeral: false,
         zone: String::new(),
         weight: 100,
         store_id: Uuid::from_u128(store),
@@ -140,7 +145,10 @@ async fn an_unreadable_entry_hides_no_other_member() {
     let replica = member_list.enter(&ann).await.expect("the entry is written");
     let later = entry_id(ReplicaId::from_bytes([9; 16]));
     let no_uuid = EntityId::new(Collection::Members, "no-uuid").expect("a valid key");
-    for (id, bytes) in [(later, vec![FORMAT + 1]), (no_uuid, vec![FORMAT, 0, 0, 0])] {
+    for (id, bytes) in [
+        (later, vec![EPHEMERAL_FORMAT + 1]),
+        (no_uuid, vec![FORMAT, 0, 0, 0]),
+    ] {
         let write = move |edit: Edit<'_>| {
             Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
         };

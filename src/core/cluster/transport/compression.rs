@@ -3,7 +3,7 @@
 //! A stream remembers what it has sent. So a replica id, or a report that hardly differs from the
 //! last one, costs only a few bytes.
 //!
-//! Invariant: a chunk decompresses to at most [`MAX_CHUNK_BYTES`], with a history of 128 KiB.
+//! Invariant: a chunk decompresses to at most [`MAX_CHUNK_BYTES`], with a history of up to 128 KiB.
 
 use std::io;
 
@@ -15,10 +15,11 @@ use super::{FrameError, chunk::MAX_CHUNK_BYTES};
 const LEVEL: i32 = 1;
 
 /// The logarithm of the length of the history.
-const WINDOW_LOG: u32 = 17;
+pub(super) const WINDOW_LOG: u32 = 17;
 
-/// The logarithm of the number of entries in the search table. It keeps a stream under 1 MiB.
-const TABLE_LOG: u32 = 15;
+/// The same for the link of a leaf. A hub can have a thousand of them, and the buffers of zstd take
+/// about seven times the history.
+pub(super) const SHORT_WINDOW_LOG: u32 = 15;
 
 /// The header of a stream of raw blocks: the magic number, no options, and [`WINDOW_LOG`] (RFC
 /// 8878, section 3.1.1.1).
@@ -32,11 +33,12 @@ pub(super) struct Compressor {
 }
 
 impl Compressor {
-    pub(super) fn new(is_enabled: bool) -> io::Result<Self> {
+    pub(super) fn new(is_enabled: bool, window_log: u32) -> io::Result<Self> {
         let mut encoder = is_enabled.then(|| Encoder::new(LEVEL)).transpose()?;
         if let Some(encoder) = &mut encoder {
-            encoder.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
-            encoder.set_parameter(CParameter::HashLog(TABLE_LOG))?;
+            encoder.set_parameter(CParameter::WindowLog(window_log))?;
+            // An entry of the search table has four bytes, so the table is as large as the history.
+            encoder.set_parameter(CParameter::HashLog(window_log - 2))?;
         }
         let output = Vec::new();
         Ok(Self { encoder, output })
@@ -102,7 +104,8 @@ mod tests {
     use super::*;
 
     fn streams(is_enabled: bool) -> (Compressor, Decompressor) {
-        let streams = Compressor::new(is_enabled).and_then(|one| Ok((one, Decompressor::new()?)));
+        let streams =
+            Compressor::new(is_enabled, WINDOW_LOG).and_then(|one| Ok((one, Decompressor::new()?)));
         streams.expect("the parameters are valid")
     }
 
@@ -116,6 +119,17 @@ mod tests {
             payload.len()
         });
         assert!(sizes[0] < plain.len() + 32 && sizes[1] < 1_000, "{sizes:?}");
+    }
+
+    #[test]
+    fn a_chunk_can_be_longer_than_the_history() {
+        let (_, mut decompressor) = streams(true);
+        let mut compressor = Compressor::new(true, SHORT_WINDOW_LOG).expect("a valid length");
+        for bytes in [MAX_CHUNK_BYTES, 1, 40_000, MAX_CHUNK_BYTES] {
+            let plain: Vec<u8> = (0..bytes).map(|_| rand::random_range(0..16)).collect();
+            let payload = compressor.compress(&plain).expect("the chunk fits");
+            assert!(decompressor.decompress(payload).expect("it is valid") == plain);
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl Frame {
     /// Encodes a [`Message::Push`] without a clone of the records.
     pub(crate) fn encode_push(
         clock: Timestamp,
-        records: &[CommitRecord],
+        records: &[&CommitRecord],
     ) -> Result<Self, FrameError> {
         let mut bytes = vec![0; LENGTH_BYTES];
         let empty = Message::Push {

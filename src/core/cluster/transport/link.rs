@@ -1,7 +1,7 @@
 //! A link: a connection with a task that writes frames and a receiver that reads them.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 
@@ -9,8 +9,13 @@ use grapevine_sync::engine::Activity;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Connection, Frame, LinkReceiver, Traffic, chunk::Lane, config::LinkConfig,
-    link_state::LinkState, outbox::Outbox, writer,
+    Connection, Frame, LinkReceiver, Traffic,
+    chunk::Lane,
+    compression::{SHORT_WINDOW_LOG, WINDOW_LOG},
+    config::LinkConfig,
+    link_state::LinkState,
+    outbox::Outbox,
+    writer,
 };
 use crate::mutex::lock;
 
@@ -40,6 +45,7 @@ impl Link {
             traffic,
             stalled_after: config.stalled_after,
             compression: config.compression,
+            window_log: WINDOW_LOG.into(),
             activity: Mutex::default(),
         });
         tokio::spawn(writer::run(connection.writing, Arc::clone(&state)));
@@ -111,6 +117,12 @@ impl LinkSender {
     /// Returns the number of bytes that have arrived on the link, keep-alives included.
     pub fn received_bytes(&self) -> u64 {
         self.0.traffic.totals().bytes_in
+    }
+
+    /// Compresses with a short history, which saves memory at both ends. It has an effect only before
+    /// the first compressed frame.
+    pub(crate) fn use_short_history(&self) {
+        self.0.window_log.store(SHORT_WINDOW_LOG, Ordering::SeqCst);
     }
 
     /// Sends a keep-alive after `period` without anything to send.

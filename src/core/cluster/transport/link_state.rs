@@ -1,7 +1,7 @@
 //! The state that the sender, the receiver and the writing task of a link share.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU32},
     time::Duration,
 };
 
@@ -18,5 +18,7 @@ pub(super) struct LinkState {
     pub(super) traffic: Arc<Traffic>,
     pub(super) stalled_after: Duration,
     pub(super) compression: bool,
+    /// The logarithm of the length of the history for compression.
+    pub(super) window_log: AtomicU32,
     pub(super) activity: Mutex<Activity>,
 }

@@ -1,6 +1,6 @@
 //! The writing task of a link: compresses and sends the chunks of the outbox, and keep-alives.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use tokio::{
     io::AsyncWriteExt,
@@ -62,9 +62,10 @@ async fn write_chunks(writing: &mut WriteHalf, link: &LinkState) -> Result<(), F
         };
         let mut part_bytes = usize::MAX;
         if let Kind::Data(_) = kind {
+            let window_log = link.window_log.load(Ordering::SeqCst);
             let compressor = match &mut compressor {
                 Some(compressor) => compressor,
-                None => compressor.insert(Compressor::new(link.compression)?),
+                None => compressor.insert(Compressor::new(link.compression, window_log)?),
             };
             chunk::encode(kind, compressor.compress(&plain)?, &mut chunk);
             part_bytes = link.outbox.record_sent(chunk.len()) / PARTS_OF_WINDOW;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_service::{Convergence, rebalance};
+use grapevine_service::{Convergence, name_list, rebalance};
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -21,7 +21,7 @@ use crate::{
 
 /// The longest that a request may wait for agreement.
 pub(crate) const MAX_CONVERGENCE_WAIT: Duration = Duration::from_secs(60);
-/// The longest that a leaving node may wait for the live members.
+/// The longest that a leaving node may wait for the live hubs.
 pub(crate) const MAX_LEAVE_WAIT: Duration = Duration::from_secs(60);
 const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
 
@@ -52,6 +52,9 @@ pub(crate) struct ConvergenceQuery {
 }
 
 /// Check whether all members agree
+///
+/// The request waits until each member has the writes that any member had when it heard of the
+/// request. Later writes do not delay it. Without them, all members then have the same data.
 ///
 /// A member that is not alive cannot be compared. It may have writes that this node lacks.
 #[utoipa::path(
@@ -95,7 +98,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
     let reasons = reasons.iter().filter(|(_, members)| !members.is_empty());
     let reasons = reasons.map(|(reason, members)| {
         let names: Vec<&str> = members.iter().map(|member| &*member.name).collect();
-        format!("{reason}: {}", names.join(", "))
+        format!("{reason}: {}", name_list(&names))
     });
     let detail = reasons.collect::<Vec<_>>().join("; ");
     Err(Problem::new(ProblemKind::NotConverged, detail)
@@ -117,7 +120,7 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
     responses(
         (status = 204, description = "The member is removed"),
         (status = 404, description = "There is no such member"),
-        (status = 409, description = "The member is alive")
+        (status = 409, description = "The member is alive, or this node is a leaf")
     )
 )]
 pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest) -> ApiResult {

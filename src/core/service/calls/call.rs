@@ -40,6 +40,7 @@ impl CallKind {
     pub(crate) const MESSAGES: Self = Self(9);
     pub(crate) const SESSION: Self = Self(10);
     pub(crate) const CAPACITY: Self = Self(20);
+    pub(crate) const CONFIRM_ON_HUBS: Self = Self(30);
 }
 
 /// A request that a replica runs for a coordinator.

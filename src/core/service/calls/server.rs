@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::CallKind;
 use crate::{
     Coordinator, Service,
-    concern::ConfirmCall,
+    concern::{ConfirmCall, ConfirmOnHubsCall},
     hints::deliver_hints,
     sharding::{
         CapacityCall, ChangesCall, MessagesCall, RowsCall, SessionCall, VectorsCall, WriteCall,
@@ -87,6 +87,7 @@ impl CallHandler for Server {
             CallKind::CHANGES => service.respond::<ChangesCall>(request).await,
             CallKind::VECTORS => service.respond::<VectorsCall>(request).await,
             CallKind::CONFIRM => service.respond::<ConfirmCall>(request).await,
+            CallKind::CONFIRM_ON_HUBS => service.respond::<ConfirmOnHubsCall>(request).await,
             CallKind::MESSAGES => service.respond::<MessagesCall>(request).await,
             CallKind::SESSION => service.respond::<SessionCall>(request).await,
             CallKind::CAPACITY => service.respond::<CapacityCall>(request).await,

@@ -20,7 +20,7 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The stores that can confirm a write.
 pub(super) enum Replicas {
-    /// Without a layout: all members that accept connections, and this node.
+    /// Without a layout: all hubs that are not ephemeral, and this node.
     Members(Arc<BTreeSet<Uuid>>),
     /// With a layout: the replicas of each partition.
     Shards(Arc<ShardMap>),
@@ -71,14 +71,20 @@ impl ReplicaCache {
         }
         let list = MemberList::new(store.clone()).read();
         let list = list.map_err(|error| ServiceError::Unavailable(error.to_string()))?;
-        let members = list.members.values().filter(|member| !member.metered);
+        let mut stores = BTreeSet::new();
+        for (replica, member) in &list.members {
+            // Copies of one directory all count, but only one of them can confirm.
+            if member.is_voting_hub() && !stores.insert(member.store_id) {
+                stores.insert(Uuid::from_bytes(*replica.as_bytes()));
+            }
+        }
         // A member whose entry has not arrived in full counts too, although it cannot confirm.
         let unknown = list
             .unreadable
             .iter()
             .map(|replica| Uuid::from_bytes(*replica.as_bytes()));
-        let stores = members.map(|member| member.store_id).chain(unknown);
-        let stores = Arc::new(stores.chain([store.identity().store_id]).collect());
+        stores.extend(unknown.chain([store.identity().store_id]));
+        let stores = Arc::new(stores);
         *cached = Some((steps, Arc::clone(&stores)));
         Ok(stores)
     }

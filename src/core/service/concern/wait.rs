@@ -42,8 +42,8 @@ impl Service {
         Some(tracker)
     }
 
-    /// Chooses the stores that confirm writes: all members, or with a layout the replicas.
-    fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
+    /// Chooses the stores that confirm writes: the hubs, or with a layout the replicas.
+    pub(super) fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
         let members = || self.confirmations.replicas.members(&self.store);
         match self.router.map() {
             Some(map) => Ok(Replicas::Shards(map)),
@@ -68,7 +68,7 @@ impl Service {
             let detail = format!("this node does not know the other replicas yet: {reason}");
             return Err(ServiceError::NoReplica(detail));
         }
-        let required = tracker.concern().required(copies);
+        let required = self.required_copies(tracker.concern(), copies);
         if required > copies {
             self.confirmations.refused.inc();
             return Err(ServiceError::TooFewReplicas { required, copies });
@@ -109,16 +109,22 @@ impl Service {
 
     /// Returns the number of stores that can confirm `writes` now; `None` while this node has just
     /// started, and does not know that yet.
-    fn live_stores(&self, replicas: &Replicas, writes: &TrackedWrites) -> Option<usize> {
+    pub(super) fn live_stores(&self, replicas: &Replicas, writes: &TrackedWrites) -> Option<usize> {
         let driver = self
             .cluster
             .driver()
             .filter(|_| self.cluster.catching_up().is_none())?;
         match replicas {
+            // Only the hub of a leaf knows the other hubs.
+            Replicas::Members(_) if self.is_leaf() => (driver.conditions().len() == 1).then_some(1),
             Replicas::Members(stores) => {
                 let conditions = driver.conditions();
-                let live = stores.iter().filter_map(|store| conditions.get(store));
-                Some(live.filter(|condition| condition.can_commit()).count())
+                let relayed: BTreeSet<Uuid> = driver.overlay_hubs().values().copied().collect();
+                let is_live = |store: &&Uuid| match conditions.get(*store) {
+                    Some(condition) => condition.can_commit(),
+                    None => relayed.contains(*store),
+                };
+                Some(stores.iter().filter(is_live).count())
             }
             Replicas::Shards(map) => {
                 let partitions = writes.needs.partitions().union(writes.unread);
@@ -168,7 +174,7 @@ impl Service {
         let began = Instant::now();
         let state = &self.confirmations;
         let replicas = self.confirming_replicas()?;
-        let required = tracker.concern().required(replicas.copies());
+        let required = self.required_copies(tracker.concern(), replicas.copies());
         // The response does not wait for replicas that are known to be down.
         let awaited = self
             .live_stores(&replicas, &writes)
@@ -219,7 +225,7 @@ impl Service {
     /// Returns true if the loss of this node would lose none of its present writes. Asks the live
     /// members, for at most `within`.
     pub async fn is_replicated(&self, within: Duration) -> bool {
-        let mut others = self.cluster.members().await;
+        let mut others = self.cluster.known_members().await;
         others.retain(|member| member.alive && Some(member.replica) != self.store.replica());
         if others.is_empty() || self.cluster.unmet().is_some() || self.hints.summary(0).count > 0 {
             return false;
@@ -236,7 +242,7 @@ impl Service {
 
     /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns
     /// the lowest number of stores that a partition has then, or at `deadline`.
-    fn count_stores<'a>(
+    pub(super) fn count_stores<'a>(
         &'a self,
         writes: &'a mut TrackedWrites,
         required: usize,
@@ -248,6 +254,10 @@ impl Service {
                 if Instant::now() >= deadline {
                     return 0;
                 }
+            }
+            if self.is_leaf() {
+                let hubs = self.count_hubs(&writes.needs, required.saturating_sub(1), deadline);
+                return hubs.await.saturating_add(1);
             }
             let mut count = ConfirmationCount::new(writes.needs.partitions());
             let mut calls = FuturesUnordered::new();

@@ -15,6 +15,8 @@ pub(super) const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A survey that lacks a member is repeated for this long: it may have just started.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait until the members of a large cluster have dialled each other.
+const FULL_MESH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time between two surveys during these waits.
 const SURVEY_PERIOD: Duration = Duration::from_millis(100);
 
@@ -41,12 +43,21 @@ impl Survey {
     /// would report its empty partitions as replicas.
     pub(super) async fn take(service: &Service) -> Result<Self, ServiceError> {
         let began = Instant::now();
+        let is_connecting = match service.cluster().driver() {
+            Some(driver) => driver.request_full_mesh().await,
+            None => false,
+        };
         loop {
             let survey = Self::ask_all(service).await;
             let is_complete = survey
                 .as_ref()
                 .is_ok_and(|survey| survey.absent().next().is_none());
-            if is_complete || began.elapsed() >= LINK_TIMEOUT {
+            let timeout = if is_connecting && survey.is_err() {
+                FULL_MESH_TIMEOUT
+            } else {
+                LINK_TIMEOUT
+            };
+            if is_complete || began.elapsed() >= timeout {
                 let survey = survey?;
                 let id = survey.stored.as_ref().map(|stored| stored.id);
                 let differs = |member: &&SurveyedMember| {

@@ -52,6 +52,10 @@ impl Call for CapacityCall {
     type Response = Capacity;
 
     async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
+        // A layout needs links between all members. The caller asks again until they are there.
+        if let Some(driver) = service.cluster.driver() {
+            driver.request_full_mesh().await;
+        }
         let members = service.cluster.members().await.into_iter();
         let relayed =
             members.filter(|member| member.alive && matches!(member.route, Route::Relayed(_)));

@@ -23,7 +23,8 @@ use super::{
     memtable::Generation,
     packs::Merger,
     state_table::{
-        IDENTITY, MARK, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter, StoredIdentity,
+        IDENTITY, MARK, RENEWED_ID, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter,
+        StoredIdentity,
     },
 };
 use crate::{
@@ -92,10 +93,26 @@ impl Data {
         Ok(data)
     }
 
-    /// Returns the store id.
+    /// Returns the store id with which the files were created.
     pub(crate) fn store_id(&self) -> Result<Uuid, StoreError> {
         let identity: StoredIdentity = self.meta(IDENTITY)?;
         Ok(Uuid::from_bytes(identity.store_id))
+    }
+
+    /// Returns the store id that other nodes know.
+    pub(crate) fn current_id(&self) -> Result<Uuid, StoreError> {
+        match self.state_rows(&RowKind::Meta.key(&[]))?.renewed_id()? {
+            Some(id) => Ok(Uuid::from_bytes(id)),
+            None => self.store_id(),
+        }
+    }
+
+    /// Replaces that id, durably. The new one has the same time, which tells the age of the store.
+    pub(crate) fn renew_id(&self) -> Result<(), StoreError> {
+        const TIME_BYTES: usize = 6;
+        let mut id = Uuid::now_v7().into_bytes();
+        id[..TIME_BYTES].copy_from_slice(&self.store_id()?.as_bytes()[..TIME_BYTES]);
+        self.set_meta(RENEWED_ID, &id)
     }
 
     /// Adds one to the number of starts, durably, and returns it.

@@ -22,6 +22,8 @@ pub(super) const STATE_TABLES: [Definition; 2] =
     [Definition::new(NAME), Definition::new("state_copy_v1")];
 
 pub(super) const IDENTITY: &str = "identity";
+/// The id that a copy has taken. The one in [`IDENTITY`] still ties the two files together.
+pub(super) const RENEWED_ID: &str = "renewed_id";
 pub(super) const MARK: &str = "mark";
 /// The version of the search index. It is empty while the index is being built.
 pub(super) const SEARCH: &str = "search";
@@ -97,6 +99,13 @@ impl StateRows {
     /// Decodes [`IDENTITY`], [`MARK`] or [`SEARCH`].
     pub(super) fn meta<T: DeserializeOwned>(&self, name: &str) -> Result<T, StoreError> {
         decode(self.get(RowKind::Meta, name.as_bytes()).unwrap_or_default())
+    }
+
+    /// Decodes [`RENEWED_ID`], which most stores lack.
+    pub(super) fn renewed_id(&self) -> Result<Option<[u8; 16]>, StoreError> {
+        self.get(RowKind::Meta, RENEWED_ID.as_bytes())
+            .map(decode)
+            .transpose()
     }
 
     /// Decodes the mark, and the state at the mark without the layout.

@@ -55,6 +55,8 @@ pub(crate) struct Writer {
     pub(crate) storage: Storage,
     pub(crate) incarnation: Incarnation,
     pub(crate) store_id: Uuid,
+    /// The store id with which the files were created.
+    pub(crate) files_id: Uuid,
     /// Whether the disk had space for new data when it was last checked.
     pub(crate) has_space: bool,
     /// The time when the files were last reopened.

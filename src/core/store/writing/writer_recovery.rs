@@ -210,7 +210,7 @@ impl Writer {
     }
 
     fn reopen_for_reads(&self) -> Result<Data, StoreError> {
-        let data = self.opener.open_for_reads(self.store_id)?;
+        let data = self.opener.open_for_reads(self.files_id)?;
         self.publication.replace_view(data.view()?);
         Ok(data)
     }

@@ -12,11 +12,16 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    Engine, EvictedStores, EvictionId, View,
+    Engine, EvictedStores, EvictionId, Now, Snapshot, View,
     state::evictions::{Evictions, Relation},
+    state::relay::Urgency,
     status::BundleLiveness,
+    step::Step,
 };
-use crate::Report;
+use crate::{Report, ReportKind};
+
+/// A bundle has full reports of leaves until they have this many entries. The others stay short.
+const MAX_EXPANDED_ENTRIES: usize = 4_000_000;
 
 /// The knowledge that the exporter of a bundle had of the members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -36,7 +41,11 @@ impl BundleMembership {
     pub fn into_reports(mut self, ours: &Cut, members: &BTreeSet<ReplicaId>) -> Vec<Report> {
         let mut explicit = self.cut.differing_replicas(ours);
         explicit.extend(members);
-        for report in self.reports.iter_mut().filter(|report| report.is_valid()) {
+        for report in self
+            .reports
+            .iter_mut()
+            .filter(|report| report.is_valid() && !report.kind.is_short())
+        {
             report.cut.add_explicit(&explicit, &self.cut);
         }
         self.reports
@@ -108,6 +117,53 @@ impl KnownEvictions {
 }
 
 impl Engine {
+    /// Returns all stored reports, and a new one of this node, for a bundle.
+    pub fn export_reports(&mut self, now: Now, view: &dyn View) -> Vec<Report> {
+        let commands = &mut Vec::new();
+        self.issue_report(
+            &Step {
+                now,
+                view,
+                commands,
+            },
+            Urgency::Routine,
+        );
+        let ours = view
+            .replica()
+            .and_then(|us| self.reports.stored.get_mut(&us));
+        if let Some(ours) = ours.filter(|ours| !ours.report.kind.is_short()) {
+            ours.report.kind = ReportKind::Exported;
+        }
+        let current = Snapshot::from_view(view);
+        let mut budget = MAX_EXPANDED_ENTRIES;
+        let mut reports = Vec::new();
+        for (origin, stored) in &self.reports.stored {
+            if !self.is_relayed(view, *origin) || stored.report.kind == ReportKind::ForLeaf {
+                continue;
+            }
+            let mut report = stored.report.clone();
+            // The importer has another history, so it could not decode a short report.
+            if report.kind.is_short() && Some(*origin) == view.replica() {
+                report.expand(
+                    &current.vectors,
+                    &self.gc.members().chain([*origin]).collect(),
+                );
+                report.kind = ReportKind::Exported;
+            } else if let Some(vectors) = &stored.vectors
+                && report.kind.is_short()
+                && budget > 0
+            {
+                let pairs = current.vectors.iter().zip(vectors.iter());
+                let changes = pairs.flat_map(|(ours, theirs)| ours.changes_to(theirs.vector()));
+                let replicas = changes.map(|(replica, _)| replica).chain(self.gc.members());
+                report.expand(vectors, &replicas.collect());
+                budget = budget.saturating_sub(report.cut.named_entries());
+            }
+            reports.push(report);
+        }
+        reports
+    }
+
     /// Returns the members that were alive when a bundle was made. Every node of a site finds the
     /// same, whichever of them imported the bundle, because the reports are relayed.
     pub(super) fn liveness_by_bundles(
@@ -116,7 +172,9 @@ impl Engine {
     ) -> BTreeMap<ReplicaId, BundleLiveness> {
         let report = |origin: &ReplicaId| self.reports.get(*origin);
         let reports = self.reports.stored.values().map(|stored| &stored.report);
-        let mut exported: Vec<&Report> = reports.filter(|report| report.exported).collect();
+        let mut exported: Vec<&Report> = reports
+            .filter(|report| report.kind == ReportKind::Exported)
+            .collect();
         exported.sort_by_key(|report| std::cmp::Reverse(report.serial));
         let mut liveness_by_bundles = BTreeMap::new();
         for exporter in exported {

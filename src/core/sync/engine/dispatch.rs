@@ -1,7 +1,7 @@
 //! The entry of the engine: passes each event to the part that handles it.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{HashedVector, PartitionId, PartitionSummary, Root};
+use grapevine_model::{HashedVector, PartitionId, PartitionSet, PartitionSummary, Root};
 use rand::Rng;
 
 use super::{
@@ -45,7 +45,7 @@ impl Engine {
                 }
                 self.probe(step, replica);
             }
-            Event::PushesDropped(peer) => self.probe(step, peer),
+            Event::PushesDropped(peer) | Event::Probe(peer) => self.probe(step, peer),
             Event::ProbeAll => self.probe_all(step),
             Event::DiskRecovered => self.catch_up(step),
             Event::Poll(number) => self.poll(step, number),
@@ -101,8 +101,7 @@ impl Engine {
     fn peer_up(&mut self, step: &mut Step<'_>, info: &PeerInfo) {
         let peer = info.replica;
         self.forget_work(step.now, peer);
-        let is_metered = info.metered || self.config.metered;
-        self.peers.connect(peer, info.store, is_metered, step.now);
+        self.peers.connect(info, self.config.metered, step.now);
         if let Some(stored) = self.reports.stored.get_mut(&peer) {
             stored.is_outdated = self.config.rules.replaces_reports;
         }
@@ -174,7 +173,10 @@ impl Engine {
     ) -> Result<(), Violation> {
         match message {
             Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
-            Message::Gossip { .. } | Message::Call { .. } | Message::Condition(_) => {}
+            Message::Gossip { .. }
+            | Message::Call { .. }
+            | Message::Condition(_)
+            | Message::Refused(_) => {}
             Message::Pull(DeltaRequest { id, .. })
             | Message::RejoinPull { id, .. }
             | Message::List { id, .. }
@@ -197,6 +199,10 @@ impl Engine {
                 self.record_comparison(step, sender, root);
             }
             Message::Reports(reports) => self.receive_reports(step, sender, reports)?,
+            Message::HubReport { report, stable } => {
+                self.on_hub_report(step, sender, *report, stable)?;
+            }
+            Message::StableUnknown => self.on_stable_unknown(sender),
             Message::Summaries { root, partitions } => {
                 self.on_summaries(step, sender, root, &partitions)?;
             }
@@ -263,6 +269,9 @@ impl Engine {
 
     /// Records the response to a probe. Returns true if its root digest equals ours.
     fn record_comparison(&mut self, step: &mut Step<'_>, sender: ReplicaId, root: Root) -> bool {
+        if let Some(peer) = self.peers.up(sender) {
+            peer.mismatches = Some((PartitionSet::EMPTY, step.now.monotonic_ms));
+        }
         if let Some(peer) = self.peers.up(sender)
             && !std::mem::replace(&mut peer.has_compared, true)
             && let Some(probed_ms) = peer.probed_ms
@@ -322,6 +331,11 @@ impl Engine {
         for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
             let ours = step.view.summary(partition);
             if ours.vector_hash == theirs.vector_hash {
+                if ours != *theirs
+                    && let Some((mismatches, _)) = &mut peer.mismatches
+                {
+                    mismatches.insert(partition);
+                }
                 peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
                 if relation != Relation::Normal || (theirs.open && is_catching_up) {
                     continue;

@@ -88,6 +88,10 @@ impl Divergences {
         self.0.remove(&(peer, partition));
     }
 
+    pub(super) fn has_peer(&self, peer: ReplicaId) -> bool {
+        self.0.keys().any(|(replica, _)| *replica == peer)
+    }
+
     pub(super) fn forget_peer(&mut self, peer: ReplicaId) {
         self.0.retain(|(replica, _), _| *replica != peer);
     }

@@ -63,10 +63,11 @@ impl Engine {
     /// Returns true if this node goes first among the reachable stores that were evicted by evicted
     /// stores only. Only one may go first. If two returned to different peers at the same time,
     /// both would count as members, and neither would have seen the data that the other brings.
-    /// For the same reason, none goes first while a store that is not evicted is reachable.
+    /// For the same reason, none goes first while a store that is not evicted is reachable. A leaf
+    /// never goes first, because it sees only its hub, and the fleet must not wait for its link.
     fn goes_first(&self) -> bool {
         let us = self.config.store;
-        if !self.evictions.is_inside(us) {
+        if self.config.metered || !self.evictions.is_inside(us) {
             return false;
         }
         self.topology.reachable().all(|replica| {
@@ -78,7 +79,7 @@ impl Engine {
             let store = reported.or_else(|| self.peers.get(replica).map(|peer| peer.store));
             store.is_some_and(|store| {
                 self.evictions.is_evicted(store)
-                    && (us <= store || !self.evictions.is_inside(store))
+                    && (us <= store || self.is_leaf(replica) || !self.evictions.is_inside(store))
             })
         })
     }

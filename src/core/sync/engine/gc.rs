@@ -30,6 +30,8 @@
 //! With a layout, only owners collect user data, and "every member" means every replica. Each
 //! report must be under our layout, and no owner may lack the partition (invariant 19).
 //!
+//! A leaf has no reports of other members. Its hub applies these rules for it (`stability`).
+//!
 //! The last report of an absent member stays valid, but newer deletions wait for the member. So the
 //! status shows it as blocking. It also shows a reachable member that has lacked our writes for a
 //! while.
@@ -55,6 +57,12 @@ use super::{
 use crate::{Report, ShardStatus};
 
 const MEMBER_LIST: PartitionId = PartitionId::member_list();
+
+/// A cycle pauses until the next tick after it has compared this many vectors with ours.
+const MAX_COMPARISONS_PER_STEP: usize = 4_096;
+
+/// The time between two cycles is one period for each so many reports.
+const REPORTS_PER_PERIOD: usize = 50;
 
 impl Engine {
     /// Takes the content of the member list.
@@ -174,11 +182,17 @@ impl Engine {
             return;
         }
         if self.gc.next == 0 {
-            self.gc.due_ms = now_ms + self.config.collect_period_ms;
+            let periods = (self.reports.stored.len() / REPORTS_PER_PERIOD).max(1);
+            self.gc.due_ms = now_ms + self.config.collect_period_ms * periods as u64;
             self.gc.remember(&snapshot, now_ms);
             self.maintain_reports(step);
         }
+        let mut comparisons = 0;
         while self.gc.next < PARTITIONS {
+            if comparisons >= MAX_COMPARISONS_PER_STEP {
+                self.gc.snapshot = Some(snapshot);
+                return;
+            }
             let number = u8::try_from(self.gc.next).expect("there are 256 partitions");
             self.gc.next += 1;
             let partition = PartitionId::new(number);
@@ -192,10 +206,14 @@ impl Engine {
             let at_start = &snapshot[usize::from(number)];
             // Without garbage, no member blocks anything.
             let found = (!has_garbage).then(|| self.gc.found.clone());
-            let stable = self.stable(step.view, &members, partition, &state, at_start);
-            if let Some(stable) = stable.as_ref().filter(|_| may) {
-                self.gc.record_stable(partition, stable);
-            }
+            let stable = if self.follows_hub() {
+                self.stable_by_hub(step.view, partition)
+            } else {
+                comparisons += members.len();
+                self.stable(step.view, &members, partition, &state, at_start)
+            };
+            self.gc
+                .record_stable(partition, stable.as_ref().filter(|_| may));
             if let Some(found) = found {
                 self.gc.found = found;
             }
@@ -227,6 +245,7 @@ impl Engine {
         }
         self.gc.next = 0;
         self.end_cycle(now_ms);
+        self.publish_stability(&snapshot);
     }
 
     /// Returns the causally stable writes of each partition, if they have changed since the last call.

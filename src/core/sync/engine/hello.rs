@@ -7,6 +7,10 @@ use crate::PeerInfo;
 /// How far a hybrid logical clock may be ahead of our wall clock: 10 minutes, in milliseconds.
 pub const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
+/// How far a leaf may raise the logical clock of its hub above the wall clock. The hub passes that
+/// time on, and other nodes must accept it although their wall clocks differ (invariant 37).
+const MAX_LEAF_CLOCK_AHEAD_MS: u64 = MAX_CLOCK_AHEAD_MS / 2;
+
 /// Maximum number of bytes of a name, a cluster name or an address in a `Hello`.
 pub const MAX_HELLO_TEXT_BYTES: usize = 256;
 
@@ -47,12 +51,19 @@ pub enum Refusal {
     },
     /// Its hybrid logical clock is too far ahead.
     #[error(
-        "its logical clock is {ahead_ms} ms ahead of our wall clock; at most {MAX_CLOCK_AHEAD_MS} ms are allowed"
+        "its logical clock is {ahead_ms} ms ahead of our wall clock; at most {MAX_CLOCK_AHEAD_MS} ms are allowed, \
+         and for a leaf {MAX_LEAF_CLOCK_AHEAD_MS} ms"
     )]
     LogicalClock {
         /// How far it is ahead.
         ahead_ms: u64,
     },
+    /// It is a leaf, and this node has a layout.
+    #[error("it has a metered link, but its cluster is sharded; set its `link` to `normal`")]
+    LeafWithLayout,
+    /// This node accepts no more than this number of connections.
+    #[error("the limit of {0} connections to one node is reached")]
+    TooManyLinks(usize),
 }
 
 impl Refusal {
@@ -103,7 +114,12 @@ pub fn check_hello(
         });
     }
     let ahead_ms = theirs.clock.unix_ms().saturating_sub(ours.unix_ms);
-    if ahead_ms > MAX_CLOCK_AHEAD_MS {
+    let max_ahead_ms = if theirs.metered && theirs.clock.unix_ms() > ours.clock.unix_ms() {
+        MAX_LEAF_CLOCK_AHEAD_MS
+    } else {
+        MAX_CLOCK_AHEAD_MS
+    };
+    if ahead_ms > max_ahead_ms {
         return Err(Refusal::LogicalClock { ahead_ms });
     }
     Ok(())
@@ -128,6 +144,7 @@ mod tests {
             http: "127.0.0.1:7000".to_owned(),
             peer: "127.0.0.1:7001".to_owned(),
             metered: false,
+            ephemeral: false,
             unix_ms,
             clock: Timestamp::from_unix_ms(unix_ms),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use grapevine_crdt::raw::VersionVector;
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use grapevine_model::{HashedVector, PartitionId, PartitionState};
 
 use super::View;
@@ -31,7 +31,7 @@ impl KnownVector {
         Self::Other(vector)
     }
 
-    pub(super) fn vector(&self) -> &VersionVector {
+    pub(crate) fn vector(&self) -> &VersionVector {
         match self {
             Self::Ours(state) => &state.vector,
             Self::Other(vector) => vector.vector(),
@@ -53,6 +53,30 @@ impl KnownVector {
             Self::Other(vector) => vector.hash(),
             Self::Unshared => 0,
         }
+    }
+
+    /// Returns the entries of `target` that differ here. [`Seq::ZERO`] stands for a missing one.
+    pub(crate) fn changes_to(&self, target: &VersionVector) -> Vec<(ReplicaId, Seq)> {
+        let lowered = self.vector().raised_above(target);
+        let lowered = lowered.map(|(replica, _)| (replica, target.get(replica)));
+        target.raised_above(self.vector()).chain(lowered).collect()
+    }
+
+    /// Returns a copy in which these entries replace those of their replicas.
+    pub(crate) fn with(&self, entries: &[(ReplicaId, Seq)]) -> Self {
+        let mut changes = entries.to_vec();
+        changes.retain(|(replica, seq)| self.vector().get(*replica) != *seq);
+        if changes.is_empty() {
+            return self.clone();
+        }
+        Self::Other(self.hashed().with(&changes))
+    }
+
+    /// Returns `target`, and hashes only its entries that differ here.
+    pub(super) fn with_vector(&self, target: &VersionVector) -> Self {
+        let mut hashed = self.hashed().with(&self.changes_to(target));
+        hashed.share_settled(target);
+        Self::Other(hashed)
     }
 
     /// Compares it with our state of the partition.
@@ -82,10 +106,22 @@ impl Backlog {
     pub(super) fn new(vectors: &[KnownVector], view: &dyn View) -> Self {
         let partitions = PartitionId::all().zip(vectors);
         let backlogs = partitions.map(|(id, theirs)| theirs.backlog(&view.partition(id)));
-        backlogs.fold(Self::default(), |sum, more| Self {
-            outgoing: sum.outgoing.saturating_add(more.outgoing),
-            incoming: sum.incoming.saturating_add(more.incoming),
-        })
+        backlogs.fold(Self::default(), Self::plus)
+    }
+
+    /// Compares two numbers of writes.
+    pub(crate) const fn between(ours: u64, theirs: u64) -> Self {
+        Self {
+            outgoing: ours.saturating_sub(theirs),
+            incoming: theirs.saturating_sub(ours),
+        }
+    }
+
+    pub(crate) const fn plus(self, more: Self) -> Self {
+        Self {
+            outgoing: self.outgoing.saturating_add(more.outgoing),
+            incoming: self.incoming.saturating_add(more.incoming),
+        }
     }
 
     pub(super) const fn total(self) -> u64 {

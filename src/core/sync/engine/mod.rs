@@ -13,7 +13,13 @@
 //! `bundles` applies these rules to bundles. `divergence` and `repair` handle partitions that
 //! differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
 //! `hello` refuse invalid messages. `shards` moves partitions by a layout. `docs/protocol.md` is
-//! the contract between two engines.
+//! the contract between two engines. `barrier` tells a caller when all nodes have the earlier writes.
+//!
+//! `leaves` has the reports between a hub and its leaves, and `stability` the garbage collection of
+//! a leaf.
+//!
+//! The node calls three parts directly: `quorum` says if it may evict, `absence` measures the
+//! silence of members, and `clocks` says if its own clock is wrong.
 //!
 //! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only
 //! cost time. All state is bounded by [`EngineConfig`] or by a constant.
@@ -21,7 +27,10 @@
 //! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except
 //! parked pushes, and the last page of a pull while it waits for earlier pages. Both are bounded.
 
+mod absence;
+mod barrier;
 mod bundles;
+mod clocks;
 mod core;
 mod dispatch;
 mod divergence;
@@ -30,6 +39,8 @@ mod frontier;
 mod gc;
 mod hello;
 mod known_vector;
+mod leaves;
+mod own_report;
 mod peer;
 mod probes;
 mod progress;
@@ -37,6 +48,7 @@ mod pull;
 mod pull_window;
 mod pulls;
 mod push;
+mod quorum;
 mod reconcile;
 mod rejoin;
 mod relay;
@@ -48,6 +60,8 @@ mod rules;
 mod scope;
 mod serve;
 mod shards;
+mod snapshot;
+mod stability;
 mod state;
 mod status;
 mod step;
@@ -63,7 +77,10 @@ mod violation;
 mod tests;
 
 pub use self::core::Engine;
+pub use absence::{AbsenceTracker, LocalProgress, Silence, Silences};
+pub use barrier::{Barrier, BarrierKind, BarrierStatus};
 pub use bundles::{BundleMembership, BundleRelation, KnownEvictions};
+pub use clocks::Clocks;
 #[cfg(test)]
 pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
 pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
@@ -75,11 +92,13 @@ pub(crate) use peer::MAX_PEERS_REMEMBERED;
 pub(crate) use probes::RECHECK_PERIOD_MS;
 pub use progress::STALLED_AFTER_MS;
 pub use pull::MAX_PAGES_APPLYING;
+pub use quorum::Quorum;
 pub use rejoin::REJOIN_RETRY_MS;
 pub use reports::POLL_ENDS_AFTER_MS;
 pub use request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
 pub use request_encoding::MAX_ATTEMPTS;
 pub use rules::Rules;
+pub(crate) use snapshot::Snapshot;
 pub use state::evictions::{EvictedStores, EvictionId};
 pub use state::repair::MAX_ENTRIES_LISTED;
 pub use status::{BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, PeerStatus};

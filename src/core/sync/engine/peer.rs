@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::{
     KnownVector, Now, View, pull_window::PullWindow, state::relay::RelayState, view::root_digest,
 };
+use crate::PeerInfo;
 
 /// How many peers are remembered after they went down. The one that was silent for longest is
 /// forgotten first.
@@ -56,6 +57,8 @@ pub(super) struct Peer {
     pub(super) store: Uuid,
     /// True if the bytes on the link to it cost money.
     pub(super) is_metered: bool,
+    /// True if it is a leaf, and this node is its hub.
+    pub(super) is_leaf: bool,
     /// The last root digest that it sent.
     pub(super) root: Option<Root>,
     /// The time of its last message, or at which it went down.
@@ -73,6 +76,9 @@ pub(super) struct Peer {
     pub(super) served_ms: Option<u64>,
     /// True once it has answered a probe.
     pub(super) has_compared: bool,
+    /// The partitions that had our vector but another summary in its last response to a probe, and
+    /// the time of that response.
+    pub(super) mismatches: Option<(PartitionSet, u64)>,
     /// The time of the last probe since it came up.
     pub(super) probed_ms: Option<u64>,
     /// True if it must be probed after all pulls from it have ended.
@@ -250,12 +256,13 @@ impl Peers {
 
     /// Marks a peer as up. Forgets its earlier vectors, because they may no longer be true: its
     /// machine may have gone back to a snapshot, for example.
-    pub(super) fn connect(&mut self, replica: ReplicaId, store: Uuid, is_metered: bool, now: Now) {
-        let peer = self.0.entry(replica).or_default();
+    pub(super) fn connect(&mut self, info: &PeerInfo, we_are_leaf: bool, now: Now) {
+        let peer = self.0.entry(info.replica).or_default();
         *peer = Peer {
             up: true,
-            store,
-            is_metered,
+            store: info.store,
+            is_metered: info.metered || we_are_leaf,
+            is_leaf: info.metered && !we_are_leaf,
             last_heard_ms: now.monotonic_ms,
             pushes_applying: peer.pushes_applying,
             relay: RelayState::new(now),
@@ -285,6 +292,12 @@ impl Peers {
     pub(super) fn all_up(&self) -> Vec<ReplicaId> {
         let up = self.0.iter().filter(|(_, peer)| peer.up);
         up.map(|(replica, _)| *replica).collect()
+    }
+
+    /// Returns the leaves that are up, ordered by replica id.
+    pub(super) fn leaves(&self) -> impl Iterator<Item = (ReplicaId, &Peer)> {
+        let leaves = self.0.iter().filter(|(_, peer)| peer.is_leaf);
+        leaves.map(|(replica, peer)| (*replica, peer))
     }
 
     pub(super) fn iter_up(&mut self) -> impl Iterator<Item = &mut Peer> {

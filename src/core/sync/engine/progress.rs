@@ -1,9 +1,15 @@
 //! Progress: how fast the backlog between this node and each member shrinks.
+//!
+//! In a busy cluster, every report lacks the newest writes. So a member is *behind* only if it lacks
+//! an old one. This node marks its writes, and sets a new mark when the member has reported them.
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::PartitionSet;
 
-use super::{Backlog, BundleLiveness, Now, PeerStatus, View, core::Engine, step::Step};
+use super::{
+    Backlog, BundleLiveness, KnownVector, Now, PeerStatus, Snapshot, View, core::Engine,
+    state::progress::WriteMark, step::Step,
+};
 
 /// Sync with a reachable member counts as stalled if its backlog has not shrunk and no data has
 /// moved for this long, in milliseconds. It is longer than a metered link keeps reports back.
@@ -12,15 +18,62 @@ pub const STALLED_AFTER_MS: u64 = 120_000;
 impl Engine {
     /// Measures the backlog of each reachable member. Called once in each `period_ms`.
     pub(super) fn measure_progress(&mut self, step: &Step<'_>, period_ms: u64) {
+        let mut mark = None;
+        for (member, progress) in &mut self.reports.progress {
+            progress
+                .awaited
+                .take_if(|_| !self.topology.is_reachable(*member));
+        }
         for member in self.topology.reachable().collect::<Vec<_>>() {
             let Some(backlog) = self.backlog(step.view, member) else {
                 continue;
             };
             let peer = self.peers.up(member);
             let has_moved = peer.is_some_and(|peer| std::mem::take(&mut peer.has_moved));
+            let progress = self.reports.progress.get(&member);
+            let awaited = progress.and_then(|progress| progress.awaited.as_ref());
+            let has_arrived = awaited.is_some_and(|awaited| self.has_reported(member, awaited));
+            let keeps_up = has_arrived && backlog.incoming == 0;
             let progress = self.reports.progress.entry(member).or_default();
-            progress.measure(backlog.total(), period_ms, has_moved);
+            progress.measure(backlog.total(), period_ms, has_moved || keeps_up);
+            if backlog.outgoing == 0 {
+                progress.awaited = None;
+            } else if has_arrived || progress.awaited.is_none() {
+                let mark = mark.get_or_insert_with(|| WriteMark {
+                    snapshot: Snapshot::from_view(step.view),
+                    monotonic_ms: step.now.monotonic_ms,
+                });
+                progress.awaited = Some(mark.clone());
+            }
         }
+    }
+
+    /// Returns true if the newest report of `member` covers the marked writes.
+    fn has_reported(&self, member: ReplicaId, mark: &WriteMark) -> bool {
+        let Some(stored) = self.reports.stored.get(&member) else {
+            return false;
+        };
+        stored.vectors.as_ref().is_some_and(|vectors| {
+            // This node has had the entries that the report omits, so their sum is enough.
+            if stored.report.kind.is_short() {
+                return stored.report.difference().backlog(&mark.snapshot).outgoing == 0;
+            }
+            vectors
+                .iter()
+                .zip(mark.snapshot.vectors.iter())
+                .all(|(theirs, ours)| {
+                    matches!(theirs, KnownVector::Unshared)
+                        || theirs.hash() == ours.hash()
+                        || theirs.vector().includes(ours.vector())
+                })
+        })
+    }
+
+    /// Returns the time within which a healthy member reports a write, in milliseconds. A metered
+    /// link keeps reports back, and the nodes of a large cluster report less often.
+    fn behind_after_ms(&self) -> u64 {
+        let members = self.gc.members.as_ref().map_or(0, |members| members.len()) as u64;
+        STALLED_AFTER_MS + self.config.report_period_ms.saturating_mul(members) / 2
     }
 
     /// Returns the writes that only one of this node and `member` has. `None` before its first
@@ -31,6 +84,12 @@ impl Engine {
             return Some(Backlog::default());
         }
         let stored = self.reports.stored.get(&member)?;
+        if stored.report.shards.is_none() && stored.report.agrees(view) {
+            return Some(Backlog::default());
+        }
+        if stored.report.kind.is_short() {
+            return Some(self.short_backlog(view, stored));
+        }
         if let Some(vectors) = &stored.vectors {
             return Some(Backlog::new(vectors, view));
         }
@@ -85,6 +144,12 @@ impl Engine {
         self.topology.reachable()
     }
 
+    /// Returns true if the reports of both nodes name a link between them.
+    #[must_use]
+    pub fn are_linked(&self, one: ReplicaId, other: ReplicaId) -> bool {
+        self.topology.are_linked(one, other)
+    }
+
     fn status(&self, view: &dyn View, now: Now, replica: ReplicaId) -> PeerStatus {
         let peer = self.peers.get(replica);
         let connected = peer.filter(|peer| peer.up);
@@ -94,8 +159,12 @@ impl Engine {
         let backlog = self.backlog(view, replica);
         let progress = self.reports.progress.get(&replica);
         let active = progress.filter(|_| relays.is_some());
-        let polls_seen = report.iter().flat_map(|report| &report.polls_seen);
-        let mut our_polls = polls_seen.filter(|(origin, _)| Some(*origin) == view.replica());
+        let awaited = active.and_then(|progress| progress.awaited.as_ref());
+        let overdue = awaited.filter(|awaited| {
+            awaited.age_ms(now) >= self.behind_after_ms()
+                && backlog.is_some_and(|backlog| backlog.outgoing > 0)
+                && !self.has_reported(replica, awaited)
+        });
         let away_ms = self.away_since(replica);
         PeerStatus {
             replica,
@@ -105,7 +174,7 @@ impl Engine {
                 None => report.is_some_and(|report| report.agrees(view)),
             },
             replicas_agree: true,
-            poll_seen: our_polls.next().map(|(_, number)| *number),
+            behind_ms: overdue.map(|awaited| awaited.age_ms(now)),
             has_compared: connected.is_some_and(|peer| peer.has_compared),
             backlog,
             remaining_ms: active

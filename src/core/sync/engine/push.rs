@@ -133,7 +133,8 @@ impl Engine {
             return;
         }
         if !self.shards.is_sharded(partition)
-            && !self.topology.forwards_to(record.replica).is_empty()
+            && (self.peers.leaves().next().is_some()
+                || !self.topology.forwards_to(record.replica).is_empty())
         {
             let ticket = self.tickets.next();
             self.tickets.forwarded.insert(ticket, record.clone());
@@ -177,7 +178,11 @@ impl Engine {
     /// Forwards a stored record to the peers that get the pushes of its writer from this node.
     pub(super) fn forward(&mut self, step: &mut Step<'_>, sender: ReplicaId, record: CommitRecord) {
         let mut peers = self.topology.forwards_to(record.replica).to_vec();
-        peers.retain(|peer| *peer != sender);
+        // A leaf has no other source, even if no route to the writer is known yet.
+        peers.extend(self.peers.leaves().map(|(leaf, _)| leaf));
+        peers.sort();
+        peers.dedup();
+        peers.retain(|peer| *peer != sender && *peer != record.replica);
         if !peers.is_empty() {
             step.commands
                 .push(EngineCommand::Push(peers, [record].into()));

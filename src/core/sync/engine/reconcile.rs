@@ -84,7 +84,13 @@ impl Engine {
             || stored.vectors.is_none()
             || (differs_in_cells && !stored.report.catching_up);
         let was_suspect = std::mem::replace(&mut state.is_suspect, is_suspect);
-        let newest = stored.vectors.clone().filter(|_| is_normal);
+        let newest = stored
+            .vectors
+            .clone()
+            .filter(|_| is_normal && !stored.is_covered);
+        if !is_suspect && newest.is_none() && state.awaited.is_none() {
+            return false;
+        }
         let mut pushing = self.peers.all_up();
         pushing.retain(|peer| self.peers.get(*peer).is_some_and(|peer| peer.is_pushing));
         let is_pushing = pushing.contains(&replica);

@@ -3,7 +3,7 @@
 //! Each peer gets the reports that it is not known to have, in batches. A report is left out if its
 //! origin, or the node that sent it here, has a link to the peer and so sends it. In a cluster in
 //! which all nodes have links to each other, nothing is relayed. A metered link collects reports for
-//! a minute, unless they are urgent.
+//! a minute, unless they are urgent. Nothing is relayed to a leaf (`leaves`).
 
 use grapevine_crdt::raw::ReplicaId;
 
@@ -13,7 +13,7 @@ use super::{
     state::{relay::Urgency, reports::StoredReport},
     step::Step,
 };
-use crate::{Message, Report};
+use crate::{Message, Report, ReportKind};
 
 /// Maximum number of reports in a message.
 pub(super) const MAX_BATCH: usize = 64;
@@ -42,6 +42,9 @@ impl Engine {
             let Some(peer) = self.peers.up(replica) else {
                 continue;
             };
+            if peer.is_leaf && self.shards.layout.is_none() {
+                continue;
+            }
             let is_paused = |urgency: &mut Urgency| {
                 let pause_ms = urgency.pause_ms(&self.config);
                 let sent_ms = peer.relay.sent_ms.filter(|_| peer.is_metered);
@@ -88,6 +91,7 @@ impl Engine {
         // A node that has stopped sent its last report to its peers itself.
         let has_sent = !self.topology.is_reachable(*origin) && links.contains(&peer);
         self.is_relayed(view, *origin)
+            && stored.report.kind != ReportKind::ForLeaf
             && !sends(*origin)
             && !has_sent
             && !(stored.from).is_some_and(|from| self.peers.is_up(from) && sends(from))

@@ -1,4 +1,4 @@
-//! The newest [`Report`] of each member, and when this node makes its own.
+//! The newest [`Report`] of each member. `own_report` makes that of this node.
 //!
 //! Reports tell the nodes what each other has, so that nodes that agree need not ask. They show
 //! what to pull (`reconcile`), what every member has (`gc`), and who is alive (`topology`). `relay`
@@ -9,25 +9,21 @@
 //!
 //! Invariants: a report is stored as its origin made it. At most [`MAX_REPORTS`] are stored.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::PartitionSet;
+use grapevine_model::PartitionId;
 
 use super::{
-    KnownVector, View,
+    KnownVector, Snapshot,
     core::Engine,
     relay::MAX_BATCH,
-    state::{
-        relay::Urgency,
-        reports::{Broadcast, StoredReport},
-    },
+    state::{relay::Urgency, reports::StoredReport},
     step::Step,
     topology::Topology,
-    view::root_digest,
     violation::Violation,
 };
-use crate::{MAX_REPORTED, Message, Report};
+use crate::{MAX_REPORTED, Message, Report, ReportKind};
 
 /// Maximum number of stored reports.
 const MAX_REPORTS: usize = 2 * MAX_REPORTED;
@@ -39,35 +35,16 @@ const STRANGER_DROPPED_AFTER_MS: u64 = 60_000;
 /// A node with many peers reports less often: for each peer, this share of the report period.
 const PEERS_PER_PERIOD: u64 = 5;
 
-/// The least time between two reports while a poll is open, in milliseconds.
-const POLLED_PERIOD_MS: u64 = 100;
+/// So many leaves count as one such peer. They only make the report longer.
+const LEAVES_PER_PEER: usize = 10;
+
+/// For so many hubs without a link to it, a node pauses for half of the report period.
+const HUBS_PER_PAUSE_STEP: usize = 10;
 
 /// A poll that is not renewed ends after this time, in milliseconds.
 pub const POLL_ENDS_AFTER_MS: u64 = 1_000;
 
 impl Engine {
-    /// Returns all stored reports, and a new one of this node, for a bundle.
-    pub fn export_reports(&mut self, now: super::Now, view: &dyn View) -> Vec<Report> {
-        let commands = &mut Vec::new();
-        self.issue_report(
-            &Step {
-                now,
-                view,
-                commands,
-            },
-            Urgency::Routine,
-        );
-        if let Some(ours) = view
-            .replica()
-            .and_then(|us| self.reports.stored.get_mut(&us))
-        {
-            ours.report.exported = true;
-        }
-        let stored = self.reports.stored.values();
-        let relayed = stored.filter(|stored| self.is_relayed(view, stored.report.origin));
-        relayed.map(|stored| stored.report.clone()).collect()
-    }
-
     /// Handles the reports of a peer.
     pub(super) fn receive_reports(
         &mut self,
@@ -76,9 +53,24 @@ impl Engine {
         reports: Vec<Report>,
     ) -> Result<(), Violation> {
         let is_sorted = reports.is_sorted_by(|one, next| one.origin < next.origin);
-        if reports.len() > MAX_BATCH || !is_sorted || !reports.iter().all(Report::is_valid) {
+        // A leaf may return the report of its hub.
+        let is_valid = |report: &Report| {
+            report.is_valid() && (report.kind != ReportKind::ForLeaf || self.is_leaf(sender))
+        };
+        if reports.len() > MAX_BATCH || !is_sorted || !reports.iter().all(is_valid) {
             return Err(Violation::Report);
         }
+        self.accept_reports(step, sender, reports);
+        Ok(())
+    }
+
+    /// Stores valid reports, and answers the polls that they begin.
+    pub(super) fn accept_reports(
+        &mut self,
+        step: &mut Step<'_>,
+        sender: ReplicaId,
+        reports: Vec<Report>,
+    ) {
         let mut is_polled = false;
         for report in reports {
             if let Some(peer) = self.peers.up(sender) {
@@ -95,17 +87,21 @@ impl Engine {
             self.update_topology(step);
             self.issue_report(step, Urgency::Polled);
         }
-        // A caller waits, so these do not wait for the next tick.
-        if is_polled || (self.is_polled() && !self.topology.is_full_mesh()) {
+        // A caller waits, so these do not wait for the next tick. But many hubs would then relay each
+        // report in a message of its own.
+        let is_small = self.flood_pause_ms() == 0;
+        if is_polled || (is_small && self.is_polled() && !self.topology.is_full_mesh()) {
             self.relay_reports(step);
         }
-        Ok(())
     }
 
     /// Handles the reports of a bundle.
     pub(super) fn import_reports(&mut self, step: &mut Step<'_>, reports: Vec<Report>) {
         for report in reports.into_iter().filter(Report::is_valid) {
-            self.store_report(step, None, report);
+            // A leaf keeps the report that its hub has made for it.
+            if !(self.config.metered && self.peers.is_up(report.origin)) {
+                self.store_report(step, None, report);
+            }
         }
         self.reports.record_pulled();
         // The bundle has brought the whole member list of its writer.
@@ -117,10 +113,20 @@ impl Engine {
         let origin = new.origin;
         if Some(origin) == step.view.replica() {
             // This machine went back to a snapshot. Its next report must replace this one.
-            if new.serial > self.reports.serial {
-                self.reports.serial = new.serial;
+            if self
+                .reports
+                .get(origin)
+                .is_none_or(|ours| new.serial > ours.serial)
+            {
+                self.reports.serial = self.reports.serial.max(new.serial);
                 self.reports.request(Urgency::Prompt);
             }
+            if let Some(peer) = from.and_then(|sender| self.peers.up(sender)) {
+                peer.relay.hub_report = None;
+            }
+            return false;
+        }
+        if new.kind == ReportKind::ForLeaf && from != Some(origin) {
             return false;
         }
         let is_full = self.reports.stored.len() >= MAX_REPORTS;
@@ -137,7 +143,8 @@ impl Engine {
             None if is_full => return false,
             old => old,
         };
-        let mut vectors = new.decode(step.view, &[]);
+        let is_short = new.kind.is_short();
+        let mut vectors = (!is_short).then(|| new.decode(step.view, &[])).flatten();
         let (links_changed, old_poll) = match old {
             Some(old) => {
                 if !self.config.rules.replaces_reports {
@@ -150,13 +157,25 @@ impl Engine {
         let root = new.root;
         let poll = new.poll;
         let agrees = new.shards.is_some().then(|| new.agrees(step.view));
-        let stored = StoredReport {
+        let mut stored = StoredReport {
             report: new,
             vectors: vectors.map(Arc::from),
+            is_covered: false,
             from,
             is_outdated: false,
             received_ms: step.now.monotonic_ms,
         };
+        if is_short {
+            stored.decode_short(&self.reports.history, &Snapshot::from_view(step.view));
+            // The vectors of old exchanges with many leaves would take much memory.
+            if let Some(peer) = self.peers.up(origin).filter(|peer| peer.transfers() == 0)
+                && let Some(vectors) = stored.vectors.as_ref().filter(|_| from == Some(origin))
+            {
+                for (partition, vector) in PartitionId::all().zip(vectors.iter()) {
+                    peer.record_vector(partition, vector.clone());
+                }
+            }
+        }
         self.reports.stored.insert(origin, stored);
         self.reports.links_changed |= links_changed;
         self.schedule_relay(match () {
@@ -192,10 +211,20 @@ impl Engine {
         self.reports.poll.is_some() || self.open_polls().next().is_some()
     }
 
-    fn open_polls(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
-        let stored = self.reports.stored.iter();
-        let polls = stored.filter_map(|(origin, stored)| Some((*origin, stored.report.poll?)));
-        polls.filter(|(origin, _)| self.topology.is_reachable(*origin))
+    /// Returns the polls of reachable nodes, sorted. A leaf learns them from its hub.
+    pub(super) fn open_polls(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
+        let reports = self.reports.stored.values().map(|stored| &stored.report);
+        let mut polls = BTreeMap::new();
+        for report in reports {
+            let is_our_hub = report.kind == ReportKind::ForLeaf;
+            if (is_our_hub || report.poll.is_some()) && self.topology.is_reachable(report.origin) {
+                polls.extend(report.poll.map(|number| (report.origin, number)));
+                if is_our_hub {
+                    polls.extend(report.polls_seen.iter().copied());
+                }
+            }
+        }
+        polls.into_iter()
     }
 
     /// Returns true if the report of a peer says that it is catching up.
@@ -226,6 +255,8 @@ impl Engine {
         let stored = self.reports.stored.iter();
         let reported = stored.map(|(origin, stored)| (*origin, &stored.report.links[..]));
         self.topology = Topology::new(us, &self.peers.all_up(), &reported.collect());
+        let is_relayed_hub = |node: &ReplicaId| !self.peers.is_up(*node) && !self.is_leaf(*node);
+        self.reports.relayed_hubs = self.topology.reachable().filter(is_relayed_hub).count();
         self.schedule_relay(Urgency::Prompt);
     }
 
@@ -236,12 +267,26 @@ impl Engine {
         if self.reports.poll.take_if(|poll| now_ms >= poll.1).is_some() {
             self.reports.request(Urgency::Polled);
         }
-        if let Some(urgency) = self.reports.due.or_else(|| self.routine_report(step)) {
+        if self.shards.layout.is_none() {
+            self.reports
+                .history
+                .record(step.view, now_ms, self.config.report_period_ms);
+        }
+        // The report of a hub with many leaves is long, and their links change often.
+        let pause_ms = self.fleet_pause_ms().max(self.flood_pause_ms());
+        let is_paused = now_ms < self.reports.issued_ms + pause_ms;
+        let requested = self
+            .reports
+            .due
+            .filter(|_| !is_paused || self.config.metered);
+        let routine = || self.routine_report(step).filter(|_| !is_paused);
+        if let Some(urgency) = requested.or_else(routine) {
             self.issue_report(step, urgency);
         } else if self.shards.layout.is_some() {
             self.report_to_replicas(step);
         }
         self.relay_reports(step);
+        self.report_to_leaves(step);
         if now_ms >= self.reports.maintenance_ms {
             self.reports.maintenance_ms = now_ms + self.crowded_period_ms();
             self.maintain_reports(step);
@@ -249,99 +294,20 @@ impl Engine {
         }
     }
 
+    /// Returns the least time between two reports that are relayed to many hubs. Each hub decodes
+    /// each report, and while hubs join, the links of all of them change.
+    const fn flood_pause_ms(&self) -> u64 {
+        let steps = (self.reports.relayed_hubs / HUBS_PER_PAUSE_STEP) as u64;
+        self.config.report_period_ms.saturating_mul(steps) / 2
+    }
+
     /// Returns the report period, or with many peers a longer time. Work for each peer that has this
     /// period costs the same in a cluster of any size.
     pub(super) fn crowded_period_ms(&self) -> u64 {
-        let peers = (self.peers.all_up().len() as u64).max(PEERS_PER_PERIOD);
+        let leaves = self.peers.leaves().count();
+        let peers = self.peers.all_up().len() - leaves + leaves / LEAVES_PER_PEER;
+        let peers = ((peers + self.reports.relayed_hubs) as u64).max(PEERS_PER_PERIOD);
         self.config.report_period_ms.saturating_mul(peers) / PEERS_PER_PERIOD
-    }
-
-    /// Returns the urgency of a report that is due because time has passed.
-    fn routine_report(&self, step: &Step<'_>) -> Option<Urgency> {
-        let us = step.view.replica()?;
-        let Some(last) = self.reports.get(us) else {
-            return Some(Urgency::Prompt);
-        };
-        let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
-        let period_ms = self.config.report_period_ms;
-        let (urgency, pause_ms) = if self.is_polled() {
-            (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
-        } else if self.has_new_status(last) {
-            (Urgency::Prompt, self.status_pause_ms())
-        } else if self.reports.has_pulled {
-            (Urgency::Prompt, period_ms)
-        } else {
-            (Urgency::Routine, self.crowded_period_ms())
-        };
-        let is_due = age_ms >= self.config.refresh_period_ms
-            || (age_ms >= pause_ms && self.has_news(step, last));
-        is_due.then_some(urgency)
-    }
-
-    /// Returns true if all peers have to hear of a change since our report `last`.
-    pub(super) fn has_news(&self, step: &Step<'_>, last: &Report) -> bool {
-        let age_ms = step.now.monotonic_ms.saturating_sub(self.reports.issued_ms);
-        let has_writes = match &last.shards {
-            Some(shards) if !self.is_polled() => self.has_writes_for_all(step.view, shards, age_ms),
-            Some(_) | None => last.root != step.view.root(),
-        };
-        has_writes
-            || self.has_new_status(last)
-            || (self.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
-            || (last.catching_up && !self.is_fetching())
-            || (!last.settled && self.is_settled(step.view))
-            || (self.gc.members().take(MAX_REPORTED))
-                .any(|member| last.cut.entries(member).is_none())
-    }
-
-    /// Returns true if our partitions have changed since the report `last`.
-    fn has_new_status(&self, last: &Report) -> bool {
-        last.shards.as_ref().map(|shards| shards.status) != self.shards.status()
-    }
-
-    /// Makes a new report for all peers.
-    pub(super) fn issue_report(&mut self, step: &Step<'_>, urgency: Urgency) {
-        if step.view.replica().is_some() {
-            self.make_report(step, urgency);
-            self.reports.issued_ms = step.now.monotonic_ms;
-            self.reports.broadcast = Broadcast {
-                serial: self.reports.serial,
-                system: root_digest(step.view, PartitionSet::SYSTEM),
-                reported_ms: step.now.monotonic_ms,
-            };
-        }
-    }
-
-    pub(super) fn make_report(&mut self, step: &Step<'_>, urgency: Urgency) {
-        let Some(us) = step.view.replica() else {
-            return;
-        };
-        let mut links = self.peers.all_up();
-        links.truncate(MAX_REPORTED);
-        let members = self.gc.members().chain(self.topology.reachable());
-        let members: BTreeSet<ReplicaId> = members.chain([us]).collect();
-        let serial = self.reports.serial.saturating_add(1).max(step.now.unix_ms);
-        let mut report = Report::new((us, self.config.store), serial, step.view, &members);
-        if let Some(shards) = &mut report.shards {
-            shards.status.releasing = self.shards.releasing.intersection(shards.status.present);
-        }
-        report.settled = self.is_settled(step.view);
-        report.catching_up = self.is_fetching() && !report.cut.open().is_empty();
-        report.links = links;
-        report.poll = self.reports.poll.map(|(number, _)| number);
-        report.polls_seen = self.open_polls().take(MAX_REPORTED).collect();
-        let stored = StoredReport {
-            report,
-            vectors: None,
-            from: None,
-            is_outdated: false,
-            received_ms: step.now.monotonic_ms,
-        };
-        self.reports.stored.insert(us, stored);
-        self.reports.serial = serial;
-        self.reports.has_pulled = false;
-        let requested = self.reports.due.take();
-        self.schedule_relay(requested.map_or(urgency, |requested| requested.max(urgency)));
     }
 
     /// Decodes the reports that could not be decoded before, and drops those of strangers.
@@ -351,8 +317,14 @@ impl Engine {
             let age_ms = step.now.monotonic_ms.saturating_sub(stored.received_ms);
             age_ms < STRANGER_DROPPED_AFTER_MS || self.is_relayed(step.view, *origin)
         });
+        let current = LazyCell::new(|| Snapshot::from_view(step.view));
         for (origin, stored) in &mut stored {
-            if stored.vectors.is_none() && Some(*origin) != step.view.replica() {
+            if stored.is_covered || Some(*origin) == step.view.replica() {
+                continue;
+            }
+            if stored.report.kind.is_short() {
+                stored.decode_short(&self.reports.history, &current);
+            } else if stored.vectors.is_none() {
                 let report = &stored.report;
                 let cut = &stored.report.cut;
                 let unknown = self

@@ -22,6 +22,10 @@ macro_rules! rules {
             $visibility replaces_reports: bool,
             /// After an eviction, a report counts only if its origin had settled with the eviction.
             $visibility waits_for_settled: bool,
+            /// A leaf collects only if its vector includes the report of its hub.
+            $visibility covers_hub: bool,
+            /// A leaf collects only if it has the member list that its hub used.
+            $visibility compares_members: bool,
             /// A push is stored before the writes in front of it only if it depends on none of them.
             $visibility checks_early_pushes: bool,
             /// No pages are exchanged with a peer that is behind the GC frontier.
@@ -51,6 +55,8 @@ macro_rules! rules {
             $visibility excludes_evicted_replicas: bool,
             /// A bootstrap or a rejoin waits for the horizon of its source (21).
             $visibility waits_for_horizon: bool,
+            /// A barrier uses only reports that were made after it began.
+            $visibility waits_for_poll: bool,
         }
     };
 }
@@ -70,6 +76,8 @@ impl Default for Rules {
             reads_the_member_list: true,
             replaces_reports: true,
             waits_for_settled: true,
+            covers_hub: true,
+            compares_members: true,
             checks_early_pushes: true,
             checks_frontier_of_pulls: true,
             checks_frontier_of_pushes: true,
@@ -84,6 +92,7 @@ impl Default for Rules {
             waits_for_owners: true,
             excludes_evicted_replicas: true,
             waits_for_horizon: true,
+            waits_for_poll: true,
         }
     }
 }

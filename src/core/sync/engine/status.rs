@@ -2,6 +2,7 @@
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::PartitionId;
+use serde::{Deserialize, Serialize};
 
 use super::Backlog;
 
@@ -21,8 +22,6 @@ pub struct PeerStatus {
     /// False if another reachable replica of one of its partitions has reported other data. The
     /// reports of nodes that share no partition with this one are current only during a poll.
     pub replicas_agree: bool,
-    /// The number of our newest poll that it had seen when it last reported.
-    pub poll_seen: Option<u64>,
     /// True if it has answered a probe on its present connection.
     pub has_compared: bool,
     /// The writes that only one side has, by its last report; `None` if it has not reported yet.
@@ -33,6 +32,9 @@ pub struct PeerStatus {
     /// True if it is reachable, and its backlog has not shrunk for
     /// [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
     pub is_stalled: bool,
+    /// If it is reachable and lacks an old write of this node: a lower bound for the age of that
+    /// write, in milliseconds. A write is old when its report is overdue, after about two minutes.
+    pub behind_ms: Option<u64>,
     /// The number of partitions that this node fetches from it now, or knows that it has to fetch.
     pub pending: usize,
     /// The time since it was last reachable, in milliseconds; `None` if it never was since the
@@ -53,7 +55,7 @@ impl PeerStatus {
 }
 
 /// Why a member blocks garbage collection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BlockCause {
     /// It is away and lacks writes. Or it has not reported its vectors since it last connected, or
     /// since this node started.

@@ -160,6 +160,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        ephemeral: false,
         unix_ms: UNIX_MS,
         clock: clock(),
     }

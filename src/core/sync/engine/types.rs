@@ -24,7 +24,7 @@ pub struct Now {
 pub struct EngineConfig {
     /// The id of the store. All incarnations share it.
     pub store: Uuid,
-    /// True if the bytes on this node's links cost money.
+    /// True if this node is a leaf. The bytes on its link cost money.
     pub metered: bool,
     /// The least time between two reports on changed data. With more than five peers, the time is
     /// longer.
@@ -132,6 +132,8 @@ pub enum Event {
     PushesDropped(ReplicaId),
     /// Every peer has to be probed now, because a caller waits for a write.
     ProbeAll,
+    /// This peer has to be probed now, for a [`Barrier`](super::Barrier).
+    Probe(ReplicaId),
     /// The disk works again, and this node has to find out which writes it has missed.
     DiskRecovered,
     /// A caller waits for new reports of all members. A higher number begins a new poll. The same

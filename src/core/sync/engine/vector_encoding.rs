@@ -147,8 +147,13 @@ impl Engine {
         let ours = view.partition(partition);
         let mut likely: Vec<ReplicaId> = ours.vector.recent().collect();
         likely.extend(view.replica());
-        likely.extend(self.peers.all_up().into_iter().take(MAX_NAMED));
-        likely.extend(self.gc.members().take(MAX_NAMED));
+        likely.push(peer);
+        // A metered link does not pay for each member once it has shown where the difference is.
+        let is_metered = self.peers.get(peer).is_some_and(|peer| peer.is_metered);
+        if !is_metered || self.peers.vector(peer, partition).is_none() {
+            likely.extend(self.peers.all_up().into_iter().take(MAX_NAMED));
+            likely.extend(self.gc.members().take(MAX_NAMED));
+        }
         if let Some(report) = self.peers.vector(peer, partition).map(KnownVector::vector) {
             let above = ours.vector.raised_above(report);
             let differing = above.chain(report.raised_above(&ours.vector));

@@ -54,6 +54,20 @@ impl Leasing {
         })
     }
 
+    /// Returns the stores of the [connected](Self::connected) members. A large cluster is no full
+    /// mesh, so there the hubs count too to which links lead through others.
+    pub(super) async fn callable(&self) -> BTreeMap<ReplicaId, Uuid> {
+        let mut stores = BTreeMap::clone(&self.0.driver.overlay_hubs());
+        if !stores.is_empty() {
+            // The overlay can be a moment old.
+            let reachable = self.0.driver.reachable().await;
+            stores.retain(|replica, _| reachable.contains(replica));
+        }
+        let connected = self.connected().await.into_iter();
+        stores.extend(connected.map(|(replica, peer)| (replica, peer.store)));
+        stores
+    }
+
     /// Reads the entries of the member list. `None` while one of them has not arrived in full.
     pub(super) async fn read_member_list(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
@@ -90,26 +104,24 @@ impl Leasing {
         all_members: &BTreeMap<Uuid, Voter>,
         with_leases: &BTreeMap<Uuid, Voter>,
     ) -> BTreeMap<Uuid, String> {
-        let connected = self.connected().await;
+        let connected = self.callable().await;
         let possible = all_members.values().filter(|member| {
             with_leases.contains_key(&member.store)
-                || connected.values().all(|peer| peer.store != member.store)
+                || connected.values().all(|store| *store != member.store)
         });
         possible
             .map(|member| (member.store, member.name.clone()))
             .collect()
     }
 
-    /// Returns the names of the unmetered members on the list of this node, by their stores.
+    /// Returns the names of the voting hubs on the list of this node, by their stores.
     pub(super) async fn listed_names(&self) -> Result<BTreeMap<Uuid, String>, String> {
         let listed = self
             .read_member_list()
             .await
             .ok_or("the member list cannot be read")?;
-        let unmetered = listed.into_iter().filter(|member| !member.metered);
-        Ok(unmetered
-            .map(|member| (member.store_id, member.name))
-            .collect())
+        let hubs = listed.into_iter().filter(Member::is_voting_hub);
+        Ok(hubs.map(|member| (member.store_id, member.name)).collect())
     }
 
     /// Returns the [`Self::listed_names`] of a member.
@@ -204,15 +216,15 @@ impl Leasing {
         voters.any(|(_, voter)| voter.store == store)
     }
 
-    /// Returns the neighbours: the other members that have a direct connection to this node, or may
-    /// have one soon. Members without the feature `lease` are left out, because they take no calls.
+    /// Returns the neighbours: the other members that this node can call, now or
+    /// soon. Members without the feature `lease` are left out, because they take no calls.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn neighbours(&self) -> BoxFuture<'_, Vec<Voter>> {
         Box::pin(async move {
             let listed = self.read_member_list().await.unwrap_or_default();
             let without_leases = stores_without_leases(&listed);
-            let mut connected = self.connected().await;
-            connected.retain(|_, peer| !without_leases.contains(&peer.store));
+            let mut connected = self.callable().await;
+            connected.retain(|_, store| !without_leases.contains(store));
             let is_new = self.0.started.elapsed() < STARTUP_GRACE_PERIOD;
             // A metered node keeps only one connection.
             let is_connecting = connected.is_empty() || (is_new && !self.0.peers.is_metered());
@@ -223,7 +235,7 @@ impl Leasing {
             members.retain(|store, member| {
                 let may_connect = (is_connecting || self.0.peers.is_open(*store))
                     && !refused.iter().any(|refused| refused.name == member.name);
-                may_connect || connected.values().any(|peer| peer.store == *store)
+                may_connect || connected.values().any(|peer| peer == store)
             });
             members.into_values().collect()
         })
@@ -288,6 +300,31 @@ impl Leasing {
         }
         self.0.peers.call(node, call, timeout).await
     }
+}
+
+/// Fails if `names` has a leaf or an ephemeral node.
+pub(super) fn check_voting_hubs(listed: &[Member], names: &[String]) -> Result<(), LeaseError> {
+    let is_refused = |member: &&Member| !member.is_voting_hub() && names.contains(&member.name);
+    let Some(Member { name, metered, .. }) = listed.iter().find(is_refused) else {
+        return Ok(());
+    };
+    let reason = if *metered {
+        "has a metered link and cannot vote, because voters need direct links to each other"
+    } else {
+        "is ephemeral and cannot vote, because it leaves the cluster when it stops"
+    };
+    Err(LeaseError::Refused(format!(
+        "{name:?} {reason}; name another member"
+    )))
+}
+
+/// Returns the stores that only ephemeral members have.
+pub(super) fn ephemeral_stores(listed: &[Member]) -> BTreeSet<Uuid> {
+    let stores = |ephemeral: bool| -> BTreeSet<Uuid> {
+        let members = listed.iter().filter(|member| member.ephemeral == ephemeral);
+        members.map(|member| member.store_id).collect()
+    };
+    &stores(true) - &stores(false)
 }
 
 /// Returns the stores of the members that lack the feature `lease`.

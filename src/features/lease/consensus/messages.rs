@@ -59,7 +59,7 @@ pub(super) enum Call {
     Data(Vec<u8>),
     /// Which proposals are recorded in your data?
     Proposals,
-    /// Which unmetered members does the node list?
+    /// Which voting hubs does the node list?
     Members,
     /// Store the token floor of your groups in your data.
     RecordFloor,

@@ -79,8 +79,8 @@ impl Leasing {
         data: &dyn LocalData,
         all_members: &BTreeMap<Uuid, Voter>,
     ) -> Result<(), String> {
-        let connected = self.connected().await;
-        let reachable: BTreeSet<Uuid> = connected.values().map(|member| member.store).collect();
+        let connected = self.callable().await;
+        let reachable: BTreeSet<Uuid> = connected.values().copied().collect();
         let is_counted = |store: &&Uuid| **store == self.0.ours.store || reachable.contains(store);
         let count = all_members.keys().filter(is_counted).count();
         let all = all_members.len();
@@ -92,7 +92,7 @@ impl Leasing {
         }
         let has_converged = data.converge().await;
         // A member that was lost during the wait may lack the record.
-        let still_connected = self.connected().await;
+        let still_connected = self.callable().await;
         if !has_converged || connected.keys().any(|id| !still_connected.contains_key(id)) {
             return Err(
                 "the members do not have the same data yet; try again when `grapevine \

@@ -14,7 +14,7 @@ use super::{
     bootstrap::{self, Plan, Quorum, Request, Survey},
     data::Fences,
     group::{VOTER_COUNTS, Voter, VoterGroups},
-    members::stores_without_leases,
+    members::{check_voting_hubs, ephemeral_stores, stores_without_leases},
     messages::{Call, LeaderCommand, Reply, Report, Response},
     proposers::check_proposers,
 };
@@ -125,21 +125,16 @@ impl Leasing {
             // Without the list, every voter would count as removed.
             let unreadable = || LeaseError::Refused("the member list cannot be read".to_owned());
             let listed = self.read_member_list().await.ok_or_else(unreadable)?;
-            if let Some(member) = listed
-                .iter()
-                .find(|member| member.metered && names.contains(&member.name))
-            {
-                return Err(LeaseError::Refused(format!(
-                    "{:?} has a metered link and cannot vote, because voters need direct links \
-                     to each other; name another member",
-                    member.name
-                )));
-            }
+            check_voting_hubs(&listed, names)?;
             // A seed may have become metered since this node reached it.
             let is_seed = |member: &Member| member.metered && self.0.seeds.contains(&member.peer);
             let has_metered_seed = listed.iter().any(is_seed);
             let without_leases = stores_without_leases(&listed);
-            let all_members = self.members(listed).await;
+            let ephemeral = ephemeral_stores(&listed);
+            let hubs = self.members(listed).await;
+            // Like a leaf, an ephemeral node counts only if it was named as a voter before.
+            let mut all_members = hubs.clone();
+            all_members.retain(|store, _| !ephemeral.contains(store) || self.is_voter(*store));
             let voters = members_by_name(&all_members, names).map_err(LeaseError::Refused)?;
             check_features(&voters, &without_leases)?;
             let request = Request {
@@ -177,7 +172,7 @@ impl Leasing {
                 }
                 Plan::Propose(proposal) => {
                     if proposal.former().next().is_none() && !has_metered_seed {
-                        self.check_seeds(&all_members).await?;
+                        self.check_seeds(&hubs).await?;
                     }
                     self.check_member_lists(&all_members, &responders).await?;
                     let has_others = all_members

@@ -21,7 +21,7 @@ use crate::{
         data::{Data, Mark},
         disk::{DATA, Disk, FileSystem, sync_directory},
         memtable::Generation,
-        state_table::IDENTITY,
+        state_table::{IDENTITY, RENEWED_ID},
     },
     integrity::catch_corruption,
     maintenance::alarm::Alarm,
@@ -161,6 +161,9 @@ impl Target {
         let store_id = Uuid::from_bytes(source.identity.store_id);
         let data = Data::new(database, store_id, Arc::new(Alarm::new(|| ())), schema)?;
         data.set_meta(IDENTITY, &source.identity)?;
+        if let Some(id) = &source.renewed_id {
+            data.set_meta(RENEWED_ID, id)?;
+        }
         let mut state = source.state.clone();
         for (id, partition) in source.state.partitions() {
             let empty = PartitionState {

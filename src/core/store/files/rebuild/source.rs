@@ -36,9 +36,13 @@ type Visit<'a> = dyn FnMut(PartitionId, Item) -> Result<(), StoreError> + 'a;
 /// The dots of each entity of a partition, in order.
 type LoggedDots = BTreeMap<EntityId, Vec<Dot>>;
 
+/// The content of the table of state: the identity, the renewed id, the mark, and the state there.
+type StoredState = (StoredIdentity, Option<[u8; 16]>, Mark, State);
+
 /// The old file.
 pub(super) struct Source {
     pub(super) identity: StoredIdentity,
+    pub(super) renewed_id: Option<[u8; 16]>,
     pub(super) mark: Mark,
     pub(super) state: State,
     entities: SourceTable,
@@ -55,7 +59,7 @@ impl Source {
                 decode_state(&StateRows::read(&transaction.open_table(table)?, &[])?)
             })
         };
-        let (identity, mark, state) = if is_old_format {
+        let (identity, renewed_id, mark, state) = if is_old_format {
             decode_state(&old_format::read_state(&transaction)?)?
         } else {
             read_copy(STATE_TABLES[0]).or_else(|_| read_copy(STATE_TABLES[1]))?
@@ -63,6 +67,7 @@ impl Source {
         let open = |table| SourceTable::open(&transaction, table, is_old_format);
         Ok(Self {
             identity,
+            renewed_id,
             mark,
             state,
             entities: open(Table::Entities)?,
@@ -115,7 +120,7 @@ pub(crate) fn find_damage(
 }
 
 /// Decodes the state. The hashes of its vectors show if a row is missing.
-fn decode_state(rows: &StateRows) -> Result<(StoredIdentity, Mark, State), StoreError> {
+fn decode_state(rows: &StateRows) -> Result<StoredState, StoreError> {
     let (mark, state) = rows.decode()?;
     for (id, partition) in state.partitions() {
         for stored in [partition.hashed(), partition.hashed_frontier()] {
@@ -126,7 +131,7 @@ fn decode_state(rows: &StateRows) -> Result<(StoredIdentity, Mark, State), Store
             }
         }
     }
-    Ok((rows.meta(IDENTITY)?, mark, state))
+    Ok((rows.meta(IDENTITY)?, rows.renewed_id()?, mark, state))
 }
 
 /// Reads the log of a partition; `None` if a part of it is damaged.

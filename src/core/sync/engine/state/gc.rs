@@ -6,8 +6,9 @@ use std::{
 };
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{PartitionId, PartitionState};
+use grapevine_model::{PartitionId, PartitionSet, PartitionState};
 
+use super::leaves::{Hub, Stability};
 use crate::engine::{BlockCause, Ticket, View};
 
 /// A reachable member is reported as behind if it lacks writes that this node has had for this
@@ -58,10 +59,21 @@ pub(crate) struct GcState {
     pub(crate) blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
     /// The members that block the current cycle.
     pub(crate) found: BTreeMap<ReplicaId, BlockCause>,
+    /// The partitions in which the current cycle may collect nothing.
+    pub(crate) blocked_partitions: PartitionSet,
+    /// At a hub with leaves, the result of the last complete cycle.
+    pub(crate) stability: Option<Arc<Stability>>,
+    /// At a leaf, the hub that it heard last.
+    pub(crate) hub: Option<Hub>,
 }
 
 impl GcState {
-    pub(crate) fn record_stable(&mut self, partition: PartitionId, stable: &VersionVector) {
+    /// Records the result for a partition; `None` if it is blocked.
+    pub(crate) fn record_stable(&mut self, partition: PartitionId, stable: Option<&VersionVector>) {
+        let Some(stable) = stable else {
+            self.blocked_partitions = self.blocked_partitions.union(partition.into());
+            return;
+        };
         let before = self.stable.insert(partition, stable.clone());
         self.has_new_stable |= before.as_ref() != Some(stable);
     }

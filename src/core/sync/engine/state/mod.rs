@@ -5,6 +5,8 @@
 
 pub(crate) mod evictions;
 pub(crate) mod gc;
+pub(crate) mod history;
+pub(crate) mod leaves;
 pub(crate) mod pauses;
 pub(crate) mod progress;
 pub(crate) mod pulls;

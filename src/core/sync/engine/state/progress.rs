@@ -1,5 +1,20 @@
 //! The history of the backlog of one member.
 
+use crate::engine::{Now, Snapshot};
+
+/// The writes that this node had at one moment. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct WriteMark {
+    pub(crate) snapshot: Snapshot,
+    pub(crate) monotonic_ms: u64,
+}
+
+impl WriteMark {
+    pub(crate) const fn age_ms(&self, now: Now) -> u64 {
+        now.monotonic_ms.saturating_sub(self.monotonic_ms)
+    }
+}
+
 /// The history of the backlog of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
@@ -13,6 +28,8 @@ pub(crate) struct Progress {
     draining_ms: u64,
     /// How long the member has been reachable without any progress.
     pub(crate) idle_ms: u64,
+    /// Writes of this node that the member has not all reported yet.
+    pub(crate) awaited: Option<WriteMark>,
 }
 
 impl Progress {

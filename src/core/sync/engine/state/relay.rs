@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::ReplicaId;
 
+use super::leaves::SentReport;
 use crate::{
     Report,
     engine::{EngineConfig, Now},
@@ -46,6 +47,8 @@ pub(crate) struct RelayState {
     pub(crate) sent_ms: Option<u64>,
     pub(crate) connected_ms: u64,
     pub(crate) congested_until_ms: u64,
+    /// A leaf gets no batches, but only this report.
+    pub(crate) hub_report: Option<SentReport>,
 }
 
 impl RelayState {
@@ -60,6 +63,10 @@ impl RelayState {
 
     pub(crate) const fn record_congestion(&mut self, now: Now) {
         self.congested_until_ms = now.monotonic_ms + CONGESTED_FOR_MS;
+    }
+
+    pub(crate) fn hub_report_ms(&self) -> Option<u64> {
+        self.hub_report.as_ref().map(|sent| sent.sent_ms)
     }
 
     pub(crate) fn record_known(&mut self, report: &Report) {

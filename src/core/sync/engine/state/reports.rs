@@ -5,8 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::Root;
 
-use super::{progress::Progress, relay::Urgency};
-use crate::{Report, engine::KnownVector};
+use super::{history::History, progress::Progress, relay::Urgency};
+use crate::{
+    Report,
+    engine::{KnownVector, Now, Snapshot},
+};
 
 /// The newest report of an incarnation.
 #[derive(Debug)]
@@ -20,9 +23,22 @@ pub(crate) struct StoredReport {
     /// report may show more than it has.
     pub(crate) is_outdated: bool,
     pub(crate) received_ms: u64,
+    /// True if the report is short, and this node is known to have all its writes.
+    pub(crate) is_covered: bool,
 }
 
 impl StoredReport {
+    /// Decodes a short report if that is still needed, and compares it with our `current` vectors.
+    pub(crate) fn decode_short(&mut self, history: &History, current: &Snapshot) {
+        if self.vectors.is_none() {
+            self.vectors = history
+                .decode(&self.report, current)
+                .map(|decoded| decoded.vectors);
+        }
+        self.is_covered =
+            self.vectors.is_some() && self.report.difference().backlog(current).incoming == 0;
+    }
+
     /// Returns the vectors if they can be trusted.
     pub(crate) fn current_vectors(&self) -> Option<&[KnownVector]> {
         self.vectors.as_deref().filter(|_| !self.is_outdated)
@@ -44,9 +60,14 @@ pub(crate) struct Reports {
     pub(crate) due: Option<Urgency>,
     /// True if this node has stored writes since its last report that it cannot push.
     pub(crate) has_pulled: bool,
+    /// Counts the operations that stored such writes.
+    pub(crate) pulled: u64,
+    pub(crate) history: History,
     /// Our open poll, and when it ends.
     pub(crate) poll: Option<(u64, u64)>,
     pub(crate) links_changed: bool,
+    /// The number of reachable hubs that have no link to this node.
+    pub(crate) relayed_hubs: usize,
     /// The time of the next round of housekeeping.
     pub(crate) maintenance_ms: u64,
 }
@@ -57,6 +78,10 @@ impl Reports {
         self.stored.get(&origin).map(|stored| &stored.report)
     }
 
+    pub(crate) fn next_serial(&self, now: Now) -> u64 {
+        self.serial.saturating_add(1).max(now.unix_ms)
+    }
+
     /// Makes this node report at the next tick.
     pub(crate) fn request(&mut self, urgency: Urgency) {
         self.due = self.due.max(Some(urgency));
@@ -65,6 +90,7 @@ impl Reports {
     /// Records that this node has stored writes that its peers have to pull.
     pub(crate) const fn record_pulled(&mut self) {
         self.has_pulled = true;
+        self.pulled += 1;
     }
 }
 

@@ -3,26 +3,33 @@ import { Grapevine } from "../../../../../clients/javascript/src/grapevine.js";
 import { grapevine, mayManage } from "../data.js";
 import { formatAgo, formatDuration, formatNumber, formatSize, t } from "../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../ui.js";
-import { useRef } from "../vendor/hooks.js";
+import { useRef, useState } from "../vendor/hooks.js";
 import { Layout } from "./layout.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").ClusterStatus} ClusterStatus */
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Member} Member */
 
 const REFRESH_MS = 2_000;
+/** How many members, and how many lines of each list, are shown until a person asks for all. */
+const MAX_MEMBERS = 6;
+const MAX_LINES = 3;
 /** Only then, other nodes respond to this page. */
 const IS_LOCAL = /^(localhost$|127\.|\[::1\])/.test(location.hostname);
 
 export default function ClusterView() {
   const { data, error, reload } = useData(() => grapevine.cluster.status(), [], { everyMs: REFRESH_MS });
   const { run, error: failure } = useAction();
+  const [showsAll, setShowsAll] = useState(false);
   if (!data) return html`<div class="page"><${Failure} error=${error} /></div>`;
   const { node, members, sharding } = data;
   const away = members.filter(({ alive }) => !alive).length;
-  const late = members.filter(({ alive, agrees }) => alive && !agrees).length;
-  const trouble =
-    (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.catchingUp(late));
-  const state = trouble || (sharding ? t.layout.agree : t.cluster.agree(members.length));
+  const late = members.filter(({ behind_ms, stalled }) => behind_ms || stalled).length;
+  const leaves = members.filter(({ leaf }) => leaf).length;
+  const isLarge = members.length > MAX_MEMBERS;
+  const visible = isLarge ? [...members].sort(byUrgency).slice(0, showsAll ? undefined : MAX_MEMBERS) : members;
+  const inTransit = members.some(({ agrees }) => !agrees) && t.cluster.inTransit;
+  const trouble = (away && t.cluster.away(away)) || (sharding && shardingTrouble(sharding)) || (late && t.cluster.late(late));
+  const state = trouble || inTransit || (sharding ? t.layout.agree : t.cluster.agree(members.length));
   const dataLabel = sharding ? t.layout.shared : t.cluster.data;
   const remove = async (/** @type {Member} */ member) => {
     const question = t.cluster.confirmRemove(member.name);
@@ -52,15 +59,43 @@ export default function ClusterView() {
           </tr>
         </thead>
         <tbody>
-          ${members.map((member) => html`<${Row} key=${member.replica} member=${member} dataLabel=${dataLabel} isHere=${member.replica === node.replica} remove=${() => run(() => remove(member))} />`)}
+          ${visible.map((member) => html`<${Row} key=${member.replica} hasLeaves=${leaves > 0} member=${member} dataLabel=${dataLabel} isHere=${member.replica === node.replica} remove=${() => run(() => remove(member))} />`)}
         </tbody>
       </table>
     </div>
+    ${
+      isLarge &&
+      html`<p>
+        <button type="button" class="link" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
+          ${showsAll ? t.cluster.showFewer : t.cluster.showAll(members.length)}
+        </button>
+        ${leaves > 0 && html`<span class="muted"> · ${t.cluster.tiers(members.length - leaves, leaves)}</span>`}
+      </p>`
+    }
     <p class="muted">${t.cluster.version} ${node.version} · ${t.cluster.uptime} ${formatDuration(node.uptime_ms)}</p>
     <p><a href=${`${grapevine.nodes[0]}/docs`}>${t.cluster.api}</a></p>
     <${Garbage} collection=${data.collection} />
     <${Leases} />
   </div>`;
+}
+
+/**
+ * Members with a problem come first, and among them the hubs. Many leaves may be switched off, so sick ones come before them.
+ * @param {Member} one
+ * @param {Member} other
+ */
+function byUrgency(one, other) {
+  const isFine = (/** @type {Member} */ { alive, behind_ms, stalled, condition }) =>
+    alive && !behind_ms && !stalled && (condition ?? "healthy") === "healthy";
+  return +isFine(one) - +isFine(other) || +one.leaf - +other.leaf || +other.alive - +one.alive;
+}
+
+/** A list that shows its first lines, and the others on request. @param {{ lines: unknown[] }} properties */
+function ShortList({ lines }) {
+  const items = lines.map((line) => html`<li>${line}</li>`);
+  const hidden = items.length > MAX_LINES + 1 ? items.splice(MAX_LINES) : [];
+  return html`<ul>${items}</ul>
+    ${hidden.length > 0 && html`<details><summary>${t.cluster.more(hidden.length)}</summary><ul>${hidden}</ul></details>`}`;
 }
 
 /** @param {NonNullable<ClusterStatus["sharding"]>} sharding */
@@ -79,10 +114,13 @@ function diskFault(name, condition) {
   return isSick && t.cluster[condition](name);
 }
 
-/** @param {{ member: Member, dataLabel: string, isHere: boolean, remove: () => void }} properties */
-function Row({ member, dataLabel, isHere, remove }) {
+/** @param {{ member: Member, dataLabel: string, isHere: boolean, hasLeaves: boolean, remove: () => void }} properties */
+function Row({ member, dataLabel, isHere, hasLeaves, remove }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
-  const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled } = member;
+  const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled, behind_ms } = member;
+  const tier = hasLeaves && (member.leaf ? t.cluster.leaf : t.cluster.hub);
+  const badges = [tier, member.ephemeral && t.cluster.ephemeral, isHere && t.cluster.here].filter(Boolean);
+  const backlog = behind_ms ? t.cluster.behind(formatDuration(behind_ms)) : t.cluster.syncing;
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
   const way = route !== "local" && route !== "unreachable" && ways[route];
   const left = !agrees && !!remaining_ms && t.cluster.left(formatDuration(remaining_ms));
@@ -94,7 +132,7 @@ function Row({ member, dataLabel, isHere, remove }) {
   return html`<tr>
     <th scope="row">
       ${isHere || !http ? name : html`<a href=${`${url}/#/cluster`} rel="noreferrer">${name}</a>`}${" "}
-      ${isHere && html`<span class="badge">${t.cluster.here}</span>`}<br /><span class="muted mono">${http}</span>
+      ${badges.map((badge) => html`<span class="badge">${badge}</span>${" "}`)}<br /><span class="muted mono">${http}</span>
     </th>
     <td data-label=${t.cluster.state}>
       <span class=${`summary ${alive ? "online" : "offline"}`}
@@ -103,7 +141,7 @@ function Row({ member, dataLabel, isHere, remove }) {
       ${way && html`<span class="muted">${way}</span>`}
     </td>
     <td data-label=${dataLabel}>
-      ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? t.cluster.behind : "–"}
+      ${agrees ? t.cluster.same : stalled ? t.cluster.stalled : alive ? backlog : "–"}
       ${left && html`<br /><span class="muted">${left}</span>`}
     </td>
     <td class="number" data-label=${t.cluster.lag}>${lag === null ? "–" : formatNumber(lag)}</td>
@@ -117,7 +155,7 @@ function Row({ member, dataLabel, isHere, remove }) {
     <td class="number" data-label=${t.cluster.disk}>${disk === undefined ? "–" : formatSize(disk)}</td>
     <td data-label=${t.cluster.heard}>
       ${isHere ? t.common.now : heard}
-      ${!alive && mayManage && html`<button type="button" class="link" onClick=${remove}>${t.cluster.remove}</button>`}
+      ${!alive && mayManage && html`<br /><button type="button" class="link" onClick=${remove}>${t.cluster.remove}</button>`}
     </td>
   </tr>`;
 }
@@ -133,8 +171,9 @@ async function diskOf(url) {
 }
 
 /** @param {{ status: ClusterStatus }} properties */
-function Problems({ status: { node, members, sharding, refused, namesakes, alarms } }) {
+function Problems({ status: { node, members, sharding, refused, warnings, namesakes, alarms } }) {
   const problems = [
+    ...warnings,
     sharding?.unreachable && t.layout.unreachable(sharding.unreachable),
     sharding?.under_replicated && t.layout.underReplicated(sharding.under_replicated),
     node.unmet,
@@ -145,30 +184,25 @@ function Problems({ status: { node, members, sharding, refused, namesakes, alarm
     alarms.damaged > 0 && t.cluster.damaged(alarms.damaged),
     alarms.divergences > 0 && t.cluster.divergences(alarms.divergences),
     alarms.clashes > 0 && t.cluster.clashes(alarms.clashes),
-    ...refused.map(({ name, address, reason }) => `${t.cluster.refused}: ${name || address}: ${reason}`),
+    ...refused.map(({ name, address, reason }) => `${t.cluster.refused}: ${name ? `${name} (${address})` : address}: ${reason}`),
   ].filter(Boolean);
   if (problems.length === 0) return null;
   return html`<section class="conflicts">
     <h2>${t.cluster.problems}</h2>
-    <ul>
-      ${problems.map((problem) => html`<li>${problem}</li>`)}
-    </ul>
+    <${ShortList} lines=${problems} />
   </section>`;
 }
 
 /** @param {{ collection: ClusterStatus["collection"] }} properties */
 function Garbage({ collection: { blocked_by } }) {
+  const lines = blocked_by.map(
+    ({ name, replica, why, blocked_ms }) =>
+      html`<strong>${name || replica}</strong> ${t.cluster.why[/** @type {keyof typeof t.cluster.why} */ (why)] ?? why}
+        <span class="muted"> (${formatDuration(blocked_ms)})</span>`,
+  );
   return html`<h2>${t.cluster.garbage}</h2>
     <p class="muted">${blocked_by.length ? t.cluster.garbageBlocked : t.cluster.garbageFine}</p>
-    <ul>
-      ${blocked_by.map(
-        ({ name, replica, why, blocked_ms }) =>
-          html`<li>
-            <strong>${name || replica}</strong> ${t.cluster.why[/** @type {keyof typeof t.cluster.why} */ (why)] ?? why}
-            <span class="muted"> (${formatDuration(blocked_ms)})</span>
-          </li>`,
-      )}
-    </ul>`;
+    <${ShortList} lines=${lines} />`;
 }
 
 /** How many leases are listed. */

@@ -5,21 +5,20 @@
 //! offsets are corrected by that. So a node whose clock jumps knows it before its next write.
 //!
 //! The rule: our clock is considered wrong if more nodes disagree with it than agree. This node
-//! counts as one that agrees, and a peer counts if it was heard within [`HEARD_WITHIN_MS`]. So when
-//! only two nodes disagree, both stay writable, because neither can know which one is right.
+//! counts as one that agrees. A hub counts if it is connected, or was heard within
+//! [`HEARD_WITHIN_MS`]. So when only two nodes disagree, both stay writable, because neither can
+//! know which one is right. Leaves and ephemeral nodes have no vote at other nodes (invariant 37).
 //!
 //! Peers are identified by their name and address. A node that restarts often has many
 //! incarnations but one clock, and two nodes behind NAT may have the same private address.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::ReplicaId;
-use grapevine_sync::{
-    PeerInfo,
-    engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal},
+use super::{
+    hello::{MAX_HELLO_TEXT_BYTES, Refusal},
+    types::Now,
 };
-
-use crate::mutex::lock;
+use crate::PeerInfo;
 
 /// How long a measured clock counts: 3 minutes.
 const HEARD_WITHIN_MS: u64 = 3 * 60 * 1_000;
@@ -31,9 +30,6 @@ const COUNTS_AFTER_MOVE_MS: u64 = 10_000;
 
 /// Maximum number of peers whose clocks are remembered.
 const MAX_CLOCKS: usize = 1_024;
-
-/// Maximum number of refused peers that are remembered.
-pub const MAX_REFUSED: usize = 64;
 
 /// A measurement of a peer's clock.
 #[derive(Clone, Copy, Debug)]
@@ -47,29 +43,16 @@ struct ClockSample {
     until_ms: u64,
 }
 
-#[derive(Debug)]
-struct RefusedPeer {
-    peer: RefusedStatus,
-    heard_ms: u64,
-}
-
-#[derive(Debug, Default)]
-struct PeerClocks {
-    measured: BTreeMap<String, ClockSample>,
-    refused: BTreeMap<String, RefusedPeer>,
-}
-
 /// The clocks of peers.
 #[derive(Debug)]
-pub(super) struct Clocks {
+pub struct Clocks {
     max_skew_ms: u64,
-    known: Mutex<PeerClocks>,
-}
-
-/// Returns how far the wall clock is ahead of the monotonic one. This changes only if one of them
-/// is wrong or was changed.
-pub(super) fn base_ms(now: Now) -> i64 {
-    difference_ms(now.unix_ms, now.monotonic_ms)
+    /// The clocks of the peers that have a vote.
+    measured: BTreeMap<String, ClockSample>,
+    /// The clocks of the others. They are only shown, and never displace one that has a vote.
+    non_voting: BTreeMap<String, ClockSample>,
+    /// The number of reachable hubs, if the cluster is too large for a full mesh.
+    overlay_hubs: usize,
 }
 
 fn key(peer: &PeerInfo) -> String {
@@ -82,106 +65,111 @@ fn difference_ms(one: u64, other: u64) -> i64 {
     i64::try_from(bounded).unwrap_or_default()
 }
 
+impl Now {
+    /// Returns how far the wall clock is ahead of the monotonic one. This changes only if one of
+    /// them is wrong or was changed.
+    #[must_use]
+    pub fn base_ms(self) -> i64 {
+        difference_ms(self.unix_ms, self.monotonic_ms)
+    }
+
+    /// Returns how far `unix_ms` is ahead of the wall clock.
+    #[must_use]
+    pub fn offset_ms(self, unix_ms: u64) -> i64 {
+        difference_ms(unix_ms, self.unix_ms)
+    }
+}
+
 impl Clocks {
-    pub(super) fn new(max_skew_ms: u64) -> Self {
+    /// Two clocks agree if they differ by at most `max_skew_ms`.
+    #[must_use]
+    pub const fn new(max_skew_ms: u64) -> Self {
         Self {
             max_skew_ms,
-            known: Mutex::default(),
+            measured: BTreeMap::new(),
+            non_voting: BTreeMap::new(),
+            overlay_hubs: 0,
         }
     }
 
-    /// Records the clock of a peer, and its refusal if there was one.
-    pub(super) fn heard(&self, theirs: &PeerInfo, refusal: Option<&Refusal>, now: Now) {
+    /// Records the clock of a peer. `refusal` is why it was refused, if it was.
+    pub fn heard(&mut self, theirs: &PeerInfo, refusal: Option<&Refusal>, now: Now) {
         if theirs.peer.len().max(theirs.name.len()) > MAX_HELLO_TEXT_BYTES {
             return;
         }
-        let offset_ms = difference_ms(theirs.unix_ms, now.unix_ms);
-        let mut known = lock(&self.known);
-        make_room(&mut known.measured, MAX_CLOCKS, |of| of.until_ms);
-        make_room(&mut known.refused, MAX_REFUSED, |of| of.heard_ms);
-        let key = key(theirs);
+        let offset_ms = now.offset_ms(theirs.unix_ms);
         // The clock of a peer of another cluster, or of this node itself, does not matter.
         if refusal.is_none_or(Refusal::is_about_clock) {
             let measured = ClockSample {
                 offset_ms,
-                base_ms: base_ms(now),
+                base_ms: now.base_ms(),
                 until_ms: now.monotonic_ms.saturating_add(HEARD_WITHIN_MS),
             };
-            known.measured.insert(key.clone(), measured);
+            self.insert(theirs, measured);
         }
-        match refusal {
-            None => {
-                known.refused.remove(&key);
-            }
-            Some(Refusal::Ourselves | Refusal::TooLong(_)) => {}
-            Some(refusal) => {
-                let since_unix_ms = known
-                    .refused
-                    .get(&key)
-                    .map_or(now.unix_ms, |before| before.peer.since_unix_ms);
-                let refused = RefusedPeer {
-                    peer: RefusedStatus {
-                        name: theirs.name.clone(),
-                        replica: Some(theirs.replica),
-                        address: theirs.peer.clone(),
-                        reason: refusal.to_string(),
-                        offset_ms: Some(offset_ms),
-                        since_unix_ms,
-                    },
-                    heard_ms: now.monotonic_ms,
-                };
-                known.refused.insert(key, refused);
+    }
+
+    /// Extends the measurements of connected peers. They are still right, because a node whose clock
+    /// is changed ends its connections.
+    pub fn refresh<'a>(&mut self, connected: impl Iterator<Item = &'a PeerInfo>, now: Now) {
+        for peer in connected {
+            if let Some(sample) = self.measured.get_mut(&key(peer))
+                && now.base_ms().abs_diff(sample.base_ms) <= self.max_skew_ms
+            {
+                sample.until_ms = now.monotonic_ms.saturating_add(HEARD_WITHIN_MS);
             }
         }
     }
 
+    /// Sets the number of reachable hubs; 0 in a full mesh.
+    pub const fn set_overlay_hubs(&mut self, count: usize) {
+        self.overlay_hubs = count;
+    }
+
     /// Shortens the life of earlier measurements after our clock was changed.
-    pub(super) fn moved(&self, now: Now) {
+    pub fn moved(&mut self, now: Now) {
         let until_ms = now.monotonic_ms.saturating_add(COUNTS_AFTER_MOVE_MS);
-        for measured in lock(&self.known).measured.values_mut() {
-            if base_ms(now).abs_diff(measured.base_ms) > self.max_skew_ms {
+        for measured in self.measured.values_mut() {
+            if now.base_ms().abs_diff(measured.base_ms) > self.max_skew_ms {
                 measured.until_ms = measured.until_ms.min(until_ms);
             }
         }
     }
 
     /// Returns how far the clock of a peer is ahead of ours now.
-    pub(super) fn offset_ms(&self, peer: &PeerInfo, now: Now) -> Option<i64> {
-        let known = lock(&self.known);
-        known
-            .measured
-            .get(&key(peer))
-            .map(|of| of.offset_now_ms(now))
-    }
-
-    /// Returns the peers that were refused in the last minutes.
-    pub(super) fn refused(&self, now: Now) -> Vec<RefusedStatus> {
-        let known = lock(&self.known);
-        let recent = known
-            .refused
-            .values()
-            .filter(|refused| now.monotonic_ms.saturating_sub(refused.heard_ms) <= HEARD_WITHIN_MS);
-        recent.map(|refused| refused.peer.clone()).collect()
+    #[must_use]
+    pub fn offset_ms(&self, peer: &PeerInfo, now: Now) -> Option<i64> {
+        let samples = if peer.is_voting_hub() {
+            &self.measured
+        } else {
+            &self.non_voting
+        };
+        samples.get(&key(peer)).map(|of| of.offset_now_ms(now))
     }
 
     /// Returns true if a peer's clock was measured in the last minutes.
-    pub(super) fn are_known(&self, now: Now) -> bool {
-        let known = lock(&self.known);
-        let mut measured = known.measured.values();
+    #[must_use]
+    pub fn are_known(&self, now: Now) -> bool {
+        let mut measured = self.measured.values().chain(self.non_voting.values());
         measured.any(|measured| measured.until_ms > now.monotonic_ms)
     }
 
     /// Returns why this node must not write now, if its own clock is wrong.
-    pub(super) fn fault(&self, now: Now) -> Option<String> {
-        let known = lock(&self.known);
+    #[must_use]
+    pub fn fault(&self, now: Now) -> Option<String> {
         let mut agreeing = 0;
         let mut far_offsets = Vec::new();
-        let samples = known.measured.values();
+        let samples = self.measured.values();
         for sample in samples.filter(|sample| sample.until_ms > now.monotonic_ms) {
             match sample.offset_now_ms(now) {
                 offset_ms if offset_ms.unsigned_abs() <= self.max_skew_ms => agreeing += 1,
                 offset_ms => far_offsets.push(offset_ms),
             }
+        }
+        // A hub of a large cluster meets all hubs with a wrong clock, because it dials the absent
+        // ones, but only a few of the others. Those agree with its neighbours.
+        if agreeing > 0 {
+            agreeing = self.overlay_hubs.max(agreeing);
         }
         let disagreeing = far_offsets.len();
         let nearest = far_offsets
@@ -196,54 +184,39 @@ impl Clocks {
             self.max_skew_ms
         ))
     }
+
+    fn insert(&mut self, peer: &PeerInfo, sample: ClockSample) {
+        let key = key(peer);
+        self.measured.remove(&key);
+        self.non_voting.remove(&key);
+        let samples = if peer.is_voting_hub() {
+            &mut self.measured
+        } else {
+            &mut self.non_voting
+        };
+        if samples.len() >= MAX_CLOCKS {
+            let oldest = samples.iter().min_by_key(|(_, sample)| sample.until_ms);
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+                samples.remove(&oldest);
+            }
+        }
+        samples.insert(key, sample);
+    }
 }
 
 impl ClockSample {
     fn offset_now_ms(&self, now: Now) -> i64 {
-        let moved = base_ms(now).saturating_sub(self.base_ms);
+        let moved = now.base_ms().saturating_sub(self.base_ms);
         self.offset_ms.saturating_sub(moved)
     }
-}
-
-/// Makes room for one more entry: if the map has `max_len` entries, removes the one with the lowest
-/// `time_ms`.
-pub(super) fn make_room<T>(
-    map: &mut BTreeMap<String, T>,
-    max_len: usize,
-    time_ms: impl Fn(&T) -> u64,
-) {
-    if map.len() >= max_len {
-        let oldest = map.iter().min_by_key(|(_, entry)| time_ms(entry));
-        if let Some(address) = oldest.map(|(address, _)| address.clone()) {
-            map.remove(&address);
-        }
-    }
-}
-
-/// A peer that this node refuses.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusedStatus {
-    /// The name of the node; empty if the connection ended before it sent its name.
-    pub name: String,
-    /// The replica id that it sent.
-    pub replica: Option<ReplicaId>,
-    /// The address at which it listens for peers (`host:port`), as it says. If it did not say, the
-    /// address that we dialled, or the host from which it connected.
-    pub address: String,
-    /// The reason for the refusal.
-    pub reason: String,
-    /// How far its clock was ahead of ours (negative: behind), in milliseconds.
-    pub offset_ms: Option<i64>,
-    /// The time of the first refusal (milliseconds since 1970-01-01T00:00:00Z).
-    pub since_unix_ms: u64,
 }
 
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::raw::{ReplicaId, Timestamp};
-    use grapevine_sync::PROTOCOL_VERSION;
 
     use super::*;
+    use crate::PROTOCOL_VERSION;
 
     const SKEW_MS: u64 = 60_000;
     const START_MS: u64 = 1_000_000_000_000;
@@ -256,7 +229,7 @@ mod tests {
     }
 
     /// Records a handshake with a peer whose clock is `offset_ms` ahead of the true time.
-    fn record_handshake(clocks: &Clocks, peer: usize, offset_ms: i64, now: Now) -> PeerInfo {
+    fn record_handshake(clocks: &mut Clocks, peer: usize, offset_ms: i64, now: Now) -> PeerInfo {
         let theirs = PeerInfo {
             version: PROTOCOL_VERSION,
             cluster: "grapevine".to_owned(),
@@ -267,6 +240,7 @@ mod tests {
             // All peers are behind NAT.
             peer: "192.168.0.2:7901".to_owned(),
             metered: false,
+            ephemeral: false,
             unix_ms: (START_MS + now.monotonic_ms).saturating_add_signed(offset_ms),
             clock: Timestamp::ZERO,
         };
@@ -281,27 +255,22 @@ mod tests {
 
     #[test]
     fn of_two_nodes_that_disagree_both_accept_writes() {
-        let clocks = Clocks::new(SKEW_MS);
-        record_handshake(&clocks, 1, 3_600_000, at(0, 0));
+        let mut clocks = Clocks::new(SKEW_MS);
+        record_handshake(&mut clocks, 1, 3_600_000, at(0, 0));
         assert_eq!(clocks.fault(at(1, 0)), None);
-        let refused = clocks.refused(at(1, 0));
-        assert_eq!(refused.len(), 1);
-        assert_eq!(refused[0].name, "peer-1");
-        assert_eq!(refused[0].offset_ms, Some(3_600_000));
-        record_handshake(&clocks, 2, 3_600_000, at(2, 0));
+        record_handshake(&mut clocks, 2, 3_600_000, at(2, 0));
         let fault = clocks.fault(at(3, 0)).expect("two against one");
         assert!(fault.contains("behind"), "{fault}");
-        // Measurements and refusals expire.
+        // Measurements expire.
         assert_eq!(clocks.fault(at(HEARD_WITHIN_MS + 10, 0)), None);
-        assert_eq!(clocks.refused(at(HEARD_WITHIN_MS + 10, 0)), Vec::new());
     }
 
     #[test]
     fn a_clock_that_jumps_is_noticed_before_the_next_handshake() {
         let century_ms = 75 * 365 * 86_400_000;
-        let clocks = Clocks::new(SKEW_MS);
-        record_handshake(&clocks, 1, 0, at(0, 0));
-        let second = record_handshake(&clocks, 2, 20_000, at(0, 0));
+        let mut clocks = Clocks::new(SKEW_MS);
+        record_handshake(&mut clocks, 1, 0, at(0, 0));
+        let second = record_handshake(&mut clocks, 2, 20_000, at(0, 0));
         assert_eq!(clocks.fault(at(1, 0)), None);
         assert_eq!(clocks.offset_ms(&second, at(1, 0)), Some(20_000));
         let jumped = at(2, century_ms);
@@ -318,18 +287,48 @@ mod tests {
     }
 
     #[test]
+    fn ten_wrong_clocks_do_not_outvote_a_large_cluster() {
+        let mut clocks = Clocks::new(SKEW_MS);
+        for peer in 0..16 {
+            record_handshake(
+                &mut clocks,
+                peer,
+                if peer < 6 { 0 } else { 300_000 },
+                at(0, 0),
+            );
+        }
+        assert!(clocks.fault(at(1, 0)).is_some());
+        clocks.set_overlay_hubs(89);
+        assert_eq!(clocks.fault(at(1, 0)), None);
+        assert!(
+            clocks.fault(at(2, -300_000)).is_some(),
+            "our own clock jumps"
+        );
+    }
+
+    #[test]
+    fn a_connected_hub_keeps_its_vote() {
+        let mut clocks = Clocks::new(SKEW_MS);
+        let connected = [record_handshake(&mut clocks, 1, 0, at(0, 0))];
+        let later = at(2 * HEARD_WITHIN_MS, 0);
+        record_handshake(&mut clocks, 2, 300_000, later);
+        record_handshake(&mut clocks, 3, -300_000, later);
+        assert!(clocks.fault(later).is_some());
+        clocks.refresh(connected.iter(), later);
+        assert_eq!(clocks.fault(later), None);
+    }
+
+    #[test]
     fn a_peer_that_restarts_often_counts_once() {
-        let clocks = Clocks::new(SKEW_MS);
-        record_handshake(&clocks, 1, 0, at(0, 0));
+        let mut clocks = Clocks::new(SKEW_MS);
+        record_handshake(&mut clocks, 1, 0, at(0, 0));
         for incarnation in 0..10 {
-            record_handshake(&clocks, 2, 3_600_000, at(incarnation, 0));
+            record_handshake(&mut clocks, 2, 3_600_000, at(incarnation, 0));
         }
         assert_eq!(clocks.fault(at(20, 0)), None);
         for peer in 0..10 * MAX_CLOCKS {
-            record_handshake(&clocks, peer, 3_600_000, at(30, 0));
+            record_handshake(&mut clocks, peer, 3_600_000, at(30, 0));
         }
-        let known = lock(&clocks.known);
-        assert!(known.measured.len() <= MAX_CLOCKS);
-        assert!(known.refused.len() <= MAX_REFUSED);
+        assert!(clocks.measured.len() <= MAX_CLOCKS);
     }
 }

@@ -7,61 +7,119 @@
 //! Bundles can go one way. A member that sends them but imports none blocks garbage collection just
 //! like a silent one. So it counts as silent while it acknowledges none of our writes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_sync::engine::BundleLiveness;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// When each member was last alive. For a member that was never seen alive, this is the start of
-/// this node or the time at which the member joined the list.
+use super::status::BundleLiveness;
+
+/// How long an ephemeral member may be silent, unless `max_offline_s` is less.
+const MAX_EPHEMERAL_SILENCE: Duration = Duration::from_secs(60);
+
+/// The time since the last sign of a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Silence {
+    /// The time during which this node was running.
+    pub total: Duration,
+    /// The part of it during which this node reached most hubs. Only this part evicts.
+    pub in_majority: Duration,
+}
+
+impl Silence {
+    /// Returns true if this silence evicts a member.
+    #[must_use]
+    pub fn evicts(self, max_offline: Duration, is_ephemeral: bool) -> bool {
+        self.in_majority >= Self::limit(max_offline, is_ephemeral)
+    }
+
+    /// Returns true if a node in a majority would have evicted the member by now.
+    #[must_use]
+    pub fn is_overdue(self, max_offline: Duration, is_ephemeral: bool) -> bool {
+        self.total >= Self::limit(max_offline, is_ephemeral)
+    }
+
+    fn limit(max_offline: Duration, is_ephemeral: bool) -> Duration {
+        if is_ephemeral {
+            max_offline.min(MAX_EPHEMERAL_SILENCE)
+        } else {
+            max_offline
+        }
+    }
+
+    /// Records that the member was alive at `unix_ms`.
+    fn shorten(&mut self, unix_ms: u64, now: LocalProgress) {
+        let age = Duration::from_millis(now.unix_ms.saturating_sub(unix_ms));
+        self.total = self.total.min(age);
+        self.in_majority = self.in_majority.min(age);
+    }
+}
+
+/// The silence of each member that is not alive.
+pub type Silences = BTreeMap<ReplicaId, Silence>;
+
+/// The signs of the members that are not alive.
 #[derive(Debug, Default)]
-pub(super) struct AbsenceTracker {
-    heard: BTreeMap<ReplicaId, Duration>,
+pub struct AbsenceTracker {
+    silences: Silences,
     /// The time of the newest report of each member.
     reported: BTreeMap<ReplicaId, u64>,
     /// The members that bundles show, each with its store and the time of its newest bundle.
     sighted: BTreeMap<ReplicaId, (Uuid, u64)>,
-    /// How many of our writes such a store has, and since when it has acknowledged no more although
+    /// How many of our writes such a store has, and for how long it has acknowledged no more although
     /// there are more. A restart of the member does not reset this.
-    acknowledged: BTreeMap<Uuid, (u64, Duration)>,
+    acknowledged: BTreeMap<Uuid, (u64, Silence)>,
 }
 
 /// The state of this node, with which bundles are compared.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LocalProgress {
-    pub(super) uptime: Duration,
-    pub(super) unix_ms: u64,
+pub struct LocalProgress {
+    /// Its wall clock.
+    pub unix_ms: u64,
     /// The number of writes of its incarnation.
-    pub(super) written: u64,
+    pub written: u64,
 }
 
 impl AbsenceTracker {
-    /// Records which members are alive at `uptime`, and forgets those that left the member list.
-    pub(super) fn note<'a>(
-        &mut self,
-        member_list: impl Iterator<Item = &'a ReplicaId>,
-        alive: &BTreeSet<ReplicaId>,
-        uptime: Duration,
-    ) {
-        let heard = std::mem::take(&mut self.heard);
-        for member in member_list {
-            let before = heard.get(member).copied().unwrap_or(uptime);
-            let at = if alive.contains(member) {
-                uptime
-            } else {
-                before
-            };
-            self.heard.insert(*member, at);
+    /// Continues the measurements of an earlier run.
+    #[must_use]
+    pub fn new(silences: Silences) -> Self {
+        Self {
+            silences,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the state that must survive a restart.
+    #[must_use]
+    pub const fn silences(&self) -> &Silences {
+        &self.silences
+    }
+
+    /// Adds `elapsed` to every silence.
+    pub fn advance(&mut self, elapsed: Duration, in_majority: bool) {
+        let unacknowledged = self.acknowledged.values_mut().map(|(_, silence)| silence);
+        for silence in self.silences.values_mut().chain(unacknowledged) {
+            silence.total += elapsed;
+            if in_majority {
+                silence.in_majority += elapsed;
+            }
+        }
+    }
+
+    /// Records which members are not alive, and forgets all others.
+    pub fn set_absent(&mut self, absent: impl IntoIterator<Item = ReplicaId>) {
+        let before = std::mem::take(&mut self.silences);
+        for member in absent {
+            let silence = before.get(&member).copied().unwrap_or_default();
+            self.silences.insert(member, silence);
         }
     }
 
     /// Records when members made their newest reports. Two ships may never be connected at the same
     /// time, but each gets the reports of the other from the shore.
-    pub(super) fn note_reports(
+    pub fn note_reports(
         &mut self,
         reports: impl Iterator<Item = (ReplicaId, u64)>,
         now: LocalProgress,
@@ -69,17 +127,16 @@ impl AbsenceTracker {
         let before = std::mem::replace(&mut self.reported, reports.collect());
         for (member, unix_ms) in &self.reported {
             // A report counts once, so one from the future does not keep its origin alive.
-            if let Some(heard) = self.heard.get_mut(member)
+            if let Some(silence) = self.silences.get_mut(member)
                 && before.get(member) != Some(unix_ms)
             {
-                let age = Duration::from_millis(now.unix_ms.saturating_sub(*unix_ms));
-                *heard = now.uptime.saturating_sub(age).max(*heard);
+                silence.shorten(*unix_ms, now);
             }
         }
     }
 
     /// Records what bundles show of the members that are not alive. Each comes with its store.
-    pub(super) fn note_bundles(
+    pub fn note_bundles(
         &mut self,
         absent: impl Iterator<Item = (ReplicaId, Uuid, Option<BundleLiveness>)>,
         now: LocalProgress,
@@ -91,32 +148,31 @@ impl AbsenceTracker {
             if let Some(before) = before {
                 self.acknowledged.entry(store).or_insert(before);
             }
-            let (Some(sighting), Some(heard)) = (sighting, self.heard.get_mut(&member)) else {
+            let (Some(sighting), Some(silence)) = (sighting, self.silences.get_mut(&member)) else {
                 continue;
             };
             let exported = (store, sighting.exported_unix_ms);
             let count = sighting.acknowledged;
             // A bundle counts once, so one from the future does not keep its writer alive.
             if sighted.get(&member) != Some(&exported) {
-                let age = Duration::from_millis(now.unix_ms.saturating_sub(exported.1));
-                *heard = now.uptime.saturating_sub(age).max(*heard);
+                silence.shorten(exported.1, now);
             }
             self.sighted.insert(member, exported);
             if count >= now.written || before.is_none_or(|(before, _)| count > before) {
-                self.acknowledged.insert(store, (count, now.uptime));
+                self.acknowledged.insert(store, (count, Silence::default()));
             }
         }
     }
 
-    /// Returns the members that have been silent for `limit` or longer.
-    pub(super) fn longer_than(&self, limit: Duration, uptime: Duration) -> Vec<ReplicaId> {
-        let silent = self.heard.iter().filter(|(member, heard)| {
+    /// Returns the members that are not alive. Each has its silence, or the time for which it has
+    /// acknowledged no write if that is longer.
+    pub fn absent(&self) -> impl Iterator<Item = (ReplicaId, Silence)> {
+        self.silences.iter().map(|(member, silence)| {
             let sighted = self.sighted.get(member);
             let acknowledged = sighted.and_then(|(store, _)| self.acknowledged.get(store));
-            let since = acknowledged.map_or(**heard, |(_, since)| *since.min(heard));
-            uptime.saturating_sub(since) >= limit
-        });
-        silent.map(|(member, _)| *member).collect()
+            let longer = acknowledged.map_or(silence, |(_, waited)| waited.max(silence));
+            (*member, *longer)
+        })
     }
 }
 
@@ -129,23 +185,24 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
     const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-    #[test]
-    fn a_cluster_that_was_switched_off_evicts_nobody_at_its_start() {
-        let mut absence = AbsenceTracker::default();
-        absence.note([ANN, BOB].iter(), &BTreeSet::new(), Duration::ZERO);
-        assert_eq!(absence.longer_than(LIMIT, Duration::ZERO), []);
-        assert_eq!(absence.longer_than(LIMIT, DAY * 29), []);
+    fn due(absence: &AbsenceTracker) -> Vec<ReplicaId> {
+        let silent = absence
+            .absent()
+            .filter(|(_, silence)| silence.evicts(LIMIT, false));
+        silent.map(|(member, _)| member).collect()
     }
 
     #[test]
-    fn a_member_that_is_silent_for_too_long_is_evicted() {
+    fn silence_adds_up_over_restarts_but_not_in_a_minority() {
         let mut absence = AbsenceTracker::default();
-        let alive = BTreeSet::from([BOB]);
-        for days in 0..30 {
-            assert_eq!(absence.longer_than(LIMIT, DAY * days), []);
-            absence.note([ANN, BOB].iter(), &alive, DAY * days);
+        for _ in 0..30 {
+            absence = AbsenceTracker::new(absence.silences().clone());
+            absence.set_absent([ANN]);
+            absence.advance(LIMIT, false);
+            assert_eq!(due(&absence), []);
+            absence.advance(DAY, true);
         }
-        assert_eq!(absence.longer_than(LIMIT, DAY * 30), [ANN]);
+        assert_eq!(due(&absence), [ANN]);
     }
 
     /// Returns the day on which a site is evicted. For each day, `bundle` returns the incarnation of
@@ -162,13 +219,13 @@ mod tests {
                 acknowledged: acknowledged.into(),
             };
             let now = LocalProgress {
-                uptime: DAY * *day,
                 unix_ms: unix_ms(*day),
                 written: u64::from(*day) + 1,
             };
-            absence.note([member].iter(), &BTreeSet::new(), now.uptime);
+            absence.advance(DAY, true);
+            absence.set_absent([member]);
             absence.note_bundles([(member, Uuid::nil(), Some(sighting))].into_iter(), now);
-            !absence.longer_than(LIMIT, now.uptime).is_empty()
+            !due(&absence).is_empty()
         })
     }
 
@@ -177,13 +234,13 @@ mod tests {
         let mut absence = AbsenceTracker::default();
         let evicted_on = (0..100_u32).find(|day| {
             let now = LocalProgress {
-                uptime: DAY * *day,
                 unix_ms: u64::from(*day) * 86_400_000,
                 written: 0,
             };
-            absence.note([ANN].iter(), &BTreeSet::new(), now.uptime);
+            absence.advance(DAY, true);
+            absence.set_absent([ANN]);
             absence.note_reports([(ANN, now.unix_ms.min(50 * 86_400_000))].into_iter(), now);
-            !absence.longer_than(LIMIT, now.uptime).is_empty()
+            !due(&absence).is_empty()
         });
         assert_eq!(evicted_on, Some(80));
     }
@@ -211,10 +268,13 @@ mod tests {
     #[test]
     fn the_silence_of_a_new_member_counts_from_its_arrival() {
         let mut absence = AbsenceTracker::default();
-        absence.note([ANN].iter(), &BTreeSet::new(), Duration::ZERO);
-        absence.note([ANN, BOB].iter(), &BTreeSet::new(), DAY * 20);
-        assert_eq!(absence.longer_than(LIMIT, DAY * 30), [ANN]);
-        absence.note([BOB].iter(), &BTreeSet::new(), DAY * 31);
-        assert_eq!(absence.longer_than(LIMIT, DAY * 50), [BOB]);
+        absence.set_absent([ANN]);
+        absence.advance(DAY * 20, true);
+        absence.set_absent([ANN, BOB]);
+        absence.advance(DAY * 10, true);
+        assert_eq!(due(&absence), [ANN]);
+        absence.set_absent([BOB]);
+        absence.advance(DAY * 20, true);
+        assert_eq!(due(&absence), [BOB]);
     }
 }

@@ -1,0 +1,315 @@
+//! The text of `grapevine cluster status`. It fits a screen in a cluster of any size.
+
+use std::cmp::Reverse;
+
+use grapevine_api::RefusedPeer;
+use grapevine_client::{ClusterStatus, Member, Route};
+use grapevine_util::network::is_url;
+use indicatif::DecimalBytes;
+
+use super::layout;
+use crate::terminal::{Column, counted, or_dash, printable, table, yes_no};
+
+/// Maximum number of members that are shown without `--all`.
+const MAX_MEMBERS: usize = 10;
+
+/// Maximum number of warnings of one kind that are shown without `--all`.
+const MAX_WARNINGS: usize = 3;
+
+pub(super) fn status_text(status: &ClusterStatus, all: bool) -> String {
+    let node = &status.node;
+    let title = format!(
+        "{} of {}, version {}, up {}\n{}",
+        printable(&node.name),
+        printable(&node.cluster),
+        node.version,
+        duration(node.uptime_ms),
+        summary(&status.members)
+    );
+    let mut lines = Vec::new();
+    for mut group in warnings(status) {
+        if !all && group.len() > MAX_WARNINGS {
+            let hidden = group.split_off(MAX_WARNINGS - 1).len();
+            group.push(format!("  and {hidden} more; --all shows them"));
+        }
+        lines.extend(group.iter().map(|line| printable(line)));
+    }
+    let mut sections = vec![title, lines.join("\n")];
+    if all || status.members.len() <= MAX_MEMBERS {
+        sections.push(members(&status.members));
+        sections.extend((status.members.len() > 1).then(|| transfers(&status.members)));
+    } else {
+        sections.push(most_urgent(&status.members));
+    }
+    sections.extend(status.sharding.as_ref().map(layout::sharding_text));
+    sections.retain(|section| !section.is_empty());
+    sections.join("\n\n")
+}
+
+fn summary(members: &[Member]) -> String {
+    let count = |selects: fn(&&Member) -> bool| members.iter().filter(selects).count();
+    let mut text = counted(members.len(), "member", "members");
+    let leaves = count(|member| member.leaf);
+    if leaves > 0 {
+        let hubs = counted(members.len() - leaves, "hub", "hubs");
+        text.extend([" (", &hubs, ", ", &counted(leaves, "leaf", "leaves"), ")"]);
+    }
+    let away = count(|member| !member.alive);
+    let behind = count(|member| member.behind_ms.is_some());
+    format!(
+        "{text}: {} alive, {away} away, {behind} behind",
+        members.len() - away
+    )
+}
+
+/// Returns the warnings, grouped by their kind.
+fn warnings(status: &ClusterStatus) -> Vec<Vec<String>> {
+    let of_members = |what: &str, why: fn(&Member) -> Option<String>| -> Vec<String> {
+        let line = |member: &Member| Some(format!("{what}: {} ({})", member.name, why(member)?));
+        status.members.iter().filter_map(line).collect()
+    };
+    let of_peers = |what: &str, peers: &[RefusedPeer]| -> Vec<String> {
+        let line = |peer: &RefusedPeer| {
+            if peer.name.is_empty() && is_url(&peer.address) {
+                return format!("cannot connect to {}: {}", peer.address, peer.reason);
+            }
+            let at = if peer.name.is_empty() { "" } else { " at " };
+            format!("{what} {}{at}{}: {}", peer.name, peer.address, peer.reason)
+        };
+        peers.iter().map(line).collect()
+    };
+    let clock = status.node.clock_fault.iter();
+    let hints = status.hints.oldest_age_ms.map(|age_ms| {
+        let count = status.hints.count;
+        format!(
+            "hints that wait for a replica: {count} for {}",
+            duration(age_ms)
+        )
+    });
+    let damaged = status.damaged.iter();
+    let divergences = status.divergences.iter();
+    let blockers = status.collection.blocked_by.iter().map(|member| {
+        let time = duration(member.blocked_ms);
+        let name = if member.name.is_empty() {
+            &member.replica
+        } else {
+            &member.name
+        };
+        format!(
+            "garbage collection waits for: {name} ({}) for {time}",
+            member.why
+        )
+    });
+    vec![
+        status.warnings.clone(),
+        status.node.unmet.iter().cloned().collect(),
+        clock
+            .map(|fault| format!("refuses writes: {fault}"))
+            .collect(),
+        of_peers("refused", &status.refused),
+        of_members("not ready", bad_condition),
+        of_members("has fewer features", |member| {
+            let missing = &member.missing_features;
+            (!missing.is_empty()).then(|| format!("it lacks {}", missing.join(", ")))
+        }),
+        of_members("sync is stalled", |member| {
+            let why = "it is alive, but the backlog does not shrink";
+            member.stalled.then(|| why.to_owned())
+        }),
+        hints.into_iter().collect(),
+        damaged
+            .map(|id| format!("damaged: {id} (it waits for a copy from a peer)"))
+            .collect(),
+        divergences
+            .map(|member| format!("different data: {}", member.name))
+            .collect(),
+        blockers.collect(),
+    ]
+}
+
+fn bad_condition(member: &Member) -> Option<String> {
+    member
+        .condition
+        .clone()
+        .filter(|condition| condition != "healthy")
+}
+
+/// Returns why a member needs attention. Writes that are on their way are no reason.
+fn problem(member: &Member) -> Option<String> {
+    if !member.alive {
+        let time = member
+            .last_heard_ms
+            .map(|ms| format!(" for {}", duration(ms)));
+        return Some(format!("away{}", time.unwrap_or_default()));
+    }
+    bad_condition(member)
+        .or_else(|| {
+            member
+                .behind_ms
+                .map(|ms| format!("behind by {}", duration(ms)))
+        })
+        .or_else(|| member.stalled.then(|| "stalled".to_owned()))
+}
+
+/// Returns a table of a few members. Those with a problem come first, and among them the hubs. Leaves
+/// that are only away come after the sick ones, because many may be switched off.
+fn most_urgent(members: &[Member]) -> String {
+    let mut sorted: Vec<&Member> = members.iter().collect();
+    sorted.sort_by_cached_key(|member| {
+        let time_ms = member
+            .behind_ms
+            .or(member.last_heard_ms)
+            .unwrap_or(u64::MAX);
+        (
+            problem(member).is_none(),
+            member.leaf,
+            !member.alive,
+            Reverse(time_ms),
+        )
+    });
+    let hidden = sorted.split_off(MAX_MEMBERS);
+    let columns: &[Column<Member>] = &[
+        ("NAME", |member| member.name.clone()),
+        ("KIND", kind),
+        ("STATE", |member| {
+            problem(member).unwrap_or_else(|| "ok".to_owned())
+        }),
+        ("ROUTE", route),
+        ("LAG", |member| or_dash(member.lag)),
+        ("VERSION", |member| member.version.clone()),
+    ];
+    let problems = hidden.iter().copied().filter_map(problem).count();
+    format!(
+        "{}\n  and {} more, {problems} with a problem; --all shows them",
+        table(sorted, columns),
+        hidden.len()
+    )
+}
+
+fn kind(member: &Member) -> String {
+    let lifetime = if member.ephemeral { "ephemeral " } else { "" };
+    format!("{lifetime}{}", if member.leaf { "leaf" } else { "hub" })
+}
+
+fn route(member: &Member) -> String {
+    match member.route {
+        Route::Local => "this node".to_owned(),
+        Route::Direct => "direct".to_owned(),
+        Route::Relayed => format!("via {}", member.via.join(", ")),
+        Route::Bundle => "bundle".to_owned(),
+        Route::Unreachable => "unreachable".to_owned(),
+    }
+}
+
+pub(super) fn members(members: &[Member]) -> String {
+    let columns: &[Column<Member>] = &[
+        ("NAME", |member| member.name.clone()),
+        ("KIND", kind),
+        ("ALIVE", |member| yes_no(member.alive)),
+        ("AGREES", |member| yes_no(member.agrees)),
+        ("LAG", |member| or_dash(member.lag)),
+        ("BEHIND", |member| or_dash(member.behind_ms.map(duration))),
+        ("HEARD", |member| {
+            or_dash(member.last_heard_ms.map(duration))
+        }),
+        ("CLOCK", |member| {
+            or_dash(
+                member
+                    .clock_offset_ms
+                    .map(|offset| format!("{offset:+} ms")),
+            )
+        }),
+        ("HTTP", |member| member.http.clone()),
+        ("PEER", |member| member.peer.clone()),
+        ("VERSION", |member| member.version.clone()),
+        ("SECRETS", |member| member.secret_fingerprints.join(",")),
+    ];
+    table(members, columns)
+}
+
+/// Returns the table of the routes to the other members, and of the progress of sync.
+fn transfers(members: &[Member]) -> String {
+    let columns: &[Column<Member>] = &[
+        ("NAME", |member| member.name.clone()),
+        ("ROUTE", route),
+        ("LAG", |member| or_dash(member.lag)),
+        ("MISSING", |member| or_dash(member.missing)),
+        ("LEFT", |member| {
+            let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
+            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left))
+        }),
+        ("RECEIVED", |member| {
+            DecimalBytes(member.received_bytes).to_string()
+        }),
+        ("SENT", |member| DecimalBytes(member.sent_bytes).to_string()),
+    ];
+    let others = members.iter().filter(|member| member.route != Route::Local);
+    table(others, columns)
+}
+
+fn duration(ms: u64) -> String {
+    match ms / 1_000 {
+        0 => format!("{ms} ms"),
+        seconds @ 1..60 => format!("{seconds} s"),
+        seconds @ 60..3_600 => format!("{} min", seconds / 60),
+        seconds @ 3_600..86_400 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn member(name: &str, route: &str, via: &[&str], stalled: bool) -> Member {
+        let member = json!({
+            "name": name, "replica": "", "http": "", "peer": "", "alive": true, "agrees": false,
+            "lag": 3, "last_heard_ms": 0, "clock_offset_ms": null, "route": route, "via": via,
+            "received_bytes": 1_500_000, "sent_bytes": 20, "missing": 700,
+            "remaining_ms": 130_000, "stalled": stalled, "version": "",
+            "secret_fingerprints": [],
+        });
+        serde_json::from_value(member).expect("a member")
+    }
+
+    #[test]
+    fn a_large_cluster_shows_first_who_needs_attention() {
+        let shops = (0..200).map(|number| Member {
+            leaf: number < 198,
+            ..member(&format!("n{number}"), "direct", &[], false)
+        });
+        let mut members: Vec<_> = shops.collect();
+        members[50].alive = false;
+        members[70].behind_ms = Some(300_000);
+        members[199].alive = false;
+        let text = most_urgent(&members);
+        let names = text
+            .lines()
+            .filter_map(|line| line.split_whitespace().next());
+        assert_eq!(
+            names.take(6).collect::<Vec<_>>(),
+            ["NAME", "n199", "n70", "n50", "n198", "n0"]
+        );
+        assert_eq!(text.lines().count(), MAX_MEMBERS + 2);
+        assert!(text.contains("behind by 5 min") && text.contains("190 more, 0 with"));
+    }
+
+    #[test]
+    fn the_table_of_transfers_shows_the_relays_the_backlog_and_the_time_left() {
+        let text = transfers(&[
+            member("here", "local", &[], false),
+            member("home", "direct", &[], false),
+            member("ship", "relayed", &["home", "port"], true),
+        ]);
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(
+            text.lines().skip(1).map(words).collect::<Vec<_>>(),
+            [
+                "home direct 3 700 2 min 1.50 MB 20 B",
+                "ship via home, port 3 700 stalled 1.50 MB 20 B"
+            ]
+        );
+    }
+}

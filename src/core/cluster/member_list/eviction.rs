@@ -1,0 +1,100 @@
+//! An eviction, and how the member list records it.
+//!
+//! A member that is removed while it is away is *evicted*. Besides the tombstone, its entry then
+//! has a register for each eviction, which names the evicted store and the store that evicted it.
+//! The other members go on without it, so when it comes back, it has to rejoin. After that it
+//! clears the evictions that it knew of. An eviction that it did not know of stays, and the node
+//! rejoins once more, because the evicting node did not know of its return and no longer waited for
+//! it.
+
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, ReplicaId, Value};
+use grapevine_store::Edit;
+use grapevine_sync::engine::{EvictedStores, EvictionId};
+use uuid::Uuid;
+
+use crate::entries::cell;
+
+/// Maximum number of evictions that are remembered. If there are more, those of the youngest
+/// incarnations are kept. If the eviction of a node is forgotten before the node returns, it does
+/// not have to rejoin.
+pub const MAX_EVICTIONS: usize = 1_000;
+
+/// Prefix of the register that records an eviction. The evicted store, the evicting store and the
+/// mark (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
+/// node can only clear an eviction that it has seen.
+const EVICTED: &str = "evicted/";
+
+/// An eviction that the evicted node has not cleared yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Eviction {
+    /// The evicted incarnation.
+    pub incarnation: ReplicaId,
+    /// The id of the evicted store. All incarnations share it.
+    pub store: Uuid,
+    /// The id of the store that evicted it.
+    pub by: Uuid,
+    /// Distinguishes several evictions of one incarnation: see [`EvictionId::mark`].
+    pub mark: u64,
+    /// The write that records it.
+    pub dot: Dot,
+}
+
+impl Eviction {
+    /// Returns the evicted stores, each with its evictions.
+    #[must_use]
+    pub fn by_store(evictions: &[Self]) -> EvictedStores {
+        let mut stores = EvictedStores::new();
+        for eviction in evictions {
+            stores
+                .entry(eviction.store)
+                .or_default()
+                .insert(eviction.id());
+        }
+        stores
+    }
+
+    /// Returns the name under which the engine knows it.
+    #[must_use]
+    pub const fn id(&self) -> EvictionId {
+        EvictionId {
+            by: self.by,
+            mark: self.mark,
+        }
+    }
+}
+
+/// Returns the evictions of `incarnation` that are not cleared. An eviction counts as cleared only
+/// once the version vector covers the tombstone that clears it.
+pub(super) fn evictions_of(
+    incarnation: ReplicaId,
+    entity: &Entity,
+    is_whole: impl Fn(Dot) -> bool,
+) -> impl Iterator<Item = Eviction> {
+    entity.fields().filter_map(move |(key, field)| {
+        let FieldKey::Register(name) = key else {
+            return None;
+        };
+        let (store, rest) = name.strip_prefix(EVICTED)?.split_once('/')?;
+        let (by, mark) = rest.split_once('/')?;
+        let visible = field.winner();
+        if visible.value == Value::Tombstone && is_whole(visible.dot) {
+            return None;
+        }
+        Some(Eviction {
+            incarnation,
+            store: Uuid::parse_str(store).ok()?,
+            by: Uuid::parse_str(by).ok()?,
+            mark: u64::from_str_radix(mark, 16).ok()?,
+            dot: visible.dot,
+        })
+    })
+}
+
+pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid) -> FieldCell {
+    let key = evicted(store, by, EvictionId::binding(by, edit.time).mark);
+    cell(edit, key, Value::Bytes(Vec::new()))
+}
+
+pub(super) fn evicted(store: Uuid, by: Uuid, mark: u64) -> FieldKey {
+    FieldKey::Register(format!("{EVICTED}{store}/{by}/{mark:016x}"))
+}

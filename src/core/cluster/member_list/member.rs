@@ -1,0 +1,137 @@
+//! A member, and how its entry in the member list is encoded.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use grapevine_crdt::raw::{Entity, FieldKey, ReplicaId, Value};
+use grapevine_model::FeatureSet;
+use grapevine_sync::engine::Quorum;
+use grapevine_util::codec::{self, CodecError};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::{build_version, driver::LocalPeer};
+
+const FIELD: &str = "member";
+pub(super) const FORMAT: u8 = 4;
+/// The format of an ephemeral member. The fields are the same, so older entries need no conversion.
+pub(super) const EPHEMERAL_FORMAT: u8 = 5;
+
+/// An entry of the member list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// The name of the node.
+    pub name: String,
+    /// The address at which it serves HTTP (`host:port`).
+    pub http: String,
+    /// The address at which it listens for peers (`host:port`).
+    pub peer: String,
+    /// True if it pays for every byte. Other members do not dial it.
+    pub metered: bool,
+    /// True if it leaves when it stops, and is evicted soon when it vanishes. The format byte of the
+    /// entry stores this.
+    #[serde(skip)]
+    pub ephemeral: bool,
+    /// Its zone; empty for the default zone.
+    pub zone: String,
+    /// Its share of the data in the next layout, from 0 to 1,000.
+    pub weight: u16,
+    /// The id of its store. All incarnations share it.
+    pub store_id: Uuid,
+    /// The version of its program, with the features that it lacks: see [`Self::features`].
+    pub version: String,
+    /// The fingerprints of its cluster secrets. It sends with the first; `none` is no secret.
+    pub secret_fingerprints: Vec<String>,
+}
+
+impl Member {
+    /// Returns the entry of this node, without fingerprints.
+    #[must_use]
+    pub fn new(local: &LocalPeer, store_id: Uuid) -> Self {
+        Self {
+            name: local.name.clone(),
+            http: local.http.clone(),
+            peer: local.peer.clone(),
+            metered: local.metered,
+            ephemeral: local.ephemeral,
+            zone: local.zone.clone(),
+            weight: local.weight,
+            store_id,
+            version: build_version::encode(local.features),
+            secret_fingerprints: Vec::new(),
+        }
+    }
+
+    /// Returns the version of its program, such as `0.3.0`.
+    #[must_use]
+    pub fn version_number(&self) -> &str {
+        build_version::decode(&self.version).0
+    }
+
+    /// Returns the features that the node has.
+    #[must_use]
+    pub fn features(&self) -> FeatureSet {
+        build_version::decode(&self.version).1
+    }
+
+    /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.
+    #[must_use]
+    pub fn read(entity: &Entity) -> Option<Self> {
+        Self::decode(bytes_of(entity)?).ok()
+    }
+
+    /// Returns true if it counts in the majorities of other nodes.
+    #[must_use]
+    pub const fn is_voting_hub(&self) -> bool {
+        !self.metered && !self.ephemeral
+    }
+
+    /// Returns the votes of `members` as this member sees them.
+    #[must_use]
+    pub fn quorum(
+        &self,
+        members: &BTreeMap<ReplicaId, Self>,
+        alive: &BTreeSet<ReplicaId>,
+    ) -> Quorum {
+        let mut quorum = Quorum::new(self.store_id, self.is_voting_hub());
+        for (replica, member) in members {
+            quorum.insert(
+                member.store_id,
+                member.is_voting_hub(),
+                alive.contains(replica),
+            );
+        }
+        quorum
+    }
+
+    pub(super) fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        let format = if self.ephemeral {
+            EPHEMERAL_FORMAT
+        } else {
+            FORMAT
+        };
+        codec::encode_versioned(format, self)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let ephemeral = bytes.first() == Some(&EPHEMERAL_FORMAT);
+        let format = if ephemeral { EPHEMERAL_FORMAT } else { FORMAT };
+        let member: Self = codec::decode_versioned(format, bytes)?;
+        Ok(Self {
+            ephemeral,
+            ..member
+        })
+    }
+}
+
+pub(super) fn field() -> FieldKey {
+    FieldKey::Register(FIELD.to_owned())
+}
+
+pub(super) fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
+    match &entity.field(&field())?.winner().value {
+        Value::Bytes(bytes) => Some(bytes),
+        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => {
+            None
+        }
+    }
+}

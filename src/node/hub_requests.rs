@@ -1,0 +1,129 @@
+//! The requests of a leaf to its hub. A leaf gets no reports of other members. So it asks for their
+//! state when somebody looks, and its hub runs its barriers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use grapevine_cluster::{MemberStatus, Route, driver::Driver};
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::{Condition, Root};
+use grapevine_util::codec;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::time::timeout;
+
+/// The time for a request and its response to cross a slow link.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request of a leaf.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum HubRequest {
+    /// The response is a [`HubView`].
+    Members,
+    /// Waits at most this long for the writes of all members. The response is a [`BarrierResult`].
+    Convergence(Duration),
+    /// The same for the writes that the leaf has.
+    Handover(Duration),
+}
+
+/// The error has the members that have not passed a barrier.
+pub(super) type BarrierResult = Result<(), BTreeSet<ReplicaId>>;
+
+impl HubRequest {
+    /// Returns `None` if no hub responds.
+    pub(super) async fn send<T: DeserializeOwned>(self, driver: &Driver) -> Option<T> {
+        let wait = match self {
+            Self::Members => Duration::ZERO,
+            Self::Convergence(wait) | Self::Handover(wait) => wait,
+        };
+        let call = driver.call_hub(codec::encode(&self).ok()?);
+        let response = timeout(wait + RESPONSE_TIMEOUT, call).await.ok()??;
+        codec::decode(&response).ok()
+    }
+}
+
+/// The members as a hub sees them. The leaf has their names and addresses in its member list.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HubView {
+    root: Root,
+    members: BTreeMap<ReplicaId, MemberState>,
+}
+
+/// The fields of a [`MemberStatus`] that change.
+#[derive(Debug, Serialize, Deserialize)]
+struct MemberState {
+    alive: bool,
+    condition: Option<Condition>,
+    agrees: bool,
+    lag: Option<u64>,
+    missing: Option<u64>,
+    behind: Option<Duration>,
+    stalled: bool,
+    last_heard: Option<Duration>,
+    route: Route,
+}
+
+impl HubView {
+    pub(super) fn new(root: Root, members: Vec<MemberStatus>) -> Self {
+        let states = members.into_iter().map(|member| {
+            let state = MemberState {
+                alive: member.alive,
+                condition: member.condition,
+                agrees: member.agrees,
+                lag: member.lag,
+                missing: member.transfer.missing,
+                behind: member.transfer.behind,
+                stalled: member.transfer.stalled,
+                last_heard: member.last_heard,
+                route: member.route,
+            };
+            (member.replica, state)
+        });
+        Self {
+            root,
+            members: states.collect(),
+        }
+    }
+
+    /// Completes the `members` of a leaf with this root digest. A backlog is the sum of those on
+    /// both sides of the hub, which is an upper bound.
+    pub(super) fn apply(mut self, root: Root, members: &mut [MemberStatus]) {
+        let is_hub = |member: &MemberStatus| {
+            let state = self.members.get(&member.replica);
+            state.is_some_and(|state| state.route == Route::Local)
+        };
+        let Some(hub) = members.iter_mut().find(|member| is_hub(member)) else {
+            return;
+        };
+        hub.agrees = self.root == root;
+        if hub.agrees {
+            hub.lag = Some(0);
+            hub.transfer.missing = Some(0);
+        }
+        let hub = hub.clone();
+        let sum = |one: Option<u64>, other: Option<u64>| Some(one?.saturating_add(other?));
+        for member in members
+            .iter_mut()
+            .filter(|member| member.route != Route::Local)
+        {
+            let Some(state) = self.members.remove(&member.replica) else {
+                continue;
+            };
+            member.route = match state.route {
+                Route::Local => continue,
+                Route::Direct => Route::Relayed(vec![hub.name.clone()]),
+                Route::Relayed(relays) => Route::Relayed([vec![hub.name.clone()], relays].concat()),
+                route @ (Route::Bundle | Route::Unreachable) => route,
+            };
+            member.alive = state.alive;
+            member.condition = state.condition;
+            member.agrees = state.agrees && hub.agrees;
+            member.lag = sum(state.lag, hub.lag);
+            member.last_heard = state.last_heard;
+            member.transfer.missing = sum(state.missing, hub.transfer.missing);
+            member.transfer.behind = state.behind;
+            member.transfer.stalled = state.stalled;
+        }
+    }
+}

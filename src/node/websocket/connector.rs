@@ -1,0 +1,115 @@
+//! Dials a peer address over TCP, and a URL over a WebSocket.
+
+use std::{future::pending, io, sync::Arc};
+
+use grapevine_cluster::transport::{Connection, Connector, TcpConnector};
+use grapevine_util::network::is_url;
+use hyper::{
+    StatusCode, Uri,
+    header::{HeaderValue, USER_AGENT},
+};
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::{
+        legacy::connect::{HttpConnector, proxy::Tunnel},
+        proxy::matcher::Matcher,
+    },
+    rt::TokioIo,
+};
+use rustls::ClientConfig;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::OnceCell,
+    task::spawn_blocking,
+};
+use tokio_tungstenite::{
+    client_async_with_config,
+    tungstenite::{Error, client::IntoClientRequest as _},
+};
+use tokio_util::either::Either;
+use tower::ServiceExt as _;
+
+use super::stream::{PATH, connection, limits};
+use crate::https::{BoxError, client_config, with_causes};
+
+/// Opens the connections of a node to its peers.
+#[derive(Default)]
+pub(crate) struct PeerConnector {
+    /// Loaded for the first URL. Later connections resume its TLS sessions, which saves bytes.
+    tls: OnceCell<Arc<ClientConfig>>,
+}
+
+#[async_trait::async_trait]
+impl Connector for PeerConnector {
+    async fn connect(&self, address: &str) -> io::Result<Connection> {
+        if !is_url(address) {
+            return TcpConnector.connect(address).await;
+        }
+        let connected = self.connect_url(address).await;
+        connected.map_err(|error| io::Error::other(with_causes(&*error)))
+    }
+}
+
+impl PeerConnector {
+    async fn connect_url(&self, address: &str) -> Result<Connection, BoxError> {
+        let load = || spawn_blocking(|| Arc::new(client_config()));
+        let tls = self.tls.get_or_try_init(load).await?;
+        let origin = origin(&address.parse()?)?;
+        let stream = open_stream(origin, Arc::clone(tls)).await?;
+
+        let (seed, query) = address.split_at(address.find('?').unwrap_or(address.len()));
+        let base = seed.trim_end_matches('/').replacen("http", "ws", 1);
+        let mut request = format!("{base}{PATH}{query}").into_client_request()?;
+        let agent = HeaderValue::from_static("grapevine");
+        request.headers_mut().insert(USER_AGENT, agent);
+        match client_async_with_config(request, stream, Some(limits())).await {
+            Ok((socket, _)) => Ok(connection(socket, seed.to_owned(), pending())),
+            Err(Error::Http(response)) => Err(explain(response.status()).into()),
+            Err(error) => Err(error.to_string().into()),
+        }
+    }
+}
+
+/// Returns the scheme, the host and the port. Without a port, a tunnel would always take 443.
+fn origin(url: &Uri) -> Result<Uri, BoxError> {
+    let scheme = url.scheme_str().unwrap_or_default();
+    let host = url.host().unwrap_or_default();
+    let default_port = if scheme == "https" { 443 } else { 80 };
+    let port = url.port_u16().unwrap_or(default_port);
+    Ok(format!("{scheme}://{host}:{port}").parse()?)
+}
+
+/// Connects to `origin`, through a proxy if the environment names one for it.
+async fn open_stream(
+    origin: Uri,
+    tls: Arc<ClientConfig>,
+) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin, BoxError> {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    let direct = HttpsConnector::from((tcp, Arc::clone(&tls)));
+    let Some(proxy) = Matcher::from_env().intercept(&origin) else {
+        return Ok(Either::Left(TokioIo::new(direct.oneshot(origin).await?)));
+    };
+    // This URI has no credentials, so it can be logged.
+    let proxy_url = proxy.uri();
+    let mut tunnel = Tunnel::new(proxy_url.clone(), direct);
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    match HttpsConnector::from((tunnel, tls)).oneshot(origin).await {
+        Ok(stream) => Ok(Either::Right(TokioIo::new(stream))),
+        Err(error) => Err(format!("{} (proxy {proxy_url})", with_causes(&*error)).into()),
+    }
+}
+
+fn explain(status: StatusCode) -> String {
+    let advice = match status {
+        StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED => {
+            "; check the URL, and that the hub runs with --websocket-peers"
+        }
+        StatusCode::BAD_REQUEST => "; check the scheme, and that each proxy passes WebSockets on",
+        _ => "",
+    };
+    format!("it responded with {status}{advice}")
+}

@@ -1,0 +1,260 @@
+//! Only most hubs or an operator evict a member, and no node waits for an absent one (invariant 37).
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use grapevine_cluster::{ForgetError, LeaveError, MemberList, MemberListSnapshot};
+use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_crdt::raw::{FieldKey, Value};
+use grapevine_model::{Collection, EntityId, register_cell};
+use grapevine_node::{BUILT_FEATURES, Node, schema};
+use grapevine_store::{Store, StoreOptions};
+use grapevine_util::clock::SystemClock;
+
+use crate::{
+    bundles::carry,
+    support::{
+        nodes::{Site, all_equal, close, get, put, sees_alive, start},
+        wait::{eventually, until},
+    },
+};
+
+fn leaf(config: NodeConfig) -> NodeConfig {
+    NodeConfig {
+        link: LinkKind::Metered,
+        ..config
+    }
+}
+
+fn impatient(config: NodeConfig) -> NodeConfig {
+    NodeConfig {
+        max_offline_s: 10,
+        ..config
+    }
+}
+
+fn member_list(store: &Store) -> MemberListSnapshot {
+    let read = MemberList::new(store.clone()).read();
+    read.expect("the member list can be read")
+}
+
+fn names(node: &Node) -> Vec<String> {
+    let members = member_list(node.store()).members.into_values();
+    let mut names: Vec<_> = members.map(|member| member.name).collect();
+    names.sort();
+    names
+}
+
+async fn runs_for(node: &Node, time: Duration) {
+    let end = node.cluster().node().uptime + time;
+    eventually("the uptime", async || {
+        (node.cluster().node().uptime > end).then_some(())
+    })
+    .await;
+}
+
+/// Makes a stopped node evict all other members, with the records that release 0.3.0 wrote.
+async fn evict_everybody(config: &NodeConfig) {
+    let options = StoreOptions::new(config.data.clone(), schema(BUILT_FEATURES));
+    let store = Store::open(options, Arc::new(SystemClock)).expect("the node has stopped");
+    let by = store.identity().store_id;
+    let members = member_list(&store).members.into_iter();
+    for (replica, member) in members.filter(|(_, member)| member.store_id != by) {
+        let id = EntityId::new(Collection::Members, replica.to_string()).expect("a short key");
+        let written = store.write(id, move |edit| {
+            let record = format!(
+                "evicted/{}/{by}/{:016x}",
+                member.store_id,
+                edit.time.as_u64()
+            );
+            let cell =
+                |name, value| register_cell(FieldKey::Register(name), value, edit.dot, edit.time);
+            let cells = vec![
+                cell("member".to_owned(), Value::Tombstone),
+                cell(record, Value::Bytes(Vec::new())),
+            ];
+            Ok::<_, Infallible>((cells, ()))
+        });
+        written.await.expect("the store writes");
+    }
+    put(&store, "at-sea", b"edit").await;
+    store.close().await;
+}
+
+async fn a_ship_returns(link: LinkKind, by_bundle: bool) {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let bob = site.start("bob", &[&ann]).await;
+    let branch = start(leaf(site.config("shop", &[&ann]))).await;
+    let mut config = NodeConfig {
+        link,
+        ..site.config("ship", &[&ann])
+    };
+    let ship = start(config.clone()).await;
+    all_equal(&[&ann, &bob, &branch, &ship]).await;
+    close(vec![branch, ship]).await;
+    evict_everybody(&config).await;
+    // A hub puts back the members that it has read before, and it reads twice a second.
+    runs_for(&ann, Duration::from_secs(2)).await;
+    if by_bundle {
+        config.seeds.clear();
+    }
+    let ship = start(config).await;
+    if by_bundle {
+        carry(&ship, &ann).await.expect("the bundle is accepted");
+        put(bob.store(), "at-home", b"edit").await;
+        all_equal(&[&ann, &bob]).await;
+        assert_eq!(names(&bob), ["ann", "bob", "shop"]);
+        carry(&ann, &ship).await.expect("the ship rejoins");
+    }
+    until("the return of the ship", async || {
+        let state = (names(&bob), member_list(bob.store()).evictions);
+        let is_back = state.0 == ["ann", "bob", "ship", "shop"] && state.1.is_empty();
+        get(bob.store(), "at-sea").filter(|_| is_back).ok_or(state)
+    })
+    .await;
+    all_equal(&[&ann, &bob, &ship]).await;
+    close(vec![ann, bob, ship]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_ship_that_has_evicted_everybody_removes_nobody_and_rejoins() {
+    tokio::join!(
+        Box::pin(a_ship_returns(LinkKind::Metered, false)),
+        Box::pin(a_ship_returns(LinkKind::Metered, true)),
+        Box::pin(a_ship_returns(LinkKind::Normal, false)),
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leaf_and_one_of_two_hubs_evict_nobody_and_the_hub_asks_for_an_operator() {
+    let site = Site::new();
+    let ann = start(impatient(site.config("ann", &[]))).await;
+    let bob = site.start("bob", &[&ann]).await;
+    let shop = start(impatient(leaf(site.config("shop", &[&ann])))).await;
+    all_equal(&[&ann, &bob, &shop]).await;
+    let lost = bob.store().replica().expect("it has written");
+    bob.shutdown().await;
+    let warning = eventually("a warning", async || {
+        ann.cluster().membership_warnings().pop()
+    })
+    .await;
+    assert!(
+        warning.contains("`grapevine cluster forget bob`"),
+        "{warning}"
+    );
+    assert_eq!(shop.cluster().forget(lost).await, Err(ForgetError::Leaf));
+    runs_for(&ann, Duration::from_millis(500)).await;
+    assert_eq!(names(&shop), ["ann", "bob", "shop"]);
+    assert_eq!(ann.cluster().forget(lost).await, Ok(()));
+    eventually("no warning", async || {
+        ann.cluster().membership_warnings().is_empty().then_some(())
+    })
+    .await;
+    close(vec![ann, shop]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_restarts_often_still_evicts_a_dead_member() {
+    let site = Site::new();
+    let config = impatient(site.config("ann", &[]));
+    let ann = start(config.clone()).await;
+    let shop = start(leaf(site.config("shop", &[&ann]))).await;
+    all_equal(&[&ann, &shop]).await;
+    close(vec![ann, shop]).await;
+    let mut starts = 0;
+    let mut is_member = true;
+    while is_member {
+        starts += 1;
+        assert!(starts < 10, "the shop is not evicted");
+        let ann = start(config.clone()).await;
+        runs_for(&ann, Duration::from_secs(3)).await;
+        is_member = names(&ann).len() == 2;
+        ann.shutdown().await;
+    }
+    assert!(starts > 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ephemeral_node_hands_over_its_writes_and_leaves_when_it_stops() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    for link in [LinkKind::Normal, LinkKind::Metered] {
+        let name = format!("pod-{link:?}");
+        let config = NodeConfig {
+            link,
+            ephemeral: true,
+            ..site.config(&name, &[&ann])
+        };
+        let pod = start(config).await;
+        sees_alive(&ann, &["ann", &name]).await;
+        all_equal(&[&ann, &pod]).await;
+        let members = member_list(ann.store()).members;
+        assert!(
+            members
+                .values()
+                .all(|member| member.ephemeral == (member.name == name))
+        );
+        put(pod.store(), &name, b"last").await;
+        pod.shutdown().await;
+        assert!(get(ann.store(), &name).is_some());
+        assert_eq!(names(&ann), ["ann"]);
+        assert_eq!(member_list(ann.store()).evictions, []);
+    }
+    ann.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
+    let site = Site::new();
+    let ann = start(impatient(site.config("ann", &[]))).await;
+    let bob = start(impatient(site.config("bob", &[&ann]))).await;
+    let ship = site.start("ship", &[&ann]).await;
+    all_equal(&[&ann, &bob, &ship]).await;
+    let by = ship.store().identity().store_id;
+    ship.shutdown().await;
+    // Only the records of an operator's `cluster forget` on the ship have arrived.
+    for hub in [&ann, &bob] {
+        let replica = hub.store().replica().expect("it has written");
+        let id = EntityId::new(Collection::Members, replica.to_string()).expect("a short key");
+        let record = format!(
+            "evicted/{}/{by}/8000000000000001",
+            hub.store().identity().store_id
+        );
+        let written = ann.store().write(id, move |edit| {
+            let cell = register_cell(
+                FieldKey::Register(record),
+                Value::Bytes(Vec::new()),
+                edit.dot,
+                edit.time,
+            );
+            Ok::<_, Infallible>((vec![cell], ()))
+        });
+        written.await.expect("the store writes");
+    }
+    eventually("the warning", async || {
+        let warning = ann.cluster().membership_warnings().pop();
+        warning.filter(|warning| warning.contains("this node was evicted"))
+    })
+    .await;
+    put(ann.store(), "later", b"edit").await;
+    eventually("the rejoin of both", async || {
+        let evictions = member_list(bob.store()).evictions;
+        get(bob.store(), "later").filter(|_| evictions.iter().all(|eviction| eviction.store == by))
+    })
+    .await;
+    close(vec![ann, bob]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_hub_cannot_leave_its_data_to_leaves_and_ephemeral_nodes() {
+    let site = Site::new();
+    let ann = site.start("ann", &[]).await;
+    let shop = start(leaf(site.config("shop", &[&ann]))).await;
+    let mut config = site.config("pod", &[&ann]);
+    config.ephemeral = true;
+    let pod = start(config).await;
+    all_equal(&[&ann, &shop, &pod]).await;
+    let left = ann.cluster().leave(Duration::from_secs(30)).await;
+    assert_eq!(left, Err(LeaveError::Alone));
+    close(vec![pod, shop, ann]).await;
+}

@@ -1,0 +1,184 @@
+"""Runs the commands of docs/fleet.md behind its firewall, with real nginx and a real proxy."""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from support.namespaces import private_mounts, private_network
+from support.sandbox import PATH, shell, until
+from support.tools import ROOT, require
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs_root]
+
+GUIDE = (ROOT / "docs/fleet.md").read_text()
+NAMES = ["hub1", "hub2", "office", "shop1", "shop2", "proxy"]
+IPS = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 2)}
+# The words of the guide's table of ports. shop2 reaches only its proxy.
+GROUPS = {"hubs": ["hub1", "hub2"], "shops": ["shop1", "proxy"], "office": ["office"]}
+# The files that the guide tells the reader to copy from hub1.
+COPIES = {"hub2": ["secret", "admin.token"]}
+COPIES |= {shop: ["secret", "shop.token"] for shop in ("shop1", "shop2")}
+
+
+class Host:
+    """A network namespace with a directory. Its firewall drops what `allow` has not named."""
+
+    def __init__(self, scratch, name):
+        self.name = name
+        self.home = scratch / name
+        self.home.mkdir()
+        self.shells = []
+        self.environment = {"PATH": f"{scratch}:{PATH}", "HOME": str(self.home)}
+        self.namespaces = [f"--{kind}={self.home / kind}" for kind in ("net", "uts")]
+        shell(f"touch net uts; unshare {' '.join(self.namespaces)} hostname {name}", cwd=self.home)
+        self.run(f"""ip link add eth0 type veth peer name {name} netns {os.getpid()}
+            ip address add {IPS[name]}/24 dev eth0
+            ip link set lo up; ip link set eth0 up
+            ip route add default via 10.0.0.1
+            iptables -P INPUT DROP
+            iptables -A INPUT -i lo -j ACCEPT
+            iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT""")
+        shell(f"ip link set dev {name} master switch up")
+
+    def allow(self, source, port, protocol):
+        self.run(f"iptables -A INPUT -s {IPS[source]} -p {protocol} --dport {port} -j ACCEPT")
+
+    def run(self, script):
+        """Runs a script that must succeed, and returns its output. Its jobs run until `kill`."""
+        output = self.home / f"{len(self.shells)}.out"
+        with output.open("w") as file:
+            process = subprocess.Popen(
+                ["nsenter", *self.namespaces, "sh", "-ec", script],
+                cwd=self.home,
+                env=self.environment,
+                stdout=file,
+                start_new_session=True,
+            )
+        self.shells.append(process)
+        assert process.wait() == 0, f"on {self.name}, this failed: {script}\n{output.read_text()}"
+        return output.read_text()
+
+    def read(self, name):
+        path = self.home / name
+        return path.read_text() if path.exists() else ""
+
+    def kill(self):
+        while self.shells:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self.shells.pop().pid, signal.SIGKILL)
+
+
+def start_nginx(office):
+    """Changes the shipped configuration as the guide says. A private CA signs the certificate."""
+    new_certificate = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
+    office.run(f"""{new_certificate} -subj /CN=ca -keyout ca.key -out ca.pem
+        {new_certificate} -subj /CN=office -keyout office.key -out office.pem \
+            -CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE \
+            -addext subjectAltName=DNS:office.example""")
+    listen = re.search(r"(?s)```nginx\n(.*?)```", GUIDE)[1].replace("/etc/nginx/", "")
+    server = (ROOT / "deploy/nginx/grapevine.conf").read_text().replace("listen 8080;", listen)
+    server = server.replace(" one:", " hub1.example:").replace(" two:", " hub2.example:")
+    server = re.sub(r"server three:.*", "", server)
+    main = f"daemon off; pid nginx.pid; events {{}} http {{ access_log off;\n{server}}}"
+    (office.home / "nginx.conf").write_text(main)
+    office.run('nginx -p "$PWD" -e nginx.log -c nginx.conf &')
+
+
+def start_proxy(proxy):
+    (proxy.home / "proxy.conf").write_text("Port 3128\nConnectPort 443\nBasicAuth shop password\n")
+    proxy.allow("shop2", 3128, "tcp")
+    proxy.run("tinyproxy -d -c proxy.conf > proxy.log &")
+
+
+def open_ports(hosts):
+    rows = re.findall(r"(?m)^\| (\w+) \| (\d+)/(\w+) \| (.*?) \|", GUIDE)
+    for target, port, protocol, groups in rows:
+        sources = [source for group in groups.split(", ") for source in GROUPS[group]]
+        for name in GROUPS[target]:
+            for source in sources:
+                hosts[name].allow(source, port, protocol)
+
+
+@pytest.fixture
+def hosts(program, tmp_path):
+    require("ip", "iproute2")
+    require("nginx", "nginx-light")
+    require("tinyproxy", "tinyproxy-bin")
+    for tool in ("iptables", "openssl", "curl"):
+        require(tool, tool)
+    (tmp_path / "grapevine").symlink_to(program)
+    names = "".join(f"{ip} {name}.example\n" for name, ip in IPS.items())
+    (tmp_path / "hosts").write_text(f"127.0.0.1 localhost\n{names}")
+    with private_mounts(), private_network():
+        shell(f"""mount --bind {tmp_path}/hosts /etc/hosts
+            ip link add switch type bridge; ip link set switch up""")
+        hosts = {name: Host(tmp_path, name) for name in NAMES}
+        try:
+            open_ports(hosts)
+            start_nginx(hosts["office"])
+            start_proxy(hosts["proxy"])
+            for shop in ("shop1", "shop2"):
+                shutil.copy(hosts["office"].home / "ca.pem", hosts[shop].home)
+            yield hosts
+        finally:
+            for host in hosts.values():
+                host.kill()
+            for log in tmp_path.glob("*/*.log"):
+                print(f"--- {log}\n{log.read_text()[-2000:]}")
+
+
+def follow_guide(hosts):
+    blocks = re.findall(r"(?s)```sh\n# On (.*?)\n(.*?)```", GUIDE)
+    assert len(blocks) == GUIDE.count("```sh")
+    outputs = {}
+    for names, script in blocks:
+        for name in names.split(" and "):
+            for file in COPIES.get(name, []):
+                if not hosts[name].read(file):
+                    shutil.copy(hosts["hub1"].home / file, hosts[name].home)
+            outputs[name] = hosts[name].run(script)
+    assert "shop1" in outputs["hub2"]
+    assert outputs["hub2"].split()[-1] == "open"
+
+
+def check_calls_reach_each_hub(hosts):
+    """Only the voter can grant a lease, whichever hub nginx tries first."""
+    for voter in GROUPS["hubs"]:
+        hosts["hub1"].run(f"grapevine cluster voters set {voter} --token-file admin.token")
+        hosts["shop2"].run(f"grapevine lock --token-file shop.token at-{voter} -- true")
+
+
+def check_failover(hosts):
+    shop = hosts["shop2"]
+    current = re.findall(r"a peer is connected.*(hub\d)", shop.read("node.log"))[-1]
+    hosts[current].kill()
+    other = hosts["hub1" if current == "hub2" else "hub2"]
+    shop.run("grapevine kv put shop2/state closed --token-file shop.token")
+    read = "grapevine kv get shop2/state --token-file admin.token 2>&1 || true"
+    until("the write at the other hub", lambda: other.run(read).strip() == "closed")
+
+
+def expect_log(shop, variables, text):
+    """Starts the shop again with other variables, and waits for a text in its log."""
+    shop.kill()
+    shop.run(f"""rm node.log
+        {variables} grapevine serve --name {shop.name} --data "$(mktemp -dp .)" --link metered \
+            --http 127.0.0.1:0 --cluster-secret-file secret \
+            --seed https://office.example/gv 2> node.log &""")
+    until(f"{text!r} in the log", lambda: text in shop.read("node.log"))
+    assert "hunter2" not in shop.read("node.log")
+
+
+def test_the_guide_gives_a_fleet_that_works_through_nginx_and_a_proxy(hosts):
+    follow_guide(hosts)
+    check_calls_reach_each_hub(hosts)
+    check_failover(hosts)
+    wrong_proxy = "SSL_CERT_FILE=ca.pem HTTPS_PROXY=http://shop:hunter2@proxy.example:3128"
+    expect_log(hosts["shop2"], wrong_proxy, "(proxy http://proxy.example:3128/)")
+    expect_log(hosts["shop1"], "", "UnknownIssuer")
+    expect_log(hosts["shop1"], f"{wrong_proxy} NO_PROXY=.example", "a peer is connected")
