@@ -45,6 +45,12 @@ impl World {
             if self.is_lost(partition, *dot) {
                 continue;
             }
+            // After a lost response, two nodes can write the same offline edit. A writer who knew
+            // one copy knew the edit.
+            let edit = edit_mark(cells);
+            let copies = written.iter().filter(|(other, cells)| {
+                *other == dot || (edit.is_some() && edit_mark(cells) == edit)
+            });
             for cell in cells {
                 let FieldKey::Attribute(name) = &cell.field else {
                     continue;
@@ -52,7 +58,10 @@ impl World {
                 let (Some(bytes), false) = (cell.cell.bytes(), is_bookkeeping(name)) else {
                     continue;
                 };
-                if stands(&entity, listed, name, bytes) || self.is_superseded(id, *dot, name) {
+                let mut copies = copies.clone();
+                if stands(&entity, listed, name, bytes)
+                    || copies.any(|(copy, _)| self.is_superseded(id, *copy, name))
+                {
                     continue;
                 }
                 return Err(format!(
@@ -93,6 +102,14 @@ impl World {
             *by != dot && concerns && knew
         })
     }
+}
+
+/// Returns the field that names the offline edit, if the write has exactly one.
+fn edit_mark(cells: &[FieldCell]) -> Option<&FieldKey> {
+    let fields = cells.iter().map(|cell| &cell.field);
+    let mut marks = fields
+        .filter(|field| matches!(field, FieldKey::Attribute(name) if name.starts_with("edit/")));
+    marks.next().filter(|_| marks.next().is_none())
 }
 
 /// Returns true for attributes that users do not edit. Their conflicts are not listed.

@@ -49,6 +49,11 @@ fn an_offline_addition_to_a_set_is_later_than_all_that_its_client_had_read() {
     assert_eq!(run(45).err(), None);
 }
 
+#[test]
+fn an_offline_client_replaces_both_copies_of_its_repeated_edit() {
+    assert_eq!(run(148).err(), None);
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     let mut world = World::new(seed, None, fault);
