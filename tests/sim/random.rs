@@ -54,6 +54,11 @@ fn an_offline_client_replaces_both_copies_of_its_repeated_edit() {
     assert_eq!(run(148).err(), None);
 }
 
+#[test]
+fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read() {
+    assert_eq!(run(335).err(), None);
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     let mut world = World::new(seed, None, fault);

@@ -53,9 +53,22 @@ fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
     let stored = decided.entity.field(field).into_iter();
     let stored = stored.flat_map(grapevine_crdt::raw::Field::cells);
     stored
-        .filter(|cell| decided.incoming.read.seen.covers(cell.dot))
+        .filter(|cell| was_read(decided, cell.dot))
         .map(|cell| cell.rank)
         .fold(decided.forgotten.max(Rank::new(read)), Rank::max)
+}
+
+/// Returns true if the client had read the write `dot`, or a copy of it. After a lost response, two
+/// nodes can write the same offline edit. The trace of the edit then has both dots.
+fn was_read(decided: &DecidedEdit, dot: Dot) -> bool {
+    let seen = &decided.incoming.read.seen;
+    seen.covers(dot)
+        || decided.entity.fields().any(|(key, trace)| {
+            key.attribute()
+                .is_some_and(|name| name.starts_with("edit/"))
+                && trace.cells().any(|cell| cell.dot == dot)
+                && trace.cells().any(|cell| seen.covers(cell.dot))
+        })
 }
 
 fn check_ranks(decided: &DecidedEdit) -> Result<(), String> {
