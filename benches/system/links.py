@@ -224,11 +224,18 @@ class Row:
     def scaled(self, count):
         return max(1, round(count * self.options.scale))
 
-    def cluster(self, link, ship_link=None):
+    def cluster(self, link, ship_link=None, **home_settings):
         """Starts the nodes, and returns the ship and the others when they all agree."""
         seed = f"{link.home_ips[0]}:7901"
         home = [
-            SiteNode(self, f"home{index + 1}", link.home, ip, seed=seed if index else None)
+            SiteNode(
+                self,
+                f"home{index + 1}",
+                link.home,
+                ip,
+                seed=seed if index else None,
+                **home_settings,
+            )
             for index, ip in enumerate(link.home_ips)
         ]
         ship = SiteNode(self, "ship", link.ship, SHIP_IP, seed=seed, link=ship_link)
@@ -424,6 +431,33 @@ def contacts(row):
     row.report(f"{count:,} contacts at 1,000 kbit/s", measured, "fewer bytes than the file", is_met)
 
 
+def counts(row, lifetime_s):
+    """The home counts while the ship is off: first without idempotency keys, then with them."""
+    batches = row.scaled(100)
+    link = Link(64 * KBIT)
+    ship, [home] = row.cluster(link, "metered", idempotency_keys_s=lifetime_s)
+    writes = [{"collection": "counters", "op": "increment", "key": "sold"}] * 1_000
+    limit_s = row.options.limit_s
+    row.begin()
+
+    def has_value():
+        values = [node.send("GET", "/v1/counters/sold").json() for node in (ship, home)]
+        return values[0].get("value") == values[1]["value"]
+
+    for has_keys in False, True:
+        ship.stop()
+        for number in range(batches):
+            headers = {"Idempotency-Key": str(number)} if has_keys else {}
+            home.call("POST", "/v1/batch", {"writes": writes}, headers)
+        time.sleep(2)
+        before = link.bytes
+        ship.start()
+        what = f"{batches:,},000 counts, " + (f"keys of {lifetime_s} s" if has_keys else "no keys")
+        report_delays(row, f"{what}: the value", [wait_until(has_value, limit_s)], 15, limit_s)
+        seconds = wait_until(lambda: agree([ship, home]), limit_s)
+        row.report(f"{what}: the rest", outcome(seconds, link.bytes - before, limit_s))
+
+
 def small_write(row):
     link = Link(MBIT)
     ship, home = absent_ship(row, link)
@@ -520,6 +554,8 @@ ROWS = {
     "backlog-value": lambda row: backlog(row, 256 * KBIT, 0, 1, 600_000),
     "backlog-lossy": lambda row: backlog(row, 128 * KBIT, 0.01, 5_000, 400),
     "contacts": contacts,
+    "counts-expired": partial(counts, lifetime_s=1),
+    "counts-valid": partial(counts, lifetime_s=3_600),
     "flapping": lambda row: backlog(row, MBIT, 0, 10_000, 1_000, is_flapping=True),
     "small-write": small_write,
     **{
@@ -541,7 +577,7 @@ def parse_options():
     )
     add("--quick", action="store_true", help="short runs, which give only rough figures")
     add("--scale", type=float, help="factor for the sizes of the backlogs (default 1, quick 0.2)")
-    add("--settle-s", type=float, help="pause before the time at rest (default 30, quick 15)")
+    add("--settle-s", type=float, help="pause before the time at rest (default 240, quick 15)")
     add("--idle-s", type=float, help="time at rest (default 120, quick 30)")
     add("--writes", type=int, help="number of isolated writes (default 100, quick 12)")
     add("--limit-s", type=float, help="time limit of a catch-up (default 600, quick 150)")
@@ -555,7 +591,7 @@ def parse_options():
     options = parser.parse_intermixed_args()
     defaults = {
         "scale": (1, 0.2),
-        "settle_s": (30, 15),
+        "settle_s": (240, 15),
         "idle_s": (120, 30),
         "writes": (100, 12),
         "limit_s": (600, 150),
