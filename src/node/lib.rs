@@ -3,12 +3,13 @@
 //! A [`Node`] serves clients over the network, and a [`NodeCore`] only through its handle.
 //!
 //! A node binds every address before it opens the store, so a port that is in use is reported at
-//! once. It waits for no other node.
+//! once. It needs no other node to start.
 //!
 //! * `running` starts the parts in order, `peering` those that talk to other nodes, and `features`
 //!   the optional ones. `context` has the parts that all tasks share.
 //! * `membership` combines gossip and the member list, and keeps this node's own entry correct.
 //! * `identity` tells this node apart from copies of its directory, and `copies` warns of them.
+//! * `id_handover` keeps the replica id across a clean restart.
 //! * `evictor` evicts the members that are silent for too long.
 //! * `trimming`, `retention`, `expiry` and `checkpoints` delete what is no longer needed.
 //! * `duplicates` cancels what is left of an offline edit that two nodes have applied.
@@ -43,6 +44,7 @@ mod handle;
 mod https;
 mod hub_requests;
 mod hub_server;
+mod id_handover;
 mod idempotency;
 mod identity;
 mod issuer_keys;

@@ -40,7 +40,7 @@ pub(super) async fn export(
     };
     let longest = lengths().max().unwrap_or(0);
     let entries = lengths().sum::<usize>();
-    let help = "Replica ids in the longest version vector; each start of a member adds one";
+    let help = "Replica ids in the longest version vector; a crash or a lone start adds one";
     out.gauge("grapevine_replica_ids", help, to_f64(longest));
     let help = "Entries in the version vectors of all partitions";
     out.gauge("grapevine_version_vector_entries", help, to_f64(entries));

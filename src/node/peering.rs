@@ -30,6 +30,7 @@ use super::{
     copies::SharedStoreIds,
     evictor::Evictor,
     features::StartingFeatures,
+    id_handover::{HandoverClient, IdHandover},
     identity::OwnIncarnations,
     membership::Membership,
     peer_audit::PeerAudit,
@@ -41,6 +42,7 @@ use super::{
 pub(super) struct Peering {
     pub(super) node: Arc<NodeContext>,
     pub(super) features: StartingFeatures,
+    pub(super) handover: IdHandover,
     /// Logs the tokens and members that arrive, unless the audit log is off.
     pub(super) audit: Option<PeerAudit>,
     /// The result of [`received_writes`] before the first connection.
@@ -61,7 +63,31 @@ pub(super) async fn start(
     let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
     let mut ourselves = Member::new(&local, store.identity().store_id);
     ourselves.secret_fingerprints = keyring.fingerprints();
+    let switch = addresses.switch;
+    let mut settings = driver_config(&config, local, keyring.clone());
+    if switch.can_cut() {
+        // A person watches, and waits for the links to come back.
+        settings.max_redial_period = 5 * settings.min_redial_period;
+    }
+    let retention = tombstone_retention(&config);
+    let checkpoints = Arc::new(Checkpoints::new(store.clone(), clock.clone(), retention));
+
+    let client = HandoverClient {
+        config: settings.clone(),
+        connector: Box::new(Switched(PeerConnector::default(), switch.clone())),
+    };
+    let mut handover = IdHandover::new(
+        &config.data,
+        store.clone(),
+        checkpoints.clone(),
+        client,
+        clock.clone(),
+    );
     let member_list = MemberList::new(store.clone());
+    if let Some(replica) = handover.claim(&config.seeds).await {
+        // Otherwise a copy of this directory would remove the entry, as that of its earlier run.
+        member_list.restore(replica, &ourselves).await?;
+    }
     let mut incarnations = OwnIncarnations::read(&config.data, &store).await?;
     let replica = incarnations.enter(&member_list, &ourselves).await?;
     incarnations
@@ -70,15 +96,10 @@ pub(super) async fn start(
     let writes_before = received_writes(&store);
     let audit = PeerAudit::open(&config, &store).await?;
 
-    let switch = addresses.switch;
-    let mut settings = driver_config(&config, local, keyring.clone());
-    if switch.can_cut() {
-        // A person watches, and waits for the links to come back.
-        settings.max_redial_period = 5 * settings.min_redial_period;
-    }
     let listener = Switched(listener, switch.clone());
     let connector = Switched(PeerConnector::default(), switch.clone());
     let driver = Driver::start(settings, store.clone(), clock.clone(), listener, connector);
+    handover.serve(&driver);
     let features = StartingFeatures::start(&config, &store, &driver, &clock).await?;
 
     let settings = gossip_config(&config, &store, switch);
@@ -89,7 +110,6 @@ pub(super) async fn start(
         }
         None => Gossip::off(settings, clock.clone()),
     };
-    let checkpoints = Checkpoints::new(store.clone(), clock.clone(), tombstone_retention(&config));
     checkpoints.set_driver(&driver);
 
     let node = Arc::new(NodeContext {
@@ -97,7 +117,7 @@ pub(super) async fn start(
         config,
         clock,
         store,
-        checkpoints: Arc::new(checkpoints),
+        checkpoints,
         keyring,
         member_list,
         driver,
@@ -126,6 +146,7 @@ pub(super) async fn start(
     Ok(Peering {
         node,
         features,
+        handover,
         audit,
         writes_before,
     })

@@ -38,6 +38,7 @@ use super::{
     features::{self, RunningFeatures},
     first_token::FirstAccessToken,
     hub_server,
+    id_handover::IdHandover,
     idempotency::IdempotencyWorker,
     identity::prepare_new_store_id,
     issuer_keys::KeyLoader,
@@ -68,6 +69,7 @@ pub struct NodeCore {
     cluster: Arc<dyn ClusterView>,
     pub(super) features: RunningFeatures,
     pub(super) service: Arc<Service>,
+    handover: IdHandover,
     audit: Option<PeerAudit>,
 }
 
@@ -175,8 +177,8 @@ impl NodeCore {
         self.node.driver.set_phase(Condition::Stopping);
     }
 
-    /// Stops the node: listeners end, sync sends the committed writes, and the store
-    /// closes its files.
+    /// Stops the node: listeners end, sync sends the committed writes, the store closes its
+    /// files, and a hub gets the replica id for the next start.
     pub async fn shutdown(self) {
         self.announce_stop();
         if self.service.is_sharded() {
@@ -206,7 +208,9 @@ impl NodeCore {
             tracing::warn!(%error, "{}", audit.failure());
         }
         self.node.gossip.shutdown().await;
-        self.node.store.close().await;
+        let seeds = self.node.seeds.borrow().clone();
+        let is_member = !self.node.is_leaving();
+        self.handover.close_and_deposit(&seeds, is_member).await;
     }
 
     /// Starts everything above the store.
@@ -284,6 +288,7 @@ impl NodeCore {
             cluster,
             features,
             service,
+            handover: peering.handover,
             audit: peering.audit,
         })
     }

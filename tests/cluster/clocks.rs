@@ -407,3 +407,25 @@ async fn two_nodes_whose_clocks_differ_stop_writing_as_neither_knows_who_is_righ
         .expect("it ends in time");
     bob.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_jump_of_either_clock_ends_the_hand_over_of_a_replica_id() {
+    let site = Site::new();
+    let hub_clock = Arc::new(MovedClock::default());
+    let own_clock = Arc::new(MovedClock::default());
+    let hub = start(site.config("hub", &[]), &hub_clock).await;
+    let config = site.config("ann", &[&hub]);
+    let mut node = start(config.clone(), &own_clock).await;
+    for (own_jump_ms, hub_jump_ms, keeps_id) in [(0, 0, true), (6_000, 0, false), (0, 6_000, false)]
+    {
+        all_equal(&[&hub, &node]).await;
+        let before = node.store().replica();
+        own_clock.0.fetch_add(own_jump_ms, Ordering::SeqCst);
+        node.shutdown().await;
+        hub_clock.0.fetch_add(hub_jump_ms, Ordering::SeqCst);
+        node = start(config.clone(), &own_clock).await;
+        assert_eq!(node.store().replica() == before, keeps_id);
+    }
+    node.shutdown().await;
+    hub.shutdown().await;
+}

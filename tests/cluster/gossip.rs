@@ -87,6 +87,8 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
         assert_eq!(node.gossip_totals().restarts, 0);
         assert_eq!(node.gossip_totals().too_large, 0);
     }
+    // Bob's long messages can fill Ann's queue, which then drops those of Eve.
+    bob.shutdown().await;
     // A message above the size limit is dropped unread.
     let received = ann.gossip_totals().unreadable;
     // The first link may be closed by now: the test did not read what Ann sent on it.
@@ -102,7 +104,6 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     })
     .await;
     ann.shutdown().await;
-    bob.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

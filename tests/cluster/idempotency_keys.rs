@@ -1,5 +1,8 @@
-//! How long counters remember idempotency keys, and to whom a key belongs.
+//! How long counters remember idempotency keys, to whom a key belongs, and its cost in a catch-up.
 
+use std::time::Duration;
+
+use grapevine_config::LinkKind;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
 use serde_json::{Value, json};
@@ -7,6 +10,7 @@ use serde_json::{Value, json};
 use crate::support::{
     client::{NodeClient, http_client},
     nodes::{Site, all_equal, close, secrets, sees_alive, start, url},
+    proxy::{Shape, ShapedProxy},
     responses::{expect, send},
     wait::eventually,
 };
@@ -158,4 +162,52 @@ async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
         "a read meets no record"
     );
     ann.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_catch_up_with_expired_keys_takes_at_most_twice_the_bytes_of_one_without_keys() {
+    let site = Site::new();
+    let mut config = site.config("office", &[]);
+    config.idempotency_keys_s = 1;
+    // The ship cannot get around the proxy.
+    config.advertise_peer = Some("127.0.0.1:1".parse().expect("an address"));
+    let office = start(config).await;
+    let shape = Shape {
+        delay: Duration::ZERO,
+        bytes_per_second: u64::MAX,
+    };
+    let link = ShapedProxy::start(office.peer_addr().to_string(), shape).await;
+    let mut config = site.config("ship", &[]);
+    config.link = LinkKind::Metered;
+    config.seeds = vec![link.address()];
+    let ship = start(config).await;
+    sees_alive(&office, &["office", "ship"]).await;
+    all_equal(&[&office, &ship]).await;
+    let catch_up = async || {
+        let before = link.bytes();
+        link.set_up(true);
+        all_equal(&[&office, &ship]).await;
+        link.bytes() - before
+    };
+
+    let user = User(&office, None);
+    link.set_up(false);
+    let bare = user.request(reqwest::Method::POST, "/v1/counters/sold/increment");
+    assert!(
+        send(bare.json(&json!({"by": 1_000})))
+            .await
+            .status()
+            .is_success()
+    );
+    let without_keys = catch_up().await;
+
+    link.set_up(false);
+    user.count("order", 1_000).await;
+    wait_for_expiry(&office).await;
+    let with_keys = catch_up().await;
+    println!("{with_keys} bytes with keys, {without_keys} without");
+    assert!(with_keys <= 2 * without_keys);
+    let value = NodeClient::new(url(&ship)).counter("sold").await;
+    assert_eq!(value.expect("the node responds"), 2_000);
+    close(vec![ship, office]).await;
 }

@@ -16,6 +16,7 @@ mod expiry;
 mod features;
 mod gossip;
 mod hostile_peer;
+mod id_handover;
 mod idempotency_keys;
 mod incarnations;
 mod invalid_messages;

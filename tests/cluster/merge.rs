@@ -82,6 +82,8 @@ async fn a_node_that_was_away_catches_up_under_a_new_incarnation() {
     all_equal(&[&ann, &bob]).await;
     let earlier = bob.store().replica().expect("the node has written");
     bob.shutdown().await;
+    // Without this file, as after a crash, Bob does not ask for his replica id.
+    std::fs::remove_file(site.data("bob").join("handover")).expect("the stop was clean");
 
     put(ann.store(), "while-away", b"2").await;
     // Bob needs no seed: the member list has the addresses of the others.

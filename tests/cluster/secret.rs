@@ -143,8 +143,8 @@ async fn three_nodes_with_a_secret_become_one_cluster() {
     let before = cat.store().replica();
     cat.shutdown().await;
     let cat = start(config).await;
-    assert_ne!(before, cat.store().replica());
-    eventually("gossip of the new incarnation", async || {
+    assert_eq!(before, cat.store().replica());
+    eventually("gossip of the new process", async || {
         (cat.gossip_totals().received > 5).then_some(())
     })
     .await;

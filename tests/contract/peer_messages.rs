@@ -93,7 +93,7 @@ fn messages() -> Vec<Message> {
         entities: entities.clone(),
         vector: vector.clone(),
         stamp: 15,
-        next: Some(Cursor(dot)),
+        next: Some(Cursor::Records(Some(dot))),
         frontier: Some(frontier.clone()),
     };
     let names = vec![from_fields(&(dot, 16_u64))];
@@ -155,7 +155,7 @@ fn messages() -> Vec<Message> {
             open: true,
             fresh: false,
             base: CompactVector::default(),
-            cursor: Some(Cursor(dot)),
+            cursor: Some(Cursor::Data(dot)),
             hints,
         }),
         Message::Delta {

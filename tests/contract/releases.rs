@@ -242,7 +242,7 @@ async fn the_directory_of_every_release_opens() {
         .await;
         home.shutdown().await;
         let log = fs::read(fixture.site.data("home").join("wal.log")).expect("the file exists");
-        assert_eq!(log[8], 15, "earlier versions must refuse the directory now");
+        assert_eq!(log[8], 16, "earlier versions must refuse the directory now");
     }
 }
 

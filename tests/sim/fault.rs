@@ -14,6 +14,8 @@ pub(crate) enum Fault {
     TearsCommits,
     /// A page leaves out the cells that the server has not claimed.
     OmitsUnclaimed,
+    /// A hub sends no expired idempotency record to a leaf.
+    OmitsExpiredRecords,
     /// Cells of a peer overwrite the held ones.
     Overwrites,
     /// A deletion on the member list counts before the write has completely arrived.
@@ -138,7 +140,7 @@ impl Fault {
             Self::TakesPositionsForNew => 2,
             Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 4,
-            Self::ForgetsTooEarly => 27,
+            Self::ForgetsTooEarly => 76,
             Self::RejoinsWithoutIssuing => 60,
             _ => 0,
         }

@@ -61,7 +61,16 @@ impl World {
     }
 
     fn crash_for_a_while(&mut self, number: usize) {
-        if self.nodes[number].up {
+        let node = &mut self.nodes[number];
+        if node.up {
+            let is_clean = self
+                .settings
+                .clean_stops
+                .is_some_and(|share| self.rng.random_bool(share));
+            if is_clean && node.staged.is_none() && !node.rolled_back {
+                node.is_suspended = true;
+                node.suspensions += 1;
+            }
             self.crash(number);
             let away = self.rng.random_range(50..3_000);
             self.after(away, SimEvent::Restart(number));
@@ -197,7 +206,11 @@ impl World {
         if self.nodes[number].up {
             return;
         }
-        let incarnation = self.mint(number);
+        let incarnation = if self.nodes[number].is_suspended {
+            self.nodes[number].incarnation
+        } else {
+            self.mint(number)
+        };
         let engine = self.engine(number, self.nodes[number].store);
         let before = self.nodes[number].state.clone();
         self.nodes[number].restart(incarnation, engine, self.fault);

@@ -26,6 +26,8 @@ pub(crate) struct Packet {
     pub(crate) from_incarnation: ReplicaId,
     pub(crate) to: usize,
     pub(crate) to_incarnation: ReplicaId,
+    /// The clean stops of both nodes so far. A connection ends with its process.
+    suspensions: u64,
     pub(crate) message: Message,
 }
 
@@ -95,6 +97,7 @@ impl World {
             from_incarnation: self.nodes[from].incarnation,
             to,
             to_incarnation,
+            suspensions: self.nodes[from].suspensions + self.nodes[to].suspensions,
             message,
         };
         if self.chaos && self.rng.random_range(0..100) < self.settings.loss {
@@ -168,11 +171,13 @@ impl World {
             from_incarnation,
             to,
             to_incarnation,
+            suspensions,
             message,
         } = packet;
         let node = &self.nodes[to];
         let connected = node.up
             && node.incarnation == to_incarnation
+            && node.suspensions + self.nodes[from].suspensions == suspensions
             && node.sees.contains_key(&from_incarnation);
         if connected && self.network.reach(from, to) {
             self.feed(to, Event::Received(from_incarnation, message));

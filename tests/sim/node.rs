@@ -179,6 +179,10 @@ pub(crate) struct Node {
     pub(crate) sees: BTreeMap<ReplicaId, usize>,
     /// Whether the node goes on from an earlier moment, under the incarnation of that moment.
     pub(crate) rolled_back: bool,
+    /// True after a clean stop, until the node continues its incarnation.
+    pub(crate) is_suspended: bool,
+    /// The number of clean stops.
+    pub(crate) suspensions: u64,
     /// The original of a rejoin that a fault changed.
     pub(crate) rejoin: Option<Rejoin>,
     /// Whether the node restarted from an older copy of its disk.
@@ -261,6 +265,8 @@ impl Node {
             skew_ms: 0,
             sees: BTreeMap::new(),
             rolled_back: false,
+            is_suspended: false,
+            suspensions: 0,
             rejoin: None,
             restored: false,
             returned: BTreeSet::new(),
@@ -491,7 +497,7 @@ impl Node {
         self.is_evicted = false;
     }
 
-    /// Begins a new incarnation on the old disk.
+    /// Starts on the old disk.
     pub(crate) fn restart(&mut self, incarnation: ReplicaId, engine: Engine, fault: Option<Fault>) {
         self.up = true;
         self.run += 1;
@@ -503,7 +509,13 @@ impl Node {
             self.disk = disk;
             self.incarnation = incarnation;
         }
-        self.read_disk(fault);
+        if std::mem::take(&mut self.is_suspended) {
+            // The fingerprint has shown that the disk has exactly the last state.
+            self.opened += 1;
+            self.checkpointed = CheckpointState::default();
+        } else {
+            self.read_disk(fault);
+        }
     }
 
     /// Publishes the state on the disk.

@@ -146,6 +146,9 @@ impl World {
             let stored = PartitionContents::from_rows(&node.rows, partition);
             let ids: BTreeSet<&EntityId> = expected.keys().chain(stored.entities.keys()).collect();
             for id in ids {
+                if !stored.entities.contains_key(id) && self.may_lack_record(number, id) {
+                    continue;
+                }
                 let is = visible_cells(stored.entities.get(id));
                 let should = visible_cells(expected.get(id));
                 let removed = |cell: &FieldCell| {

@@ -61,7 +61,10 @@ fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read
 
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
-    let mut world = World::new(seed, None, fault);
+    run_world(World::new(seed, None, fault))
+}
+
+fn run_world(mut world: World) -> Result<u64, String> {
     world.start();
     let chaos_ms = world.settings.chaos_ms;
     while world.step(chaos_ms) {}
@@ -181,6 +184,16 @@ fn run_all(run: Run, first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
 #[test]
 fn all_nodes_end_with_exactly_the_durable_writes() {
     assert_seeds_pass(run, DEFAULT_SEEDS, "all_nodes_end");
+}
+
+#[test]
+fn nodes_that_keep_their_replica_ids_end_with_exactly_the_durable_writes() {
+    let run = |seed| {
+        let mut world = World::new(seed, None, None);
+        world.settings.clean_stops = Some(0.9);
+        run_world(world)
+    };
+    assert_seeds_pass(run, DEFAULT_SEEDS, "nodes_that_keep");
 }
 
 /// Runs the seeds that the environment names. `test` is the filter that repeats a failed one.

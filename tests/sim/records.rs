@@ -1,14 +1,48 @@
-//! The idempotency records of counts, and the corrections that follow from them. Records do not
-//! expire here: `tests/contract/merging` deletes them.
+//! The idempotency records of counts, and the corrections that follow from them. No node deletes
+//! records here: `tests/contract/merging` does that.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, Rank, Timestamp};
-use grapevine_model::{EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash};
+use grapevine_model::{
+    Collection, EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash,
+};
 use grapevine_service::RecordPlan;
 use grapevine_store::{Rows, State, WriteBatch};
 
-use crate::counts::Count;
+use crate::{
+    counts::{Count, Request},
+    world::{EPOCH_UNIX_MS, World},
+};
+
+/// From this number on, the number of a request is also the simulated time at which its key
+/// expires, in milliseconds. Other keys never expire.
+const FIRST_EXPIRING: u32 = 1_000;
+
+impl World {
+    /// Returns true if a node may lack the entity `id`: it is a record that has expired there, and
+    /// no other node has ever accepted the same request.
+    pub(crate) fn may_lack_record(&self, number: usize, id: &EntityId) -> bool {
+        if id.collection() != Collection::IdempotencyKeys {
+            return false;
+        }
+        let writes = &self.history.partitions[&id.partition()].entities[id];
+        let values = writes
+            .values()
+            .flatten()
+            .filter_map(|cell| cell.cell.bytes());
+        let records: Vec<_> = values.filter_map(IdempotencyRecord::decode).collect();
+        matches!(&records[..], [record] if record.expires_ms <= self.wall_ms(number))
+    }
+}
+
+fn expires_ms(count: Option<&Count>) -> u64 {
+    if let Some(Count::Once(Request::Key(number @ FIRST_EXPIRING..), ..)) = count {
+        EPOCH_UNIX_MS + u64::from(*number)
+    } else {
+        u64::MAX
+    }
+}
 
 /// Returns the entity with the records of `count` and its amount, if it has a key.
 fn request(counter: &EntityId, count: Option<&Count>) -> Option<(EntityId, i128)> {
@@ -52,7 +86,7 @@ pub(crate) fn write(
                 response: None,
             }),
             pool: RecordPool::REQUESTS,
-            expires_ms: u64::MAX,
+            expires_ms: expires_ms(count),
             requested_ms: 0,
             fingerprint: None,
         };

@@ -45,6 +45,8 @@ pub(crate) struct Settings {
     pub(crate) collects: bool,
     /// Whether nodes lose a part of their past, are copied, or are evicted.
     pub(crate) disturbs: bool,
+    /// The probability that a node stops cleanly instead of a crash, and keeps its replica id.
+    pub(crate) clean_stops: Option<f64>,
     /// The number of commits between two full checks.
     pub(crate) full_check_period: u64,
     pub(crate) budget: DeltaBudget,
@@ -78,6 +80,7 @@ impl Settings {
             offline_clients: rng.random_range(0..=3),
             collects: true,
             disturbs: rng.random_bool(0.5),
+            clean_stops: None,
             full_check_period: 256,
             budget: DeltaBudget {
                 entities: 1 << rng.random_range(least_page..=6),
@@ -123,6 +126,7 @@ impl Settings {
             offline_clients: 0,
             collects: false,
             disturbs: false,
+            clean_stops: None,
             full_check_period: 1,
             budget: DeltaBudget {
                 entities: 1,

@@ -58,6 +58,11 @@ def wrk(address, keys, script, *arguments, tokens=()):
     return float(re.search(r"Requests/sec: *(\S+)", output)[1])
 
 
+def count_rate(node, tokens=()):
+    """With session tokens, each count also has an idempotency key, as those of our clients do."""
+    return wrk(node.http, 1, "requests.lua", "POST", "/v1/counters/visits/increment", tokens=tokens)
+
+
 def redis_protocol(port, keys):
     fill(port, keys)
     yield "GET/s", benchmark(port, keys, "get")
@@ -85,12 +90,8 @@ def grapevine(program, directory, cleanup, options):
             f"HTTP {method}/s",
             wrk(node.http, keys, "requests.lua", method, "/v1/kv/key:%012d", tokens=tokens),
         )
-    yield (
-        "HTTP counts/s of one counter",
-        wrk(
-            node.http, keys, "requests.lua", "POST", "/v1/counters/visits/increment", tokens=tokens
-        ),
-    )
+    yield "HTTP counts/s of one counter", count_rate(node)
+    yield "HTTP counts/s with idempotency keys", count_rate(node, tokens)
     for name in "bc":
         start_node(cleanup, program, directory, name, seed=node.peer)
     yield replicated(port, keys, lambda: converge(node, 3))

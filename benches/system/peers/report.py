@@ -17,6 +17,7 @@ BARS = [
     ("SET on three nodes", "SET/s until three nodes have it", "Kvrocks", None),
     ("Pipelined GET", "pipelined GET/s", "Kvrocks", None),
     ("One counter over HTTP", "HTTP counts/s of one counter", "Redis", "INCR/s of one key"),
+    ("With idempotency keys", "HTTP counts/s with idempotency keys", "Redis", "INCR/s of one key"),
     ("SET", "SET/s", "Redis", None),
     ("PUT over HTTP", "HTTP PUT/s", "Redis", "SET/s"),
     ("Pipelined GET", "pipelined GET/s", "Redis", None),
@@ -50,7 +51,8 @@ def chart(rows):
     def text(x, y, anchor, words):
         return f'<text x="{x:.0f}" y="{y}" text-anchor="{anchor}">{words}</text>'
 
-    height = ROW_HEIGHT * (len(BARS) + 2)
+    bars = [bar for bar in BARS if bar[1] in rows]
+    height = ROW_HEIGHT * (len(bars) + 2)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" '
         'font-family="sans-serif" font-size="13">',
@@ -61,7 +63,7 @@ def chart(rows):
         text(MIDDLE + 10, 22, "start", "Grapevine is faster →"),
         f'<path d="M{MIDDLE} 8V{height - 8}" stroke="#888"/>',
     ]
-    for index, (label, row, peer, peer_row) in enumerate(BARS):
+    for index, (label, row, peer, peer_row) in enumerate(bars):
         ratio = median(rows[row]["Grapevine"]) / median(rows[peer_row or row][peer])
         ratio = 1 / ratio if row.endswith(", s") else ratio
         y = ROW_HEIGHT * (index + 2)

@@ -1,4 +1,5 @@
 -- Adds the headers that our clients send. TOKENS has successive session tokens of one client.
+-- Without tokens, the requests are bare.
 --
 -- The requests use these tokens in turn, because wrk is much slower if a script reads responses.
 local client = {}
@@ -18,6 +19,9 @@ local function idempotency_key()
 end
 
 function client.format(method, path, body)
+    if #tokens == 0 then
+        return wrk.format(method, path, nil, body)
+    end
     count = count + 1
     wrk.headers["Grapevine-Token"] = tokens[count % #tokens + 1]
     wrk.headers["Idempotency-Key"] = method == "POST" and idempotency_key() or nil

@@ -14,8 +14,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::raw::{
-    CausalContext, Cell, Chunk, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS,
-    ReplicaId, Value, VersionVector,
+    CausalContext, Cell, Dot, Fence, Field, FieldCell, FieldKey, LARGE_ENTITY_FIELDS, ReplicaId,
+    Value, VersionVector,
     shared_fields::{Iter, SharedFields},
 };
 
@@ -178,11 +178,17 @@ impl Entity {
         self.field_count() >= LARGE_ENTITY_FIELDS
     }
 
-    /// Returns the fields in their chunks. Equal entities may be split at different fields.
+    /// Returns the fields that a change of `key` copies if a clone of the entity exists.
     #[must_use]
-    #[inline]
-    pub fn chunks(&self) -> &[Chunk] {
-        self.fields.chunks()
+    pub fn copied_with(&self, key: &FieldKey) -> &[(FieldKey, Field)] {
+        self.fields.root().map_or(&[], |root| root.leaf(key))
+    }
+
+    /// Returns the approximate encoded size of all slots but one of each number. They come from
+    /// the replicas that have counted, so a user cannot avoid them.
+    #[must_use]
+    pub fn further_slots_bytes(&self) -> usize {
+        self.fields.further_slots_bytes()
     }
 
     /// Returns the fields from the key `first` on. That key must be neither a register nor an
@@ -219,7 +225,7 @@ impl Entity {
     #[must_use]
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.chunks().is_empty()
+        self.fields.root().is_none()
     }
 
     /// Returns every cell with its field, sorted by field. The winning cell of a field comes first.
@@ -242,21 +248,17 @@ impl Entity {
     /// Returns true if the entity has a cell of the write `dot`.
     #[must_use]
     pub fn has_dot(&self, dot: Dot) -> bool {
-        if !self.is_large() {
-            return self.cells().any(|(_, cell)| cell.dot == dot);
+        if let Some(index) = self.fields.dot_index() {
+            return index.contains(dot);
         }
-        self.chunks().iter().any(|chunk| chunk.index().has_dot(dot))
+        self.cells().any(|(_, cell)| cell.dot == dot)
     }
 
     /// Returns the last dot of `replica`.
     #[must_use]
     pub fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
-        if self.is_large() {
-            return self
-                .chunks()
-                .iter()
-                .filter_map(|chunk| chunk.index().last_dot(replica))
-                .max();
+        if let Some(index) = self.fields.dot_index() {
+            return index.last_dot(replica);
         }
         self.cells()
             .map(|(_, cell)| cell.dot)
@@ -267,12 +269,8 @@ impl Entity {
     /// Returns the last dot of each replica.
     #[must_use]
     pub fn last_dots(&self) -> CausalContext {
-        if self.is_large() {
-            return self
-                .chunks()
-                .iter()
-                .flat_map(|chunk| chunk.index().last_dots.iter())
-                .collect();
+        if let Some(index) = self.fields.dot_index() {
+            return index.last_dots();
         }
         self.cells().map(|(_, cell)| cell.dot).collect()
     }

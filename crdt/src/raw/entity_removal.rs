@@ -52,6 +52,9 @@ impl Entity {
             return totals.contents > 0;
         }
         let removed = self.removed();
+        if removed.is_empty() {
+            return totals.contents > 0;
+        }
         self.cells().any(|(key, cell)| {
             key.is_content()
                 && cell.value != Value::Tombstone

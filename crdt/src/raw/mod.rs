@@ -23,9 +23,9 @@
 
 mod cell;
 mod cell_totals;
-mod chunk;
 mod context;
 mod dot;
+mod dot_index;
 mod entity;
 mod entity_digest;
 mod entity_gc;
@@ -45,10 +45,10 @@ mod pn_counter;
 mod raw_bytes;
 mod request_key;
 mod shared_fields;
+mod tree;
 mod version_vector;
 
 pub use cell::{Cell, Rank, Value};
-pub use chunk::Chunk;
 pub use context::CausalContext;
 pub use dot::{Dot, Origin, ReplicaId, Seq};
 pub use entity::Entity;

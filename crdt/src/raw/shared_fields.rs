@@ -1,28 +1,24 @@
-//! The fields of an entity: a sorted list, in [chunks](Chunk). Most entities have one chunk.
+//! The fields of an entity, in a [persistent tree](tree).
 //!
-//! A clone costs no copy, and a change of a clone copies only the chunk with the changed field.
+//! A clone costs no copy, and a change of a clone copies only the leaf with the changed field.
 
-use core::{fmt, mem, ops::Range, slice};
+use core::fmt;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
 
 use crate::raw::{
-    Cell, Chunk, Field, FieldKey,
+    Cell, Field, FieldKey,
     cell_totals::{CellTotals, Sign},
-    or_map::MapSummary,
-    pairs,
+    dot_index::DotIndex,
+    or_map::{Chunk, ChunkSummary, MapSummary, further_slot_bytes, further_slots_bytes},
+    pairs, tree,
 };
 
 /// The number of fields from which an entity is *large*.
 pub const LARGE_ENTITY_FIELDS: usize = 256;
 
-/// A chunk with more fields is split.
-const MAX_CHUNK_FIELDS: usize = 64;
-
-/// The same for a chunk of a large entity that a change has to copy. So a field that changes often,
-/// such as the slot of a running node, soon has a short chunk.
-const MAX_COPIED_FIELDS: usize = 4;
+pub(crate) type Iter<'a> = tree::Iter<'a, FieldKey, Field, ChunkSummary>;
 
 /// A copy-on-write map of fields. An empty one needs no allocation.
 #[derive(Clone, Default)]
@@ -30,14 +26,13 @@ pub(crate) struct SharedFields(Option<Arc<Shared>>);
 
 #[derive(Clone)]
 struct Shared {
-    chunks: Vec<Chunk>,
+    root: Chunk,
     totals: CellTotals,
+    /// These two are computed at their first use. Then each merge updates them.
+    dots: OnceLock<DotIndex>,
+    further_slots_bytes: OnceLock<usize>,
     summary: OnceLock<Box<MapSummary>>,
-    counter: OnceLock<Box<CounterSummary>>,
 }
-
-/// The value and the deadline of a counter, with the times at which it has them.
-type CounterSummary = ((i128, Option<u64>), Range<u64>);
 
 impl SharedFields {
     /// `fields` must be sorted by key, and have each key once.
@@ -45,140 +40,110 @@ impl SharedFields {
         if fields.is_empty() {
             return Self(None);
         }
-        let totals = CellTotals::new(&fields);
-        let mut chunks = Vec::with_capacity(fields.len().div_ceil(MAX_CHUNK_FIELDS));
-        while fields.len() > MAX_CHUNK_FIELDS {
-            let last = fields.split_off(fields.len() - MAX_CHUNK_FIELDS);
-            chunks.push(Chunk::new(last));
-        }
         fields.shrink_to_fit();
-        chunks.push(Chunk::new(fields));
-        chunks.reverse();
         Self(Some(Arc::new(Shared {
-            chunks,
-            totals,
+            totals: CellTotals::new(&fields),
+            root: Chunk::new(fields),
+            dots: OnceLock::new(),
+            further_slots_bytes: OnceLock::new(),
             summary: OnceLock::new(),
-            counter: OnceLock::new(),
         })))
     }
 
     /// Removes all fields and returns them. It copies them if a clone exists.
     pub(crate) fn take(&mut self) -> impl Iterator<Item = (FieldKey, Field)> + use<> {
         let shared = self.0.take().map(Arc::unwrap_or_clone);
-        let chunks = shared.into_iter().flat_map(|shared| shared.chunks);
-        chunks.flat_map(|mut chunk| mem::take(chunk.fields_mut()))
+        shared
+            .map(|shared| shared.root.into_entries())
+            .unwrap_or_default()
+            .into_iter()
     }
 
     #[inline]
     pub(crate) fn totals(&self) -> CellTotals {
         self.0
             .as_ref()
-            .map(|chunk| chunk.totals)
+            .map(|shared| shared.totals)
             .unwrap_or_default()
     }
 
     #[inline]
-    pub(crate) fn chunks(&self) -> &[Chunk] {
-        self.0.as_ref().map_or(&[], |shared| &shared.chunks)
+    pub(crate) fn root(&self) -> Option<&Chunk> {
+        self.0.as_ref().map(|shared| &shared.root)
     }
 
     #[inline]
     pub(crate) fn iter(&self) -> Iter<'_> {
-        Iter([].iter(), self.chunks().iter())
+        self.root().map(Chunk::iter).unwrap_or_default()
     }
 
     /// Returns the fields from `first` on.
     pub(crate) fn iter_from(&self, first: &FieldKey) -> Iter<'_> {
-        let mut chunks = self.chunks()[self.chunk_index(first)..].iter();
-        let fields = chunks.next().map(Chunk::fields).unwrap_or_default();
-        let start = fields.partition_point(|(key, _)| key < first);
-        Iter(fields[start..].iter(), chunks)
+        self.root()
+            .map(|root| root.iter_from(first))
+            .unwrap_or_default()
     }
 
     pub(crate) fn get(&self, key: &FieldKey) -> Option<(&FieldKey, &Field)> {
-        let fields = self.chunks().get(self.chunk_index(key))?.fields();
-        let (key, field) = &fields[fields
-            .binary_search_by(|(stored, _)| stored.cmp(key))
-            .ok()?];
-        Some((key, field))
-    }
-
-    /// Returns the index of the chunk that has `key`, or would get it.
-    fn chunk_index(&self, key: &FieldKey) -> usize {
-        let later = self.chunks().get(1..).unwrap_or_default();
-        later.partition_point(|chunk| chunk.first_key() <= key)
+        self.root()?.get(key)
     }
 
     /// Merges a cell into its field. Returns true if the field changed.
     pub(crate) fn merge(&mut self, key: FieldKey, cell: Cell) -> bool {
-        let chunk = self.chunk_index(&key);
         let Some(shared) = self.0.as_mut().map(Arc::make_mut) else {
             *self = Self::new(vec![(key, Field::new(cell))]);
             return true;
         };
         shared.summary.take();
-        shared.counter.take();
-        let is_hot =
-            shared.totals.fields >= LARGE_ENTITY_FIELDS && shared.chunks[chunk].is_shared();
-        let fields = shared.chunks[chunk].fields_mut();
-        let (changed, max_fields) = match fields.binary_search_by(|(stored, _)| stored.cmp(&key)) {
-            Ok(index) => {
-                let (_, field) = &mut fields[index];
-                shared.totals.count(&key, field, Sign::Minus);
-                let changed = field.merge(key.rule(), cell);
-                shared.totals.count(&key, field, Sign::Plus);
-                (
-                    changed,
-                    if is_hot {
-                        MAX_COPIED_FIELDS
-                    } else {
-                        MAX_CHUNK_FIELDS
-                    },
-                )
-            }
-            Err(index) => {
-                let field = Field::new(cell);
-                shared.totals.count(&key, &field, Sign::Plus);
-                fields.insert(index, (key, field));
-                (true, MAX_CHUNK_FIELDS)
+        if let Some(bytes) = shared.further_slots_bytes.get_mut() {
+            *bytes += further_slot_bytes(&shared.root, &key);
+        }
+        let mut count = |key: &FieldKey, field: &Field, sign| {
+            shared.totals.count(key, field, sign);
+            if let Some(dots) = shared.dots.get_mut() {
+                field.cells().for_each(|cell| match sign {
+                    Sign::Plus => dots.insert(cell.dot),
+                    Sign::Minus => dots.remove(cell.dot),
+                });
             }
         };
-        if fields.len() > max_fields {
-            let upper = Chunk::new(fields.split_off(fields.len() / 2));
-            fields.shrink_to_fit();
-            shared.chunks.insert(chunk + 1, upper);
-        }
+        let mut changed = true;
+        shared.root.update(key, |key, stored| {
+            let field = match stored {
+                Some(mut field) => {
+                    count(key, &field, Sign::Minus);
+                    changed = field.merge(key.rule(), cell);
+                    field
+                }
+                None => Field::new(cell),
+            };
+            count(key, &field, Sign::Plus);
+            Some(field)
+        });
         changed
+    }
+
+    /// Returns the dots of a large entity. A small one is faster without an index.
+    pub(crate) fn dot_index(&self) -> Option<&DotIndex> {
+        let shared = self.0.as_ref()?;
+        let compute = || {
+            let cells = self.iter().flat_map(|(_, field)| field.cells());
+            DotIndex::new(cells.map(|cell| cell.dot).collect())
+        };
+        (shared.totals.fields >= LARGE_ENTITY_FIELDS).then(|| shared.dots.get_or_init(compute))
+    }
+
+    pub(crate) fn further_slots_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |shared| {
+            *shared
+                .further_slots_bytes
+                .get_or_init(|| further_slots_bytes(&shared.root))
+        })
     }
 
     /// Returns the summary of the fields as a map. `compute` must depend only on them.
     pub(crate) fn map_summary(&self, compute: impl FnOnce() -> MapSummary) -> Option<&MapSummary> {
         Some(self.0.as_ref()?.summary.get_or_init(|| Box::new(compute())))
-    }
-
-    /// Returns the first result of `compute` since the last change of the fields.
-    pub(crate) fn counter_summary(
-        &self,
-        compute: impl FnOnce() -> CounterSummary,
-    ) -> Option<&CounterSummary> {
-        Some(self.0.as_ref()?.counter.get_or_init(|| Box::new(compute())))
-    }
-}
-
-/// Iterates over the rest of one chunk, and then over the later chunks.
-#[derive(Default)]
-pub(crate) struct Iter<'a>(slice::Iter<'a, (FieldKey, Field)>, slice::Iter<'a, Chunk>);
-
-impl<'a> Iterator for Iter<'a> {
-    type Item = (&'a FieldKey, &'a Field);
-
-    #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
-        let Self(fields, chunks) = self;
-        if fields.as_slice().is_empty() {
-            *fields = chunks.next()?.fields().iter();
-        }
-        fields.next().map(|(key, field)| (key, field))
     }
 }
 

@@ -17,7 +17,7 @@ use std::{
     ops::ControlFlow,
 };
 
-use grapevine_crdt::raw::{Field, FieldCell, ReplicaId, Value, VersionVector};
+use grapevine_crdt::raw::{Field, FieldCell, Rank, ReplicaId, Value, VersionVector};
 use grapevine_model::{Collection, Layout, PartitionId};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, break_if};
 use grapevine_sync::engine::KnownEvictions;
@@ -160,14 +160,24 @@ impl MemberList {
     /// Deletes the entry of an earlier incarnation of this store, as a write of `successor`, which
     /// has entered the list. So every node gets the new entry first. Does nothing if `successor`
     /// has ended too.
+    ///
+    /// A copy of the directory may have continued `earlier`, and written its entry again. That entry
+    /// must stay, so the tombstone ranks just above the entry that this node has.
     pub async fn remove_earlier(
         &self,
         earlier: ReplicaId,
         successor: ReplicaId,
     ) -> Result<(), MemberListError> {
-        self.change(earlier, move |edit| match bytes_of(edit.entity) {
-            Some(_) if edit.dot.replica == successor => vec![cell(edit, field(), Value::Tombstone)],
-            Some(_) | None => Vec::new(),
+        self.change(earlier, move |edit| {
+            let entry = edit.entity.field(&field()).map(Field::winner);
+            let entry =
+                entry.filter(|entry| entry.bytes().is_some() && edit.dot.replica == successor);
+            let Some(entry) = entry else {
+                return Vec::new();
+            };
+            let mut tombstone = cell(edit, field(), Value::Tombstone);
+            tombstone.cell.rank = Rank::new(entry.rank.get().saturating_add(1));
+            vec![tombstone]
         })
         .await
     }
@@ -230,8 +240,8 @@ impl MemberList {
         .await
     }
 
-    /// Writes the entry of another node again. It wins over a deletion that is still arriving.
-    pub(crate) async fn restore(
+    /// Writes an entry again. It wins over a deletion that is still arriving.
+    pub async fn restore(
         &self,
         replica: ReplicaId,
         member: &Member,

@@ -10,7 +10,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, Timestamp, Value};
+use grapevine_crdt::raw::{
+    Acceptance, Dot, Entity, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector,
+};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -203,6 +205,33 @@ impl IdempotencyRecord {
     }
 }
 
+/// Selects the records that a delta leaves out, because no node can need them any more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObsoleteRecords {
+    /// The writes that all members except the receiver have. The sender has all that these members
+    /// wrote before they got them.
+    pub stable: VersionVector,
+    /// The sender has all that the receiver wrote until this time (milliseconds since 1970).
+    pub until_ms: u64,
+}
+
+impl ObsoleteRecords {
+    /// Returns true if `entity` has the record of a request that only one replica has accepted, and
+    /// that no other one can accept any more.
+    #[must_use]
+    pub fn contains(&self, id: &EntityId, entity: &Entity) -> bool {
+        let mut cells = entity.cells();
+        let (Collection::IdempotencyKeys, Some((_, cell)), None) =
+            (id.collection(), cells.next(), cells.next())
+        else {
+            return false;
+        };
+        let record = cell.bytes().and_then(IdempotencyRecord::decode);
+        self.stable.covers(cell.dot)
+            && record.is_some_and(|record| !record.is_valid_at(self.until_ms))
+    }
+}
+
 /// A row of the index of all requests. The rows of a pool are sorted by `expires_ms`.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestRow<'a> {
@@ -252,6 +281,15 @@ pub struct DuplicateRow {
 impl DuplicateRow {
     /// The first byte of the rows.
     pub const TAG: u8 = 14;
+
+    /// Returns a key before the rows of the counter `name`, and one after them.
+    #[must_use]
+    pub fn bounds(name: &str) -> [Vec<u8>; 2] {
+        let from = codec::encode_versioned(Self::TAG, &name).expect("a name is short");
+        // The length of a list follows the name, and no length begins with this byte.
+        let to = [&from[..], &[u8::MAX]].concat();
+        [from, to]
+    }
 
     /// Reads a row. Returns `None` if it is not a row of this index.
     #[must_use]

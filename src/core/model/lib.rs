@@ -78,8 +78,8 @@ pub use grapevine_crdt::raw::Origin;
 pub use group_size::{Generations, KeyGroupSize, generations};
 pub use hash::{short_hash, shorten};
 pub use idempotency::{
-    CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount,
-    RequestRow,
+    CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, RecordPool,
+    RecordedCount, RequestRow,
 };
 pub use index_rules::IndexRules;
 pub use instant::{read_instant, rfc3339};

@@ -15,7 +15,7 @@ use grapevine_crdt::raw::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{EntityId, Frontier, InvalidKey, PartitionId, Rejoin, Transition};
+use super::{Collection, EntityId, Frontier, InvalidKey, PartitionId, Rejoin, Transition};
 
 /// Some cells of one entity. Frames never split them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,10 +190,27 @@ impl CommitRecord {
     }
 }
 
-/// A cursor in a partition's log, which is read in the order of the dots. The next page starts
-/// after it.
+/// The position after which the next page of a delta starts. The log of the partition is read twice
+/// in the order of the dots, so that no data waits behind idempotency records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Cursor(pub Dot);
+pub enum Cursor {
+    /// Among the entities that are not idempotency records.
+    Data(Dot),
+    /// Among the idempotency records; `None` is before the first one.
+    Records(Option<Dot>),
+}
+
+impl Cursor {
+    /// Returns the position of the write `dot` to the entity `id`.
+    #[must_use]
+    pub fn at(id: &EntityId, dot: Dot) -> Self {
+        if id.collection() == Collection::IdempotencyKeys {
+            Self::Records(Some(dot))
+        } else {
+            Self::Data(dot)
+        }
+    }
+}
 
 /// One page of a delta, read from one snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

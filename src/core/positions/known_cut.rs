@@ -1,7 +1,9 @@
 //! The known cut: the version vectors of all partitions, as this coordinator has heard them.
 //!
-//! It is in memory only. Replicas report their vectors, and the dots of each forwarded write are
-//! added. For each partition, it also names the *source*: the replica that has the known vector.
+//! It is in memory, and saved only at a clean stop. Replicas report their vectors, and the dots of
+//! each forwarded write are added.
+//!
+//! For each partition, it also names the *source*: the replica that has the known vector.
 //! Requests try the source first, so clients without a session read their own writes.
 //!
 //! Invariant 23: a known vector falls only in `KnownCut::lower`, between two incarnations.
@@ -14,7 +16,7 @@ use std::{
 
 use grapevine_cluster::{ShardMap, driver::Driver};
 use grapevine_crdt::raw::{Dot, VersionVector};
-use grapevine_model::{PartitionId, PartitionSet, PartitionState};
+use grapevine_model::{Cut, PartitionId, PartitionSet, PartitionState};
 use grapevine_store::State;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
@@ -97,15 +99,14 @@ impl KnownCut {
         (inner.state.clone(), inner.number)
     }
 
-    /// Adds the vectors of this node's own store, when the node starts to use a layout. `group` is
-    /// the last commit of the store. The cut gets a greater number, so that new moments sort after
-    /// those from before the layout.
-    pub(crate) fn seed(&self, state: &State, group: u64) {
+    /// Adds an earlier cut of this incarnation: that of its store from before the layout, or the
+    /// known cut from before a restart. New moments sort after its `number`.
+    pub fn seed(&self, cut: &Cut, number: u64) {
         let mut inner = self.inner();
         for partition in PartitionId::user_partitions() {
-            inner.join(partition, &state.partition(partition).vector);
+            inner.join(partition, cut.vector(partition));
         }
-        inner.number = inner.number.max(group) + 1;
+        inner.number = inner.number.max(number) + 1;
     }
 
     /// Adds writes that some replica has.

@@ -2,7 +2,7 @@
 //!
 //! # Terms
 //!
-//! - An *incarnation* is one run of a node, with its own replica id.
+//! - An *incarnation* is the time in which a node writes under one replica id.
 //! - A *cut* is a set of writes, described by one version vector for each partition.
 //! - A *layout* assigns the partitions to nodes. Only a sharded cluster has one.
 //! - The *known cut* has the vectors that a node has learned from the replicas. With a layout, the

@@ -94,7 +94,7 @@ impl Positions {
                 .into_iter()
                 .chain(newest)
             {
-                self.known.seed(state, snapshot.group());
+                self.known.seed(&state.cut(), snapshot.group());
             }
         });
         CutView::known(snapshot, self.known.state())

@@ -5,7 +5,11 @@ use grapevine_crdt::raw::{Entity, PnCounter};
 use grapevine_model::{Collection, EntityId, kv::KeyValue};
 use grapevine_store::break_if;
 
-use super::{Caller, DataView, Page, PageBuilder, PageRequest, ServiceError, long_read, to_api};
+use super::{
+    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError,
+    idempotency::{has_all_records, with_corrections},
+    long_read, to_api,
+};
 
 /// The number of rows that a page fetches in advance beside those of its items.
 const EXTRA_ROWS: usize = 32;
@@ -93,12 +97,32 @@ impl Reader {
 
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
-        let (value, expires_ms) = PnCounter::read(&self.entity(id)?, self.now_ms);
+        let entity = self.entity(id)?;
+        let counter = PnCounter::new(&entity, self.now_ms);
         Ok(Counter {
             key: id.key().to_owned(),
-            value,
-            expires_at: expires_ms.map(to_api::time),
+            value: counter.value(),
+            expires_at: counter.expires_ms().map(to_api::time),
         })
+    }
+
+    /// Returns a counter of this node without the duplicates that its records show. With
+    /// `needs_all_records`, it returns `None` while some of them may still be on their way.
+    pub(crate) fn corrected_counter(
+        &self,
+        id: &EntityId,
+        needs_all_records: bool,
+    ) -> Result<Option<Counter>, ServiceError> {
+        let DataView::Local(snapshot) = &self.view else {
+            return Err(ServiceError::internal("only a replica has the records"));
+        };
+        let entity = self.entity(id)?;
+        if needs_all_records && !has_all_records(snapshot.state(), id, &entity) {
+            return Ok(None);
+        }
+        let entity = with_corrections((&**snapshot, snapshot.state()), id, &entity)?;
+        let counter = PnCounter::new(&entity, self.now_ms);
+        Ok(Some(to_api::counter(id.key(), &counter)))
     }
 
     /// Lists counters.

@@ -11,7 +11,7 @@ use grapevine_api::Counter;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, PartitionId, PartitionSet, Role, set::SetKey};
 use grapevine_positions::RequiredWrites;
-use grapevine_store::{Snapshot, Store};
+use grapevine_store::{Snapshot, Store, run_blocking};
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
@@ -176,7 +176,36 @@ impl Service {
         self.read_entity(caller, session, id).await?.counter(id)
     }
 
+    /// Runs [`Reader::corrected_counter`] here, or on a replica.
+    async fn corrected_counter(
+        &self,
+        caller: &Caller,
+        id: &EntityId,
+        needs_all_records: bool,
+    ) -> Result<Option<Counter>, ServiceError> {
+        let id = id.clone();
+        if let view @ DataView::Local(_) = self.view()? {
+            let reader = self.reader(caller, view);
+            let read = run_blocking(move || reader.corrected_counter(&id, needs_all_records));
+            return read.await.map_err(ServiceError::internal)?;
+        }
+        let read = Write::new(id, CounterCommand::ReadCorrected { needs_all_records });
+        let needs = RequiredWrites::default();
+        let mut outcomes = self
+            .forward(caller, &needs, vec![Ok(read)], Commits::None)
+            .await;
+        match outcomes.pop().flatten().transpose()? {
+            Some((Reply::Counter(counter), _)) => Ok(Some(counter)),
+            Some((Reply::Done, _)) => Ok(None),
+            _ => Err(ServiceError::internal("the replica has sent no counter")),
+        }
+    }
+
     /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.
+    ///
+    /// A request that two nodes have accepted counts once. For that, the wait also lasts until the
+    /// records of all counts are here. A pull can break off, so at the deadline the records that
+    /// have arrived decide.
     pub async fn wait_for_counter(
         &self,
         caller: &Caller,
@@ -196,15 +225,24 @@ impl Service {
         let mut shards = self.router.changes();
         let mut advances = known.advances(partitions);
         let mut following = None;
+        let mut can_wait = !wait.is_zero();
         loop {
             commits.mark_unchanged();
             advances.mark_unchanged();
             if following.is_none() && shards.borrow_and_update().is_some() {
                 following = Some(known.follow(partitions));
             }
-            let counter = self.counter(caller, &Session::default(), id).await?;
-            if counter.value >= least {
-                return Ok(counter);
+            let mut value = self.counter(caller, &Session::default(), id).await?.value;
+            if value >= least {
+                match self.corrected_counter(caller, id, can_wait).await? {
+                    Some(counter) if counter.value >= least => return Ok(counter),
+                    Some(counter) => value = counter.value,
+                    None => {}
+                }
+            }
+            if !can_wait {
+                let expected = least;
+                return Err(ServiceError::NotReached { value, expected });
             }
             let changed = timeout_at(deadline, async {
                 permit.pause().await;
@@ -215,11 +253,7 @@ impl Service {
                 }
             });
             let changed = self.unless_closing(changed).await?;
-            if !matches!(changed, Ok(Ok(()))) {
-                let value = counter.value;
-                let expected = least;
-                return Err(ServiceError::NotReached { value, expected });
-            }
+            can_wait = matches!(changed, Ok(Ok(())));
         }
     }
 }

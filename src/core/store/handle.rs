@@ -3,7 +3,7 @@
 use std::{
     os::unix::fs::MetadataExt as _,
     path::PathBuf,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
     traces::WriteSpans,
 };
-use grapevine_util::{clock::WallClock, future::BoxFuture};
+use grapevine_util::{clock::WallClock, future::BoxFuture, mutex::lock};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::timeout,
@@ -31,6 +31,7 @@ use super::{
     maintenance::{alarm::Alarm, watched_clock::WatchedClock},
     writing::{
         batch::Batch,
+        handover::{ResumeIncarnation, StoreFingerprint, SuspendedIncarnation},
         prefetch::Prefetcher,
         publication::Publication,
         queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite, RenewIncarnation},
@@ -72,6 +73,7 @@ struct Inner {
     reads: Arc<DiskReads>,
     alarm: Arc<Alarm>,
     clock: Arc<WatchedClock>,
+    suspended: Arc<Mutex<Option<SuspendedIncarnation>>>,
     closed: watch::Receiver<bool>,
 }
 
@@ -128,6 +130,7 @@ impl Store {
         let flusher = Flusher::start(publication.clone(), data, base, opener.rebuild())?;
         let (closed, is_closed) = watch::channel(false);
         let clock = Arc::new(WatchedClock::new(clock));
+        let suspended = Arc::default();
         let writer = Writer {
             commit_time: Duration::ZERO,
             publication: publication.clone(),
@@ -139,6 +142,7 @@ impl Store {
             store_id: identity.store_id,
             has_space: true,
             reopened_at: None,
+            suspended: Arc::clone(&suspended),
             closed,
         };
         let writer = WriterThread::start(writer, receiver)?;
@@ -156,6 +160,7 @@ impl Store {
                 alarm,
                 publication,
                 clock,
+                suspended,
                 closed: is_closed,
             }),
         })
@@ -424,6 +429,30 @@ impl Store {
     pub fn renew_incarnation(&self, replica: ReplicaId) {
         let renewal = Job::QueuedWrite(Box::new(RenewIncarnation(replica)));
         let _full = self.inner.queue.try_send(renewal);
+    }
+
+    /// Returns the fingerprint of the store after its latest commit.
+    #[must_use]
+    pub fn fingerprint(&self) -> StoreFingerprint {
+        StoreFingerprint::new(self.inner.identity.store_id, &self.inner.publication)
+    }
+
+    /// Returns the incarnation of a closed store, at most once. `None` if it cannot continue.
+    #[must_use]
+    pub fn take_suspended_incarnation(&self) -> Option<SuspendedIncarnation> {
+        lock(&self.inner.suspended).take()
+    }
+
+    /// Continues a suspended incarnation. The caller must know that it had the fingerprint of this
+    /// store, and that no other process continues it. Returns false after the first write.
+    pub async fn resume_incarnation(&self, replica: ReplicaId) -> bool {
+        let (reply, result) = oneshot::channel();
+        let resume = ResumeIncarnation {
+            replica,
+            is_resumed: false,
+            reply,
+        };
+        self.enqueue_local(Box::new(resume)).await.is_ok() && result.await.unwrap_or(false)
     }
 
     /// Checks whether the time of day has jumped against the monotonic clock, as it does after the

@@ -3,7 +3,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
@@ -17,7 +17,6 @@ pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash};
 use crate::{
     StoreError, Table,
     entity_row::{ENTITY_FORMAT, HASH_BYTES},
-    large_entity::LargeEntity,
 };
 
 const LOG_FORMAT: u8 = 1;
@@ -250,8 +249,9 @@ pub(super) fn bytes_value(bytes: u64) -> Bytes {
 pub struct StoredEntity {
     pub(crate) hash: u128,
     pub(crate) entity: Entity,
-    /// Its encoding, if it is large and comes from the memtable.
-    pub(crate) large: Option<Arc<LargeEntity>>,
+    pub(crate) row_bytes: usize,
+    /// The memory that the changes of a large entity have taken since its row was decoded.
+    pub(crate) copied_bytes: usize,
 }
 
 pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
@@ -274,16 +274,7 @@ pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
     Ok(StoredEntity {
         hash: u128::from_be_bytes(*hash),
         entity: codec::decode(rest).map_err(row)?,
-        large: None,
+        row_bytes: bytes.len(),
+        copied_bytes: 0,
     })
-}
-
-/// Returns true if the row of an entity can be read, and its cells match its hash.
-pub(super) fn matches_hash(key: &[u8], row: &[u8]) -> bool {
-    let (Ok(id), Ok(stored)) = (parse_entity_key(key), decode_entity(row)) else {
-        return false;
-    };
-    let is_in_its_partition =
-        EntityId::new(id.collection(), id.key()).is_ok_and(|named| named == id);
-    is_in_its_partition && entity_hash(&id, &stored.entity).is_ok_and(|hash| hash == stored.hash)
 }

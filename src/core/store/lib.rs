@@ -58,7 +58,7 @@ pub use maintenance::scrub::{ScrubCursor, scrub};
 pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
-pub use reading::delta::{DeltaBudget, read_delta, visit_changed};
+pub use reading::delta::{DeltaBudget, read_delta, read_delta_without, visit_changed};
 pub use reading::groups::{
     EntityRow, Range, group_size, list_groups, list_range, list_range_reversed,
 };
@@ -78,6 +78,7 @@ pub use state::State;
 pub use stats::StoreStats;
 pub use table::{RowRange, Table};
 pub use writing::batch::BatchWriter;
+pub use writing::handover::{StoreFingerprint, SuspendedIncarnation};
 pub use writing::publication::Commit;
 
 #[cfg(test)]

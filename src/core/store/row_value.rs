@@ -33,11 +33,7 @@ impl RowValue {
     pub(crate) fn to_entity(&self) -> Result<StoredEntity, StoreError> {
         match self {
             Self::Bytes(bytes) => layout::decode_entity(bytes),
-            Self::Large(large) => Ok(StoredEntity {
-                hash: large.hash,
-                entity: large.entity.clone(),
-                large: Some(Arc::clone(large)),
-            }),
+            Self::Large(large) => Ok(large.stored.clone()),
         }
     }
 }

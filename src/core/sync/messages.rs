@@ -349,4 +349,6 @@ pub enum Channel {
     Leases,
     /// Requests of coordinators to replicas.
     Replicas,
+    /// The hand-over of replica ids, before and after a restart.
+    ReplicaIds,
 }

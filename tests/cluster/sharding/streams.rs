@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use grapevine_crdt::raw::VersionVector;
+use grapevine_model::{Claim, Collection, EntityId, Op};
+use grapevine_store::{DeltaBudget, read_delta};
 use serde_json::json;
 
-use super::failover::{Api, Cluster, succeed};
+use super::failover::{Api, Cluster, succeed, unless_unavailable};
 use crate::{
     mirror::client::Endpoint,
-    support::{events::Events, responses::expect, wait::eventually},
+    support::{events::Events, nodes::Site, responses::expect, wait::eventually},
 };
 
 const MESSAGES: &str = "/v1/topics/news/messages";
@@ -100,6 +103,44 @@ async fn a_read_that_waits_for_a_counter_sees_increments_through_other_nodes() {
     // An increment that was repeated may count twice.
     assert!(expect(response, 200).await["value"].as_u64() >= Some(20));
     cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_does_not_end_a_wait_with_or_without_a_layout() {
+    let id = EntityId::new(Collection::Counters, "n").expect("a valid key");
+    let partition = id.partition();
+    let site = Site::new();
+    let ship = site.start("ship", &[]).await;
+    let plain = Cluster::without_layout(1, |_| {}).await;
+    let sharded = Cluster::start(1, 1).await;
+    for (cluster, node) in [(&plain, plain.replica(0)), (&sharded, &sharded.gateway)] {
+        let api = cluster.api(node);
+        for api in [&api, &cluster.api(&ship)] {
+            let count = || api.request("POST", "/v1/counters/n/increment");
+            succeed(|| count().header("idempotency-key", "order")).await;
+        }
+        // The pull from the ship never ends, so no node writes a correction.
+        let snapshot = ship.store().snapshot();
+        let state = snapshot.state().partition(partition);
+        let budget = DeltaBudget {
+            entities: usize::MAX,
+            bytes: usize::MAX,
+        };
+        let base = VersionVector::default();
+        let page = read_delta(&*snapshot, partition, state, &base, None, budget);
+        let mut op = Op::from_claim(partition, Claim::Nothing);
+        op.entities = page.expect("the rows are valid").entities;
+        let applied = cluster.replica(0).store().apply_all(vec![op]).await;
+        applied.expect("the page is valid");
+        assert_eq!(api.read("", "/v1/counters/n").await["value"], 2);
+
+        for (query, status) in [("2", 409), ("2&wait=1ms", 409), ("1&wait=1ms", 200)] {
+            let path = format!("/v1/counters/n?at-least={query}");
+            let response = unless_unavailable(|| api.request("GET", &path)).await;
+            assert_eq!(expect(response, status).await["value"], 1);
+        }
+    }
+    tokio::join!(plain.close(), sharded.close(), ship.shutdown());
 }
 
 #[tokio::test(flavor = "multi_thread")]

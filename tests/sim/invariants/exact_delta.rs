@@ -2,7 +2,7 @@
 //! cover.
 //!
 //! The check compares each page with the entities themselves, for the part of the log that the page
-//! covers.
+//! covers. Only an expired idempotency record without a duplicate may be missing.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
             return Err(format!("{} is in the page twice", entity.id));
         }
     }
-    let expected = exact(&contents, request, page.next);
+    let mut expected = exact(&contents, request, page.next);
+    expected.retain(|id, _| sent.contains_key(id) || !world.may_lack_record(*node, id));
     if sent != expected {
         return Err(format!(
             "node {node} sends {sent:?} instead of {expected:?}"
@@ -54,17 +55,17 @@ fn exact(
     request: &PullRequest,
     next: Option<Cursor>,
 ) -> BTreeMap<EntityId, Vec<FieldCell>> {
-    let inside = |dot: Dot| {
-        request.cursor.is_none_or(|Cursor(after)| dot > after)
-            && next.is_none_or(|Cursor(last)| dot <= last)
+    let inside = |position: Cursor| {
+        request.cursor.is_none_or(|after| position > after)
+            && next.is_none_or(|last| position <= last)
     };
     let entities = contents.entities.iter();
     entities
-        .filter(|(_, entity)| {
+        .filter(|(id, entity)| {
             let mut dots: Vec<Dot> = entity.dots();
             dots.retain(|dot| !request.base.covers(*dot));
             dots.dedup_by_key(|dot| dot.replica);
-            dots.into_iter().any(inside)
+            dots.into_iter().any(|dot| inside(Cursor::at(id, dot)))
         })
         .map(|(id, entity)| {
             let uncovered = entity

@@ -1,5 +1,6 @@
 //! Invariant 1: if a vector covers a dot, the node holds every cell of that write, or holds a cell
-//! that replaces it, or has collected it.
+//! that replaces it, or has collected it. An expired idempotency record without a duplicate counts
+//! as collected.
 
 use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, VersionVector};
 use grapevine_model::PartitionId;
@@ -40,6 +41,9 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
     let fences = &writes.fences;
     for (id, writes) in &writes.entities {
         let stored = read_entity(&node.rows, id).expect("rows in memory can be read");
+        if stored.is_none() && world.may_lack_record(number, id) {
+            continue;
+        }
         let mut stored = stored.unwrap_or_default();
         // A clearing refuses collected cells, also those that had replaced another cell before.
         let mut uncleared = stored.clone();

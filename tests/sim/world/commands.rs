@@ -159,7 +159,7 @@ impl World {
         let budget = self.settings.budget;
         let readable = "rows in memory can be read";
         let message = match request {
-            Request::Page(request) => self.page(number, &request),
+            Request::Page(request) => self.page(number, peer, &request),
             Request::State(requested) => {
                 let state = node.state.partition(requested.id.partition);
                 let vector = requested.vector();
@@ -188,17 +188,25 @@ impl World {
         self.send(number, peer, message);
     }
 
-    fn page(&mut self, number: usize, request: &PullRequest) -> Message {
+    fn page(&mut self, number: usize, peer: ReplicaId, request: &PullRequest) -> Message {
         let node = &self.nodes[number];
         let state = node.state.partition(request.id.partition);
         let clock = node.state.clock();
-        let mut page = read_delta(
+        let mut obsolete = request.obsolete.clone();
+        if self.fault == Some(Fault::OmitsExpiredRecords) {
+            let is_for_leaf = !self.is_leaf(number) && self.is_leaf(self.owners[&peer]);
+            obsolete = is_for_leaf.then(|| ObsoleteRecords {
+                stable: state.vector.clone(),
+                until_ms: self.wall_ms(number),
+            });
+        }
+        let mut page = read_delta_without(
             &node.rows,
-            request.id.partition,
-            state,
+            (request.id.partition, state),
             &request.base,
             request.cursor,
             self.settings.budget,
+            obsolete.as_ref(),
         )
         .expect("rows in memory can be read");
         if self.fault == Some(Fault::OmitsUnclaimed) {

@@ -14,6 +14,11 @@ impl OrMap<'_> {
     /// with the size in bytes of the values that expire then.
     #[must_use]
     pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
+        self.clean_up_times_with(None)
+    }
+
+    /// Like [`Self::clean_up_times`], with the time of a baseline that the view leaves out.
+    pub(super) fn clean_up_times_with(&self, baseline: Option<Timestamp>) -> BTreeMap<u64, usize> {
         let mut times = BTreeMap::new();
         let values = self
             .all_entries()
@@ -40,8 +45,8 @@ impl OrMap<'_> {
             .chain(self.metadata(true, true).map(|(_, cell)| cell))
             .chain(masks.filter_map(|field| field.cells().find(|cell| !cell.is_marker())))
             .chain(self.unused_creations().into_iter().map(|entry| entry.cell));
-        if let Some(oldest) = cells.map(|cell| cell.rank.time().unix_ms()).min() {
-            times.entry(oldest).or_default();
+        if let Some(oldest) = cells.map(|cell| cell.rank.time()).chain(baseline).min() {
+            times.entry(oldest.unix_ms()).or_default();
         }
         times
     }

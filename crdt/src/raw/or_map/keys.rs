@@ -107,6 +107,40 @@ pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
     FieldKey::Attribute(format!("+{name}{owner}"))
 }
 
+/// The keys that have the same beginning, and then a fixed number of hexadecimal digits. The keys
+/// of other names can lie between them: `+page12…` is among `+page1…`.
+pub(super) struct KeyRange {
+    pub(super) first: FieldKey,
+    pub(super) last: FieldKey,
+}
+
+impl KeyRange {
+    /// Returns the keys of the slots of the field `name`.
+    pub(super) fn slots(name: &str) -> Self {
+        Self::new("+", name, ORIGIN_CHARS)
+    }
+
+    /// Returns the results of [`single_value_key`] for the field `name`.
+    pub(super) fn single_values(name: &str) -> Self {
+        Self::new("~", name, DOT_CHARS)
+    }
+
+    fn new(kind: &str, name: &str, digits: usize) -> Self {
+        let [first, last] = ["0", "f"]
+            .map(|digit| FieldKey::Attribute([kind, name, &digit.repeat(digits)].concat()));
+        Self { first, last }
+    }
+
+    pub(super) fn contains(&self, key: &FieldKey) -> bool {
+        key_length(key) == key_length(&self.first) && (&self.first..=&self.last).contains(&key)
+    }
+}
+
+/// Returns the length of the name of an attribute; 0 for other keys.
+pub(super) fn key_length(key: &FieldKey) -> usize {
+    key.attribute().map_or(0, str::len)
+}
+
 /// Returns the name in the key of a value or a slot.
 pub(super) fn field_name(key: &FieldKey) -> &str {
     let key = key.attribute().unwrap_or_default();

@@ -2,14 +2,14 @@
 
 use std::{
     borrow::Cow,
-    cell::{Cell, OnceCell},
+    cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
 };
 
 use super::{
     Deadline, Generation, OrMap,
-    keys::{MAP_CREATION_PREFIX, field_name, value_key},
-    summary::MapSummary,
+    keys::{KeyRange, MAP_CREATION_PREFIX, content, value_key},
+    summary::{Chunk, MapSummary},
     view::OmittedValues,
 };
 use crate::raw::{Entity, FieldKey};
@@ -18,47 +18,52 @@ impl MapSummary {
     /// Returns the summary of a large entity.
     fn of_large(entity: &Entity) -> Option<&Self> {
         let fields = entity.is_large().then_some(&entity.fields)?;
-        fields.map_summary(|| Self::new(entity))
+        let root = fields.root()?;
+        fields.map_summary(|| Self::new(entity, root))
     }
 
-    /// Skips the chunks of ordinary values, unless a mask or an offline edit may cancel one.
-    fn new(entity: &Entity) -> Self {
+    /// Skips the chunks of values and slots, unless a mask or an offline edit may cancel one.
+    fn new(entity: &Entity, root: &Chunk) -> Self {
         let nested: BTreeSet<_> = entity
             .nested_field_names()
             .into_iter()
             .map(value_key)
             .collect();
-        let (skipped, others): (Vec<_>, _) = entity.chunks().iter().partition(|chunk| {
-            let fields = chunk.fields();
-            let keys = &fields[0].0..=&fields[fields.len() - 1].0;
-            chunk.index().summary.values.is_some()
-                && nested.range::<FieldKey, _>(keys).next().is_none()
+        let mut skipped = Vec::new();
+        let mut selection = OrMap::selection(entity);
+        selection.add(root, &mut |chunk| {
+            let has_nested = || {
+                let keys = &chunk.first().0..=&chunk.last().0;
+                nested.range::<FieldKey, _>(keys).next().is_some()
+            };
+            let data = chunk
+                .summary()
+                .data
+                .as_ref()
+                .filter(|_| nested.is_empty() || !has_nested());
+            skipped.extend(data);
+            data.is_some()
         });
-        let mut map = OrMap::from_chunks(entity, others);
-        if map.cancellations.is_empty() {
-            for chunk in skipped {
-                for (generation, sum) in chunk.index().summary.values.iter().flatten() {
-                    map.omitted.push(OmittedValues {
-                        generation: map.lifetimes.resolve(*generation),
-                        bytes: sum.bytes,
-                        last_creator: sum
-                            .last_creator
-                            .map(|index| field_name(&chunk.fields()[index].0)),
-                    });
-                }
-            }
-        } else {
+        let mut map = OrMap::from_selection(entity, selection);
+        if !map.cancellations.is_empty() {
             map = OrMap::new(entity);
+            skipped.clear();
         }
-        let sums = map.slots.iter().filter_map(|slot| slot.summed);
+        for sum in skipped.iter().flat_map(|data| &data.generations) {
+            map.omitted.push(OmittedValues {
+                generation: map.lifetimes.resolve(sum.generation),
+                bytes: sum.bytes,
+                last_creator: sum.last_creator.as_deref(),
+            });
+        }
+        let baseline = skipped.iter().filter_map(|data| data.oldest_baseline).min();
         Self {
-            cost: entity.field_count() - sums.map(|chunk| chunk.fields().len() - 1).sum::<usize>(),
             latest: map.generations().max(),
             exists_until: map
                 .creation_deadlines()
                 .max()
                 .min(map.field_deadlines().max()),
-            clean_up_times: map.clean_up_times(),
+            clean_up_times: map.clean_up_times_with(baseline),
         }
     }
 }
@@ -73,9 +78,6 @@ pub struct LazyOrMap<'a> {
     /// The latest generation, if the map is large and exists.
     latest: Option<Generation>,
     whole: OnceCell<OrMap<'a>>,
-    /// The number of fields that partial views may still visit. A name can be the beginning of many
-    /// others, so they could cost far more than the whole view.
-    budget: Cell<usize>,
 }
 
 impl<'a> LazyOrMap<'a> {
@@ -91,7 +93,6 @@ impl<'a> LazyOrMap<'a> {
             now_ms,
             latest,
             whole: OnceCell::new(),
-            budget: Cell::new(summary.map_or(0, |summary| summary.cost)),
         }
     }
 
@@ -120,28 +121,30 @@ impl<'a> LazyOrMap<'a> {
     /// set, remove or add to them in a write that is not offline.
     pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMap<'a>> {
         // The first write to an absent key cancels all its fields.
-        let (Some(latest), None) = (self.latest, self.whole.get()) else {
+        let (Some(latest), None, Some(root)) =
+            (self.latest, self.whole.get(), self.entity.fields.root())
+        else {
             return Cow::Borrowed(self.whole());
         };
         let entity = self.entity;
-        let mut fields: BTreeMap<_, _> = entity
-            .fields_with_prefix(MAP_CREATION_PREFIX.to_owned())
-            .collect();
-        for name in names {
-            fields.extend(entity.fields.get(&value_key(name)));
-            fields.extend(entity.nested_fields(name));
-            let others = ['~', '+'].map(|kind| entity.fields_with_prefix(format!("{kind}{name}")));
-            for (key, field) in others.into_iter().flatten().take(self.budget.get()) {
-                if field_name(key) == name {
-                    fields.insert(key, field);
-                }
-                self.budget.set(self.budget.get().saturating_sub(1));
-            }
-            if self.budget.get() == 0 {
-                return Cow::Borrowed(self.whole());
-            }
+        let names = BTreeSet::from_iter(names);
+        let mut selection = OrMap::selection(entity);
+        let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX.to_owned());
+        selection.fields.extend(
+            creations.filter(|(_, field)| field.cells().any(|cell| content(cell).is_some())),
+        );
+        for name in &names {
+            selection.fields.extend(entity.fields.get(&value_key(name)));
+            selection.fields.extend(entity.nested_fields(name));
+            selection.add_range(root, &KeyRange::single_values(name));
         }
-        let mut map = OrMap::with_metadata(entity, fields);
+        selection.fields.sort_by_key(|(key, _)| *key);
+        selection.fields.dedup_by_key(|(key, _)| *key);
+        for name in names {
+            selection.add_range(root, &KeyRange::slots(name));
+        }
+        selection.fields.extend(OrMap::metadata_fields(entity));
+        let mut map = OrMap::from_selection(entity, selection);
         // The summary has shown that the map exists.
         map.omitted.push(OmittedValues {
             generation: latest,
@@ -159,7 +162,7 @@ mod tests {
     use super::*;
     use crate::raw::{
         CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, Path, ReplicaId, Seq, Timestamp,
-        cell_totals::CellTotals,
+        cell_totals::CellTotals, or_map::further_slots_bytes,
     };
 
     const NAMES: [&str; 4] = ["", "1", "10", "new"];
@@ -179,12 +182,50 @@ mod tests {
         write.finish()
     }
 
+    /// Counts each of `names` once in each of `starts` starts.
+    fn count_in_starts(entity: &mut Entity, names: &[&str], starts: u128) {
+        for start in 1..=starts {
+            let replica = ReplicaId::from_bytes((start * 0x9e37_79b9_7f4b).to_be_bytes());
+            let map = OrMap::new(entity);
+            let mut write = map.write(
+                Dot::new(replica, Seq::new(1)),
+                Timestamp::from_unix_ms(1),
+                1,
+            );
+            for name in names {
+                write.add(name, 1);
+            }
+            let cells = write.finish();
+            entity.merge_under(None, cells);
+        }
+    }
+
+    #[test]
+    fn a_partial_view_has_only_the_slots_of_its_field() {
+        let mut entity = Entity::default();
+        count_in_starts(&mut entity, &NAMES, 100);
+        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
+        let cells = OrMap::new(&entity)
+            .write(dot, Timestamp::from_unix_ms(2), 2)
+            .create_map()
+            .finish();
+        entity.merge_under(None, cells);
+        let lazy = LazyOrMap::new(&entity, 2);
+        for name in NAMES {
+            let partial = lazy.partial([name]);
+            assert_eq!(partial.names(2), [name]);
+            assert_eq!(partial.get(name, 2).map(|field| field.sum), Some(100));
+        }
+        assert!(lazy.partial(["new"]).slots.len() < 50);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
         fn a_partial_view_reads_and_writes_like_the_whole_one(
             steps in prop::collection::vec((0..2_usize, 0..7_u8, 0..NAMES.len()), 1..30),
+            starts in prop::sample::select(&[0, 40][..]),
         ) {
             let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([u8::from(replica == 1); 16]), Seq::new(seq));
             let empty = Entity::default();
@@ -195,12 +236,15 @@ mod tests {
                 filling.set(&*number.to_string(), Vec::new());
             }
             first.merge_under(None, filling.finish());
+            count_in_starts(&mut first, &NAMES[1..], starts);
             let mut entities = [first.clone(), first];
             for (now_ms, (replica, kind, name)) in (2..).zip(steps) {
                 let entity = entities[replica].clone();
                 let name = NAMES[name];
                 let lazy = LazyOrMap::new(&entity, now_ms);
-                let whole = OrMap::new(&entity);
+                let whole = OrMap::from_fields(&entity, entity.fields());
+                let root = entity.fields.root().expect("the map has fields");
+                prop_assert_eq!(entity.further_slots_bytes(), further_slots_bytes(root));
                 let partial = lazy.partial([name]);
                 let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
                 prop_assert_eq!(get(&partial), get(&whole));

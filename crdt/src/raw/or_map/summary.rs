@@ -4,10 +4,16 @@ use std::collections::BTreeMap;
 
 use super::{
     Content, Count, Deadline, Entry, Generation, Slot,
-    keys::{content, field_name, is_value_key},
+    keys::{content, field_name, is_value_key, key_length},
     lifetimes::Lifetimes,
 };
-use crate::raw::{Field, FieldKey, Origin, Timestamp, Value};
+use crate::raw::{Field, FieldKey, Origin, Timestamp, Value, tree::Tree};
+
+/// Maximum number of generations in a summary. Beyond it, a view visits the parts of the chunk.
+const MAX_GENERATIONS: usize = 16;
+
+/// Consecutive fields of an entity: a subtree with at least one of them.
+pub(crate) type Chunk = Tree<FieldKey, Field, ChunkSummary>;
 
 /// The results that need a view of the whole map.
 #[derive(Clone, Debug)]
@@ -16,25 +22,33 @@ pub(crate) struct MapSummary {
     /// The map exists at least until then.
     pub(super) exists_until: Option<Deadline>,
     pub(super) clean_up_times: BTreeMap<u64, usize>,
-    /// The number of fields that the whole view visits.
-    pub(super) cost: usize,
 }
 
 /// The cells of one chunk, added up.
 #[derive(Debug)]
 pub(crate) struct ChunkSummary {
-    /// If the chunk has only ordinary values: those of each generation.
-    pub(super) values: Option<BTreeMap<Generation, ValueSum>>,
+    /// If the chunk has only ordinary values, slots and tombstones: their totals.
+    pub(super) data: Option<DataSum>,
+    pub(super) min_key_length: usize,
     /// If the chunk has only slots that replicas have in one number: their sum.
     pub(super) slots: Option<SlotSum>,
 }
 
-/// Some values of a chunk, added up.
+/// The facts about some values and slots that the summary of their map needs.
 #[derive(Debug, Default)]
-pub(super) struct ValueSum {
+pub(super) struct DataSum {
+    pub(super) generations: Vec<GenerationSum>,
+    /// The time of the oldest slot whose increments are all cancelled.
+    pub(super) oldest_baseline: Option<Timestamp>,
+}
+
+/// The values and increments of one generation.
+#[derive(Debug)]
+pub(super) struct GenerationSum {
+    pub(super) generation: Generation,
     pub(super) bytes: usize,
-    /// The index of the last field in which one of them creates the map.
-    pub(super) last_creator: Option<usize>,
+    /// The name of the last value that creates the map.
+    pub(super) last_creator: Option<String>,
 }
 
 /// The sum of some slots. Each start of a node that counts adds a slot, so there can be thousands.
@@ -47,66 +61,129 @@ pub(super) struct SlotSum {
     has_one_generation: bool,
 }
 
-impl ChunkSummary {
-    pub(crate) fn new(fields: &[(FieldKey, Field)]) -> Self {
-        Self {
-            values: sum_values(fields),
-            slots: SlotSum::new(fields),
-        }
+impl Chunk {
+    pub(super) fn summary(&self) -> &ChunkSummary {
+        self.summary_or_init(|| {
+            let of_fields = self.entries().iter().map(|(key, _)| key_length(key));
+            let of_children = self
+                .children()
+                .iter()
+                .map(|child| child.summary().min_key_length);
+            ChunkSummary {
+                data: DataSum::new(self),
+                min_key_length: of_fields.chain(of_children).min().unwrap_or(0),
+                slots: SlotSum::new(self),
+            }
+        })
     }
 }
 
-fn sum_values(fields: &[(FieldKey, Field)]) -> Option<BTreeMap<Generation, ValueSum>> {
-    let mut sums = BTreeMap::<_, ValueSum>::new();
-    for (index, (key, field)) in fields.iter().enumerate() {
-        for cell in field.cells().filter(|cell| cell.value != Value::Tombstone) {
-            let entry = Entry::new(key, cell).filter(|_| is_value_key(key))?;
-            let sum = sums.entry(entry.generation).or_default();
-            sum.bytes += entry.bytes.len();
-            if entry.creates_map {
-                sum.last_creator = Some(index);
+impl DataSum {
+    fn new(chunk: &Chunk) -> Option<Self> {
+        let mut sum = Self::default();
+        for child in chunk.children().iter().rev() {
+            let part = child.summary().data.as_ref()?;
+            sum.add_baseline(part.oldest_baseline);
+            for values in &part.generations {
+                sum.add(
+                    values.generation,
+                    values.bytes,
+                    values.last_creator.as_deref(),
+                );
             }
         }
+        for (key, field) in chunk.entries().iter().rev() {
+            for cell in field.cells().filter(|cell| cell.value != Value::Tombstone) {
+                if let Content::Slot(slot) | Content::EditSlot(slot) = content(cell)?
+                    && field.conflicts().is_empty()
+                {
+                    sum.add_baseline(slot.is_unused().then(|| cell.rank.time()));
+                    for run in &slot.runs {
+                        sum.add(run.generation, 0, None);
+                    }
+                } else {
+                    let entry = Entry::new(key, cell).filter(|_| is_value_key(key))?;
+                    sum.add(
+                        entry.generation,
+                        entry.bytes.len(),
+                        entry.creates_map.then_some(entry.name),
+                    );
+                }
+            }
+        }
+        sum.generations.shrink_to_fit();
+        (sum.generations.len() <= MAX_GENERATIONS).then_some(sum)
     }
-    Some(sums)
+
+    fn add(&mut self, generation: Generation, bytes: usize, creator: Option<&str>) {
+        let Some(sum) = self
+            .generations
+            .iter_mut()
+            .find(|sum| sum.generation == generation)
+        else {
+            let last_creator = creator.map(str::to_owned);
+            self.generations.push(GenerationSum {
+                generation,
+                bytes,
+                last_creator,
+            });
+            return;
+        };
+        sum.bytes += bytes;
+        if creator > sum.last_creator.as_deref() {
+            sum.last_creator = creator.map(str::to_owned);
+        }
+    }
+
+    fn add_baseline(&mut self, time: Option<Timestamp>) {
+        self.oldest_baseline = self.oldest_baseline.into_iter().chain(time).min();
+    }
 }
 
 impl SlotSum {
-    fn new(fields: &[(FieldKey, Field)]) -> Option<Self> {
-        let name = field_name(&fields.first()?.0);
+    fn new(chunk: &Chunk) -> Option<Self> {
+        let name = field_name(&chunk.first().0);
         let mut owner = None;
         let mut total = 0_i128;
         let mut time = Timestamp::ZERO;
-        let mut generations = Vec::with_capacity(fields.len());
-        for (key, field) in fields {
-            let cell = field.winner();
-            let Content::Slot(slot) = content(cell)? else {
-                return None;
-            };
-            if field_name(key) != name
-                || slot.owner == Origin::EXTERNAL
-                || !field.conflicts().is_empty()
-            {
-                return None;
-            }
+        let mut generations = Vec::new();
+        let mut has_one_generation = true;
+        let mut add = |key, slot: &Slot, latest: Timestamp| {
             owner.get_or_insert(slot.owner);
             total = total.checked_add(slot.total()?)?;
-            for run in &slot.runs {
-                generations.push(run.generation);
-                time = time.max(run.time.min(cell.rank.time()));
-            }
+            time = slot
+                .runs
+                .iter()
+                .map(|run| run.time.min(latest))
+                .fold(time, Ord::max);
+            (field_name(key) == name && slot.owner != Origin::EXTERNAL).then_some(())
+        };
+        for child in chunk.children() {
+            let sum = child.summary().slots.as_ref()?;
+            add(&child.first().0, &sum.slot, Timestamp::MAX)?;
+            generations.extend([sum.least, sum.greatest]);
+            has_one_generation &= sum.has_one_generation;
+        }
+        for (key, field) in chunk.entries() {
+            let (Content::Slot(slot), []) = (content(field.winner())?, field.conflicts()) else {
+                return None;
+            };
+            add(key, slot, field.winner().rank.time())?;
+            generations.extend(slot.runs.iter().map(|run| run.generation));
         }
         let least = *generations.iter().min()?;
         let greatest = *generations.iter().max()?;
+        has_one_generation &= generations
+            .iter()
+            .all(|generation| generation.id == least.id);
         let mut slot = Slot::new(owner?);
         slot.push(Count::absolute(total), greatest, time);
+        slot.runs.shrink_to_fit();
         Some(Self {
             slot,
             least,
             greatest,
-            has_one_generation: generations
-                .iter()
-                .all(|generation| generation.id == least.id),
+            has_one_generation,
         })
     }
 
@@ -124,8 +201,7 @@ mod tests {
     use proptest::prelude::*;
 
     use crate::raw::{
-        Deadline, Dot, Entity, FieldCell, OrMap, PnCounter, ReplicaId, Seq, Timestamp,
-        VersionVector,
+        Deadline, Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp, VersionVector,
     };
 
     const STARTS: u64 = 300;
@@ -172,9 +248,9 @@ mod tests {
     }
 
     #[test]
-    fn a_view_has_one_slot_for_each_chunk() {
+    fn a_view_has_one_sum_for_the_slots_of_many_starts() {
         for entity in [aged(STARTS, 1), aged(1, STARTS)] {
-            assert_eq!(OrMap::new(&entity).slots.len(), entity.chunks().len());
+            assert_eq!(OrMap::new(&entity).slots.len(), 1);
         }
     }
 
@@ -201,10 +277,6 @@ mod tests {
                     map.counts().collect::<Vec<_>>(),
                 ));
                 prop_assert!(summed == plain);
-                for at_ms in [now_ms, 0, STARTS + 5, now_ms + 6] {
-                    let counter = PnCounter::new(&entity, at_ms);
-                    prop_assert_eq!(PnCounter::read(&entity, at_ms), (counter.value(), counter.expires_ms()));
-                }
                 entities[side].merge_under(None, summed.0);
                 if kind > 11 {
                     entities[1 - side].merge(&entity);

@@ -13,9 +13,11 @@ use super::{
     },
     lifetimes::Lifetimes,
     part::{Cancellation, Content, ValueId},
+    selection::Selection,
     slot::{Run, Slot},
+    summary::Chunk,
 };
-use crate::raw::{Cell, Chunk, Entity, Field, FieldKey, Origin, Timestamp};
+use crate::raw::{Cell, Entity, Field, FieldKey, Origin, Timestamp};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -126,8 +128,13 @@ impl<'a> OrMap<'a> {
     /// Creates a view of `entity`. It visits each cell at most once, and copies no value.
     #[must_use]
     pub fn new(entity: &'a Entity) -> Self {
-        if entity.is_large() && !entity.is_legacy_counter() {
-            Self::from_chunks(entity, entity.chunks().iter().collect())
+        if let Some(root) = entity.fields.root()
+            && entity.is_large()
+            && !entity.is_legacy_counter()
+        {
+            let mut selection = Self::selection(entity);
+            selection.add(root, &mut |_| false);
+            Self::from_selection(entity, selection)
         } else {
             Self::from_fields(entity, entity.fields())
         }
@@ -139,45 +146,42 @@ impl<'a> OrMap<'a> {
         self.entity
     }
 
-    /// Creates a view of some chunks of `entity`. It takes the sum of a chunk instead of its slots,
-    /// where that gives the same results.
-    pub(super) fn from_chunks(entity: &'a Entity, chunks: Vec<&'a Chunk>) -> Self {
-        let metadata = Self::with_metadata(entity, []);
-        let mut sums = Vec::with_capacity(chunks.len());
-        let mut fields = Vec::new();
-        for chunk in chunks {
-            match &chunk.index().summary.slots {
-                Some(sum)
-                    if metadata.cancellations.is_empty()
-                        && sum.expires_together(&metadata.lifetimes) =>
-                {
-                    let (key, field) = &chunk.fields()[0];
-                    let mut stored = StoredSlot::new(key, field.winner(), &sum.slot);
-                    stored.summed = Some(chunk);
-                    stored.resolve(&metadata.lifetimes, Timestamp::MAX);
-                    sums.push(stored);
-                }
-                Some(_) | None => {
-                    fields.extend(chunk.fields().iter().map(|(key, field)| (key, field)));
-                }
-            }
+    /// Returns an empty selection of the fields of `entity`.
+    pub(super) fn selection(entity: &'a Entity) -> Selection<'a> {
+        let metadata = Self::from_fields(entity, Self::metadata_fields(entity));
+        Selection::new(
+            metadata
+                .cancellations
+                .is_empty()
+                .then(|| metadata.lifetimes.into_owned()),
+        )
+    }
+
+    /// Creates a view of some fields and sums. They must include [`Self::metadata_fields`].
+    pub(super) fn from_selection(entity: &'a Entity, selection: Selection<'a>) -> Self {
+        let mut map = Self::from_fields(entity, selection.fields.into_iter());
+        if selection.sums.is_empty() {
+            return map;
         }
-        let mut map = Self::from_fields(entity, fields.into_iter());
+        let mut sums = Vec::with_capacity(selection.sums.len() + map.slots.len());
+        for (chunk, sum) in selection.sums {
+            let (key, field) = chunk.first();
+            let mut stored = StoredSlot::new(key, field.winner(), &sum.slot);
+            stored.summed = Some(chunk);
+            stored.resolve(&map.lifetimes, Timestamp::MAX);
+            sums.push(stored);
+        }
         sums.append(&mut map.slots);
         sums.sort_by_key(|sum| (sum.name, sum.slot.owner));
         Self { slots: sums, ..map }
     }
 
-    /// Creates a view of some values and slots, which are sorted by key. The deadlines and the
-    /// cancellations of `entity` apply to them.
-    pub(super) fn with_metadata(
+    /// Returns the cancellations and the deadlines, which apply to all fields.
+    pub(super) fn metadata_fields(
         entity: &'a Entity,
-        fields: impl IntoIterator<Item = (&'a FieldKey, &'a Field)>,
-    ) -> Self {
-        let mut fields = Vec::from_iter(fields);
-        fields.extend(entity.fields_with_prefix("-".to_owned()));
-        fields.extend(entity.fields.get(&lifetimes_key()));
-        Self::from_fields(entity, fields.into_iter())
+    ) -> impl Iterator<Item = (&'a FieldKey, &'a Field)> {
+        let lifetimes = entity.fields.get(&lifetimes_key());
+        entity.fields_with_prefix("-".to_owned()).chain(lifetimes)
     }
 
     /// Creates a view of some fields of `entity`, which are sorted by key.
@@ -417,7 +421,7 @@ impl<'a> OrMap<'a> {
     /// Returns the slots of one field, or of all. None of them is a sum.
     pub(crate) fn single_slots(&self, name: Option<&str>) -> impl Iterator<Item = StoredSlot<'a>> {
         self.slots_of(name).iter().flat_map(|stored| {
-            let fields = stored.summed.map(Chunk::fields).unwrap_or_default().iter();
+            let fields = stored.summed.map(Chunk::iter).unwrap_or_default();
             let parts = fields.filter_map(|(key, field)| self.unsummed((key, field)));
             parts.chain(stored.summed.is_none().then(|| stored.clone()))
         })

@@ -50,28 +50,6 @@ impl<'a> PnCounter<'a> {
         Self { map, now_ms }
     }
 
-    /// Returns [`Self::value`] and [`Self::expires_ms`]. The entity remembers both until it changes
-    /// or a count expires, so further reads visit no slot.
-    #[must_use]
-    pub fn read(entity: &'a Entity, now_ms: u64) -> (i128, Option<u64>) {
-        let compute = || {
-            let counter = Self::new(entity, now_ms);
-            let live = counter
-                .map
-                .generations()
-                .filter(|generation| generation.is_live(now_ms));
-            let until_ms = live
-                .filter_map(|generation| generation.deadline.unix_ms())
-                .min();
-            let valid_ms = now_ms..until_ms.unwrap_or(u64::MAX);
-            ((counter.value(), counter.expires_ms()), valid_ms)
-        };
-        match entity.fields.counter_summary(compute) {
-            Some((result, valid_ms)) if valid_ms.contains(&now_ms) => *result,
-            Some(_) | None => compute().0,
-        }
-    }
-
     /// Returns the sum of the live counts; 0 if there are none.
     #[must_use]
     pub fn value(&self) -> i128 {

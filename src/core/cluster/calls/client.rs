@@ -147,7 +147,7 @@ impl CallClient {
     pub fn close_idle(&self) {
         let idle_after = match self.0.channel {
             _ if self.is_metered() => METERED_IDLE_AFTER,
-            Channel::Leases => IDLE_AFTER,
+            Channel::Leases | Channel::ReplicaIds => IDLE_AFTER,
             Channel::Replicas => REPLICAS_IDLE_AFTER,
         };
         lock(&self.0.connections).retain(|_, dialed| {

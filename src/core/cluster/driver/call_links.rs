@@ -8,7 +8,7 @@
 //! Those between replicas are many, and must cost little while they are idle. Their keep-alives are
 //! rare, and a caller that waits probes the other side instead.
 //!
-//! Invariants: at most [`MAX_CALL_LINKS_WAITING`] of them wait to be taken. They end with the
+//! Invariants: the number of those that wait to be taken is bounded. They end with the
 //! driver, and when the secret that seals them is no longer accepted.
 
 use std::time::Duration;
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::transport::{LinkSender, Role};
 
-/// Maximum number of accepted connections of one channel that wait to be taken.
+/// Maximum number of accepted connections for leases, or of coordinators, that wait to be taken.
 pub(super) const MAX_CALL_LINKS_WAITING: usize = 64;
 
 /// The time between two checks that the secret of a connection is still accepted.

@@ -69,7 +69,7 @@ pub struct Driver {
     control: mpsc::Sender<Control>,
     addresses: watch::Sender<Arc<Addresses>>,
     gossip_receiver: Arc<tokio::sync::Mutex<FallbackReceiver>>,
-    call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 2]>>,
+    call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 3]>>,
 }
 
 impl Driver {
@@ -90,6 +90,9 @@ impl Driver {
         let (gossip_sender, gossip_receiver) = mpsc::channel(MAX_FALLBACK_WAITING);
         let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
+        let (id_sender, id_links) = mpsc::channel(config.max_links.max(1));
+        // An incarnation can outlive a process. Responses to its earlier polls must not count.
+        let last_poll = AtomicU64::new(store.identity().boots << u32::BITS);
         let clocks = Clocks::new(config.max_clock_skew_ms).into();
         let shared = Arc::new(Shared {
             local: ArcSwap::from_pointee(config.local.clone()),
@@ -105,7 +108,7 @@ impl Driver {
             refusals: Refusals::default(),
             handshakes: Arc::default(),
             gossip_sender,
-            call_links: [lease_sender, replica_sender],
+            call_links: [lease_sender, replica_sender, id_sender],
             shards: watch::Sender::default(),
             phase: watch::Sender::new(Condition::CatchingUp),
             conditions: ArcSwap::default(),
@@ -117,7 +120,7 @@ impl Driver {
             stable: watch::Sender::default(),
             hub_calls: HubCalls::new(),
             partials: PartialPages::default(),
-            last_poll: AtomicU64::new(0),
+            last_poll,
             polls: Guards::default(),
             imports: Guards::default(),
             stopping: CancellationToken::new(),
@@ -144,7 +147,7 @@ impl Driver {
             control: control_sender,
             addresses,
             gossip_receiver: Arc::new(gossip_receiver.into()),
-            call_links: Arc::new(Mutex::new([Some(lease_links), Some(replica_links)])),
+            call_links: Arc::new(Mutex::new([lease_links, replica_links, id_links].map(Some))),
         }
     }
 

@@ -169,7 +169,11 @@ fn check(
 ) -> Result<(), Refusal> {
     let checked = check_hello(ours, theirs, shared.config.max_clock_skew_ms);
     match (purpose, checked) {
-        (Purpose::Calls(Channel::Leases), Err(refusal)) if refusal.is_about_clock() => Ok(()),
+        (Purpose::Calls(Channel::Leases | Channel::ReplicaIds), Err(refusal))
+            if refusal.is_about_clock() =>
+        {
+            Ok(())
+        }
         (Purpose::Calls(_), checked) => checked,
         (Purpose::Data, checked) => {
             shared.clocks().heard(theirs, checked.as_ref().err(), now);
@@ -233,6 +237,8 @@ pub(super) async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError
 const fn timing(channel: Channel) -> (Duration, Duration) {
     match channel {
         Channel::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
-        Channel::Replicas => (Duration::from_secs(15), Duration::from_secs(45)),
+        Channel::Replicas | Channel::ReplicaIds => {
+            (Duration::from_secs(15), Duration::from_secs(45))
+        }
     }
 }

@@ -3,6 +3,8 @@
 //! Each leaf has its own order of the hubs (rendezvous hashing; Thaler and Ravishankar, 1998). So
 //! the leaves spread evenly without any message, and a new hub moves only its own share of them.
 
+use std::collections::BTreeMap;
+
 use grapevine_util::network::is_url;
 use uuid::Uuid;
 
@@ -39,6 +41,33 @@ impl RankedAddresses {
     }
 }
 
+/// Returns the addresses at which the node with this store may reach any hub, always in the same
+/// order. `hubs` has the peer address of each hub, by its store.
+#[must_use]
+pub fn addresses_of_all_hubs(
+    store: Uuid,
+    seeds: &[String],
+    hubs: &BTreeMap<Uuid, String>,
+) -> Vec<String> {
+    let members = hubs.values().filter(|peer| !seeds.contains(peer));
+    let addresses = Addresses {
+        seeds: seeds.to_vec(),
+        members: members.cloned().collect(),
+    };
+    let mut all: Vec<String> = RankedAddresses::new(store, &addresses)
+        .iter()
+        .cloned()
+        .collect();
+    for url in seeds.iter().filter(|seed| is_url(seed)) {
+        all.extend(hubs.keys().map(|hub| url_of_hub(url, *hub)));
+    }
+    all
+}
+
+fn url_of_hub(url: &str, store: Uuid) -> String {
+    format!("{url}?store={store}")
+}
+
 fn are_urls(seeds: &[String]) -> bool {
     !seeds.is_empty() && seeds.iter().all(|seed| is_url(seed))
 }
@@ -65,9 +94,7 @@ pub(super) fn addresses_of_hub(
         Some(_) | None => {
             let mut urls: Vec<&String> = seeds.iter().filter(|seed| is_url(seed)).collect();
             urls.sort_by_key(|url| uplink.is_none_or(|(_, address)| address != url.as_str()));
-            urls.iter()
-                .map(|url| format!("{url}?store={store}"))
-                .collect()
+            urls.iter().map(|url| url_of_hub(url, store)).collect()
         }
     }
 }

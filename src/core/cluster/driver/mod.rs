@@ -72,6 +72,7 @@ pub use handle::Driver;
 pub use handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
 pub use health::{Alarms, Health, PeerReport};
 pub use hub_calls::LeafCall;
+pub use hub_choice::addresses_of_all_hubs;
 pub use overlay::Hub;
 pub use refusals::{MAX_REFUSED, RefusedStatus};
 pub use rings::MAX_FULL_MESH;

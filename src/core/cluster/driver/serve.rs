@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use grapevine_store::{DeltaBudget, StoreError, read_entities, read_listing, read_state};
+use grapevine_store::{
+    DeltaBudget, StoreError, read_delta_without, read_entities, read_listing, read_state,
+};
 use grapevine_sync::{
     Message,
     engine::{MAX_ENTRIES_LISTED, Request},
@@ -87,7 +89,15 @@ fn read_page(shared: &Shared, request: Request) -> anyhow::Result<Frame> {
         Request::Page(request) => {
             let base = &request.base;
             let cursor = request.cursor;
-            let page = snapshot.delta(partition, base, cursor, PAGE_BUDGET)?;
+            let obsolete = request.obsolete.as_ref();
+            let page = read_delta_without(
+                snapshot,
+                (partition, state),
+                base,
+                cursor,
+                PAGE_BUDGET,
+                obsolete,
+            )?;
             request.response(clock, state, page)
         }
         Request::State(request) => {

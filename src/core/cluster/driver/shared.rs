@@ -117,7 +117,7 @@ pub(super) struct Shared {
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.
-    pub(super) call_links: [mpsc::Sender<Link>; 2],
+    pub(super) call_links: [mpsc::Sender<Link>; 3],
     /// The shard map; `None` without a layout.
     pub(super) shards: watch::Sender<Option<Arc<ShardMap>>>,
     /// The condition of this node apart from its disk.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMapWrite, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
 
 use super::{
     FieldValue, Map, MapConflicts, Patch,
@@ -105,16 +105,16 @@ impl<'a> MapEdit<'a> {
     /// Adds `by` to the number in a field, and returns the number after it. A missing field stands
     /// at 0. The increment creates the map.
     pub fn add(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
-        let after = self.number_after(name, by)?;
         let map = self.state.partial([name]);
+        let after = self.number_after(&map, name, by)?;
         let mut write = map.write(self.dot, self.time, self.now_ms);
         Ok((write.create_map().add(name, by).finish(), after))
     }
 
     /// Like [`Self::add`], as an edit of a map that exists.
     pub fn add_to_existing(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
-        let after = self.number_after(name, by)?;
         let map = self.state.partial([name]);
+        let after = self.number_after(&map, name, by)?;
         let mut write = map.write(self.dot, self.time, self.now_ms);
         Ok((write.edit().add(name, by).finish(), after))
     }
@@ -166,9 +166,9 @@ impl<'a> MapEdit<'a> {
         edit.put(&map.fields().collect(), map.expires_ms)
     }
 
-    fn number_after(&self, name: &str, by: i64) -> Result<i64, AddError> {
-        let before = self
-            .get(name)
+    fn number_after(&self, map: &OrMap<'_>, name: &str, by: i64) -> Result<i64, AddError> {
+        let before = field_value(map, name, self.now_ms)
+            .filter(|_| self.exists)
             .map_or(Some(0), |value| read_number(&value.into_bytes()));
         added(before.ok_or(AddError::NotANumber)?, by)
     }

@@ -43,6 +43,11 @@ pub enum CounterCommand {
     },
     /// Returns the counter, and changes nothing. With a layout, a replica adds up the slots.
     Read,
+    /// Like [`Self::Read`], and subtracts the duplicates that no correction has removed yet.
+    ReadCorrected {
+        /// If true, the reply is [`Reply::Done`] while the records of some counts may be missing.
+        needs_all_records: bool,
+    },
 }
 
 impl CounterCommand {
@@ -51,7 +56,7 @@ impl CounterCommand {
             Self::Count { .. } => "counters count",
             Self::Expire(_) => "counters expire",
             Self::Reset => "counters reset",
-            Self::Read => "counters read",
+            Self::Read | Self::ReadCorrected { .. } => "counters read",
             Self::Delete => "counters delete",
             Self::Purge => "counters purge",
             Self::RaiseTally { .. } => "counters raise",
@@ -71,31 +76,16 @@ impl CounterCommand {
         )
     }
 
-    /// Returns the amount of a count that has no idempotency key and no deadline.
-    pub(super) fn plain_count(&self) -> Option<i128> {
+    /// Returns the amount and the idempotency key of a count that changes no deadline.
+    pub(super) const fn plain_count(&self) -> Option<(i128, Option<IdempotencyKey>)> {
         match self {
             Self::Count {
                 by,
-                key: None,
+                key,
                 lifetime: Lifetime::Keep,
-            } => Some(*by),
+            } => Some((*by, *key)),
             _ => None,
         }
-    }
-
-    /// Returns one count for this one and `sum`, and the reply that follows `last_reply`.
-    pub(super) fn share(&self, sum: i128, last_reply: &Reply) -> Option<(Self, Reply)> {
-        let (by, Reply::Counter(mut counter)) = (self.plain_count()?, last_reply.clone()) else {
-            return None;
-        };
-        // Near the limits of a counter, each count has its own check.
-        counter.value = i64::try_from(counter.value + by).ok()?.into();
-        let both = Self::Count {
-            by: sum + by,
-            key: None,
-            lifetime: Lifetime::Keep,
-        };
-        Some((both, Reply::Counter(counter)))
     }
 
     pub(super) fn run(
@@ -144,6 +134,7 @@ impl CounterCommand {
                 Ok(Reply::Counter(after))
             }
             Self::Read => change(writer, &|_, _| Ok(Vec::new())),
+            Self::ReadCorrected { .. } => Err(ServiceError::internal("this is not a write")),
             Self::Reset => change(writer, &|counter, edit| {
                 Ok(counter.reset(edit.dot, edit.time))
             }),

@@ -9,8 +9,10 @@
 use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
-use super::{Command, CommitContext, CommitResult, Outcome, Reply, Write};
-use crate::{Preconditions, ServiceError};
+use super::{
+    Command, CommitContext, CommitResult, Outcome, Reply, Write, Writer, shared_count::SharedCount,
+};
+use crate::{Preconditions, ServiceError, WriteReceipt};
 
 /// The maximum number of keys. Their writes may count for the limits of another request, so they
 /// must be few.
@@ -19,12 +21,15 @@ const MAX_KEYS: usize = 64;
 /// The index of a request in the commit, and of a command in the request.
 type CommandIndex = (usize, usize);
 
+/// The result of a shared write.
+type Receipts = Result<Vec<WriteReceipt>, ServiceError>;
+
 /// The keys that were changed since the last command that cannot share a write.
 #[derive(Default)]
 pub(super) struct HotKeys<'a> {
     keys: Vec<HotKey<'a>>,
     /// The outcome of each shared write, with its commands.
-    outcomes: Vec<(Outcome, Vec<CommandIndex>)>,
+    outcomes: Vec<(Receipts, Vec<CommandIndex>)>,
 }
 
 struct HotKey<'a> {
@@ -32,9 +37,14 @@ struct HotKey<'a> {
     /// The context of the first command.
     context: &'a CommitContext,
     last_reply: Reply,
-    /// The command that has the effect of all `commands`.
-    pending: Option<Command>,
+    pending: PendingWrite,
     commands: Vec<CommandIndex>,
+}
+
+/// The write that has the effect of all commands on a key but the first.
+enum PendingWrite {
+    Count(SharedCount),
+    Feature(Option<Command>),
 }
 
 impl<'a> HotKeys<'a> {
@@ -58,9 +68,8 @@ impl<'a> HotKeys<'a> {
                 context.request.scope().key_collections(write.id.key())
             };
             if collections(key.context).eq(collections(context))
-                && let Some((pending, reply)) = write.share(key.pending.as_ref(), &key.last_reply)
+                && let Some(reply) = key.share(&write.command, context, batch)
             {
-                key.pending = Some(pending);
                 key.last_reply = reply.clone();
                 key.commands.push(index);
                 return Ok((reply, Vec::new()));
@@ -70,12 +79,17 @@ impl<'a> HotKeys<'a> {
             self.write_all(batch, read_bytes);
         }
         let id = write.id.clone();
+        let pending = if write.command.feature().is_some() {
+            PendingWrite::Feature(None)
+        } else {
+            PendingWrite::Count(SharedCount::default())
+        };
         let (reply, receipts) = write.run(context, batch, read_bytes)?;
         self.keys.push(HotKey {
             id,
             context,
             last_reply: reply.clone(),
-            pending: None,
+            pending,
             commands: Vec::new(),
         });
         Ok((reply, receipts))
@@ -88,23 +102,55 @@ impl<'a> HotKeys<'a> {
         for (shared, commands) in self.outcomes {
             for (request, index) in commands {
                 match (&shared, &mut results[request].replies[index]) {
-                    (Ok((_, shared)), Ok((_, receipts))) => receipts.clone_from(shared),
-                    (_, outcome) => outcome.clone_from(&shared),
+                    (Ok(shared), Ok((_, receipts))) => receipts.clone_from(shared),
+                    (Ok(_), Err(_)) => {}
+                    (Err(error), outcome) => *outcome = Err(error.clone()),
                 }
             }
         }
     }
 
     fn write_all(&mut self, batch: &mut BatchWriter<'_, '_>, read_bytes: &mut usize) {
-        for key in self.keys.drain(..) {
-            let Some(command) = key.pending else { continue };
-            let outcome = match Write::new(key.id, command).run(key.context, batch, read_bytes) {
-                Ok((Reply::Feature(reply), _)) if !reply.confirms_shared_write() => {
-                    Err(ServiceError::conflict(None, "the value cannot be changed"))
+        for key in self.keys.drain(..).filter(|key| !key.commands.is_empty()) {
+            let outcome = match key.pending {
+                PendingWrite::Count(count) => {
+                    count.write(&key.id, &key.context.request, batch, read_bytes)
                 }
-                outcome => outcome,
+                PendingWrite::Feature(None) => continue,
+                PendingWrite::Feature(Some(command)) => {
+                    match Write::new(key.id, command).run(key.context, batch, read_bytes) {
+                        Ok((Reply::Feature(reply), _)) if !reply.confirms_shared_write() => {
+                            Err(ServiceError::conflict(None, "the value cannot be changed"))
+                        }
+                        outcome => outcome.map(|(_, receipts)| receipts),
+                    }
+                }
             };
             self.outcomes.push((outcome, key.commands));
+        }
+    }
+}
+
+impl HotKey<'_> {
+    /// Adds a command to the pending write, and returns its reply; `None` if it must run alone.
+    fn share(
+        &mut self,
+        command: &Command,
+        context: &CommitContext,
+        batch: &mut BatchWriter<'_, '_>,
+    ) -> Option<Reply> {
+        match (&mut self.pending, command) {
+            (PendingWrite::Count(count), Command::Counter(command)) => {
+                let mut writer = Writer::new(batch.reborrow(), &context.request, None);
+                count.add(&self.id, command, &self.last_reply, &mut writer)
+            }
+            (PendingWrite::Feature(pending), Command::Feature(command)) => {
+                let earlier = pending.as_ref().and_then(Command::feature);
+                let (both, reply) = command.share(earlier, &self.last_reply)?;
+                *pending = Some(Command::Feature(both));
+                Some(reply)
+            }
+            _ => None,
         }
     }
 }
@@ -118,20 +164,5 @@ impl Write {
             _ => false,
         };
         adds_up && self.preconditions == Preconditions::default()
-    }
-
-    /// See [`FeatureCommand::share`](super::FeatureCommand::share).
-    fn share(&self, pending: Option<&Command>, last_reply: &Reply) -> Option<(Command, Reply)> {
-        let Command::Counter(command) = &self.command else {
-            let pending = pending.and_then(Command::feature);
-            let (both, reply) = self.command.feature()?.share(pending, last_reply)?;
-            return Some((Command::Feature(both), reply));
-        };
-        let sum = match pending {
-            Some(Command::Counter(pending)) => pending.plain_count()?,
-            _ => 0,
-        };
-        let (both, reply) = command.share(sum, last_reply)?;
-        Some((both.into(), reply))
     }
 }

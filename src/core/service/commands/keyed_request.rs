@@ -1,7 +1,7 @@
 //! Recognizes the retry of a count or a batch by its idempotency key, and records a new one.
 
 use grapevine_api::Counter;
-use grapevine_crdt::raw::{Acceptance, Dot};
+use grapevine_crdt::raw::{Acceptance, Dot, Entity};
 use grapevine_model::{
     CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RecordPool,
     RecordedCount, Role,
@@ -20,41 +20,53 @@ pub(super) enum KeyScope {
 }
 
 /// The result of looking up a count.
-pub(super) enum Lookup<'a> {
-    New(KeyedCount<'a>),
+pub(super) enum Lookup {
+    New(KeyedCount),
     /// It was counted already. The first response, if it was recorded.
     Retry(Option<Counter>),
 }
 
 /// A count with an idempotency key that this replica does not know yet.
-pub(super) struct KeyedCount<'a> {
-    counter: &'a EntityId,
+pub(super) struct KeyedCount {
+    /// The name of the counter.
+    counter: String,
     by: i128,
     /// The entity of its records.
-    id: EntityId,
+    pub(super) id: EntityId,
     record: IdempotencyRecord,
 }
 
-impl<'a> KeyedCount<'a> {
+impl KeyedCount {
     /// Looks up the request that adds `by` to `counter`.
     pub(super) fn begin(
-        counter: &'a EntityId,
+        counter: &EntityId,
         scope: KeyScope,
         by: i128,
         writer: &mut Writer<'_, '_>,
-    ) -> Result<Lookup<'a>, ServiceError> {
+    ) -> Result<Lookup, ServiceError> {
+        let entity = writer.batch.entity(counter)?;
+        Self::begin_with(counter, &entity, scope, by, writer)
+    }
+
+    /// Like [`Self::begin`], for a caller that has read the `entity` of the counter.
+    pub(super) fn begin_with(
+        counter: &EntityId,
+        entity: &Entity,
+        scope: KeyScope,
+        by: i128,
+        writer: &mut Writer<'_, '_>,
+    ) -> Result<Lookup, ServiceError> {
         let (key, token) = match scope {
             KeyScope::Token(key) => (key.digest, writer.context.grant.as_deref().map(Grant::id)),
             KeyScope::Offline(key, _) => (key, None),
         };
-        let entity = writer.batch.entity(counter)?;
         let id = IdempotencyRecord::id(counter, entity.epoch(), token, key);
         let record = new_record(scope, writer.context);
         let first = find_record(&id, &record, writer)?.and_then(|first| first.count);
         let amount = first.as_ref().map(|first| first.acceptance.by);
         match amount.or_else(|| entity.legacy_request(key)) {
             None => Ok(Lookup::New(Self {
-                counter,
+                counter: counter.key().to_owned(),
                 by,
                 id,
                 record,
@@ -71,7 +83,7 @@ impl<'a> KeyedCount<'a> {
         }
     }
 
-    /// Records that the write `dot` has counted the request.
+    /// Records that the write `dot` has counted the request, alone or with others.
     pub(super) fn finish(
         mut self,
         dot: Dot,
@@ -80,7 +92,7 @@ impl<'a> KeyedCount<'a> {
     ) -> Result<(), ServiceError> {
         writer.write(&self.id, |edit| {
             self.record.count = Some(RecordedCount {
-                counter: self.counter.key().to_owned(),
+                counter: self.counter,
                 acceptance: Acceptance {
                     time: edit.time,
                     dot,

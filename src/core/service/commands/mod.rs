@@ -32,7 +32,10 @@ mod requests;
 mod run;
 pub mod sets;
 mod shared_commits;
+mod shared_count;
 pub(crate) mod shared_names;
+#[cfg(test)]
+mod tests;
 mod topics;
 mod writer;
 

@@ -2,10 +2,13 @@
 //!
 //! `commands::keyed_request` writes the [records](grapevine_model::IdempotencyRecord). In each round,
 //! every node reads their indexes (`plan`). Then it corrects the counters whose requests several
-//! replicas have counted, and deletes its old records (`keys`).
+//! replicas have counted, and deletes its old records (`keys`). A read that waits for a value
+//! computes the correction itself (`corrected`).
 
+mod corrected;
 mod keys;
 mod plan;
 
+pub(crate) use corrected::{has_all_records, with_corrections};
 pub use keys::{IdempotencyKeys, StableVectors};
 pub use plan::RecordPlan;

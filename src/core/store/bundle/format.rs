@@ -14,12 +14,16 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::head_compression::HeadCompression;
 use crate::StoreError;
 
 pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
-/// The version of the format. Files of other versions are refused.
-pub(crate) const BUNDLE_VERSION: u8 = 9;
+/// The version of the format.
+pub(crate) const BUNDLE_VERSION: u8 = 10;
+
+/// The version of 0.2.0 and 0.3.0. It has no compressed sections.
+const OLDEST_VERSION: u8 = 9;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -75,7 +79,9 @@ pub enum BundleError {
     #[error("this file is not a bundle")]
     NotABundle,
     /// The bundle has another version.
-    #[error("this bundle has version {0}, but this program reads only version {BUNDLE_VERSION}")]
+    #[error(
+        "this bundle has version {0}, but this program reads only {OLDEST_VERSION} to {BUNDLE_VERSION}"
+    )]
     Version(u8),
     /// The seal has another version.
     #[error("this file has a seal of version {0}, which this program cannot read")]
@@ -200,12 +206,17 @@ pub(super) fn damaged(why: &str) -> BundleError {
 pub(super) struct BundleWriter<W> {
     out: W,
     hasher: blake3::Hasher,
+    heads: HeadCompression,
 }
 
 impl<W: Write> BundleWriter<W> {
     pub(super) fn new(out: W) -> Self {
         let hasher = blake3::Hasher::new();
-        Self { out, hasher }
+        Self {
+            out,
+            hasher,
+            heads: HeadCompression::default(),
+        }
     }
 
     pub(super) fn begin(out: W, header: BundleHeader) -> Result<Self, BundleError> {
@@ -217,7 +228,11 @@ impl<W: Write> BundleWriter<W> {
     }
 
     pub(super) fn section(&mut self, section: &Section) -> Result<(), BundleError> {
-        self.block(&codec::encode(section)?)
+        let mut bytes = codec::encode(section)?;
+        if matches!(section, Section::Partition(_)) {
+            bytes = self.heads.compress(bytes)?;
+        }
+        self.block(&bytes)
     }
 
     /// Writes a length and `bytes`.
@@ -254,12 +269,17 @@ impl<W: Write> BundleWriter<W> {
 pub(super) struct BundleReader<R> {
     input: R,
     hasher: blake3::Hasher,
+    heads: HeadCompression,
 }
 
 impl<R: Read> BundleReader<R> {
     pub(super) fn new(input: R) -> Self {
         let hasher = blake3::Hasher::new();
-        Self { input, hasher }
+        Self {
+            input,
+            hasher,
+            heads: HeadCompression::default(),
+        }
     }
 
     pub(super) fn begin(input: R) -> Result<(Self, BundleHeader), BundleError> {
@@ -268,7 +288,7 @@ impl<R: Read> BundleReader<R> {
             return Err(BundleError::NotABundle);
         }
         match reader.take(1)?[0] {
-            BUNDLE_VERSION => {}
+            OLDEST_VERSION..=BUNDLE_VERSION => {}
             other => return Err(BundleError::Version(other)),
         }
         let Section::Header(header) = reader.section()? else {
@@ -279,6 +299,10 @@ impl<R: Read> BundleReader<R> {
 
     pub(super) fn section(&mut self) -> Result<Section, BundleError> {
         let bytes = self.block(MAX_SECTION_BYTES)?;
+        let bytes = self
+            .heads
+            .decompress(bytes)
+            .map_err(|error| damaged(&error.to_string()))?;
         codec::decode(&bytes).map_err(|error| BundleError::Damaged(error.to_string()))
     }
 
@@ -300,6 +324,7 @@ impl<R: Read> BundleReader<R> {
         R: Seek,
     {
         self.hasher.reset();
+        self.heads = HeadCompression::default();
         self.input.rewind()
     }
 
@@ -361,7 +386,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c4509000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c756503100707070707070707070707070707070701000101780000000303010110dc848e114bb7264cd9eda3e35b23f79d44875d073e369daf7b39ea7a58af2e";
+    const GOLDEN: &str = "475642554e444c450a000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c7565031007070707070707070707070707070707010001017800000003030101a592b24c1da45db085b4d0216235aa8da62e614bec1192216dee219babd61c82";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -436,6 +461,34 @@ mod tests {
         });
         assert_eq!(hex, GOLDEN);
         assert_eq!(read(&bytes).expect("the bundle is valid"), sections());
+    }
+
+    #[test]
+    fn a_replica_takes_few_bytes_in_each_further_vector() -> Result<(), BundleError> {
+        let replicas =
+            (0..1_000_u32).map(|start| grapevine_model::short_hash(&start.to_be_bytes()));
+        // Each partition has a random half of the replicas.
+        let heads = (0..40).map(|number| {
+            let ids = replicas.clone().filter(|id| (id >> number) & 1 == 1);
+            Section::Partition(PartitionHead {
+                partition: PartitionId::new(number),
+                base: VersionVector::default(),
+                vector: ids
+                    .map(|id| (ReplicaId::from_bytes(id.to_be_bytes()), Seq::new(1)))
+                    .collect(),
+                frontier: Frontier::default(),
+                clock: Timestamp::ZERO,
+            })
+        });
+        let mut bytes = Vec::new();
+        let mut writer = BundleWriter::begin(&mut bytes, header())?;
+        heads.clone().try_for_each(|head| writer.section(&head))?;
+        assert!(bytes.len() < 40 * 500 * 4, "{} bytes", bytes.len());
+        let (mut reader, _) = BundleReader::begin(&*bytes)?;
+        for head in heads {
+            assert_eq!(reader.section()?, head);
+        }
+        Ok(())
     }
 
     #[test]

@@ -18,6 +18,7 @@
 mod export;
 mod format;
 mod head;
+mod head_compression;
 mod import;
 mod partition_import;
 mod restore;

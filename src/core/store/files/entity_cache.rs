@@ -10,7 +10,8 @@ use lru::LruCache;
 
 use crate::{StoreError, StoredEntity};
 
-/// Maximum size of the rows of the cached entities, which take up to six times as much memory.
+/// Maximum size of the rows of the cached entities, which take up to six times as much memory. A
+/// longer row is cached alone.
 const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ impl EntityCache {
             return Ok(entry.stored.clone());
         }
         let stored = read()?;
-        if stored.entity.is_large() && row_bytes <= MAX_ROW_BYTES {
+        if stored.entity.is_large() {
             let entry = Entry {
                 stored: stored.clone(),
                 row_bytes,
@@ -71,6 +72,7 @@ impl Entries {
         }
         let mut evicted = Vec::new();
         while self.row_bytes > MAX_ROW_BYTES
+            && self.by_key.len() > 1
             && let Some((_, oldest)) = self.by_key.pop_lru()
         {
             self.row_bytes -= oldest.row_bytes;

@@ -3,6 +3,10 @@
 //!
 //! redb gives a long value a power of two of pages, so a value of 8 MiB took 16 MiB. A piece takes
 //! one page. And a scan that needs no long values does not read them.
+//!
+//! The longest values are compressed, because the slots of a number repeat most of their bytes.
+
+use std::borrow::Cow;
 
 use redb::{StorageError, TableDefinition};
 
@@ -21,6 +25,11 @@ pub(super) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
 
 /// The maximum length of a value that a pack holds.
 pub(super) const MAX_SHORT_BYTES: usize = 3 * 1_024;
+
+/// A longer value is compressed with zstd. Its pack has the length before compression.
+const MAX_PLAIN_BYTES: usize = 256 * 1_024;
+
+const COMPRESSION_LEVEL: i32 = 1;
 
 /// Returns the key of a piece: the number of the table, the key of the row, and the number of the
 /// piece.
@@ -42,13 +51,22 @@ pub(super) fn read(
     row: &[u8],
     length: usize,
 ) -> Result<Vec<u8>, StorageError> {
-    let mut value = Vec::with_capacity(length.min(MAX_MERGED_BYTES));
+    let is_compressed = length > MAX_PLAIN_BYTES;
+    let mut value = Vec::with_capacity(length.min(MAX_PLAIN_BYTES));
     let mut number = 0;
-    while value.len() < length {
-        let piece = pieces.find(&piece_key(table, row, number))?;
-        let piece = piece.ok_or_else(|| corrupted(table.name(), "an incomplete value"))?;
+    while (is_compressed || value.len() < length)
+        && let Some(piece) = pieces.find(&piece_key(table, row, number))?
+    {
         value.extend_from_slice(piece.value());
         number += 1;
+    }
+    if is_compressed {
+        // A rebuild may have read the length from a damaged pack.
+        value = zstd::bulk::decompress(&value, length.min(4 * MAX_MERGED_BYTES))
+            .map_err(|_| corrupted(table.name(), "an unreadable value"))?;
+    }
+    if value.len() < length {
+        return Err(corrupted(table.name(), "an incomplete value"));
     }
     Ok(value)
 }
@@ -68,14 +86,24 @@ impl LongValues<'_, '_> {
         before: usize,
         value: &[u8],
     ) -> Result<(), StorageError> {
+        let value = if value.len() > MAX_PLAIN_BYTES {
+            Cow::Owned(zstd::bulk::compress(value, COMPRESSION_LEVEL)?)
+        } else {
+            Cow::Borrowed(value)
+        };
         let length = piece_bytes(row);
         for (number, piece) in value.chunks(length).enumerate() {
             let key = piece_key(self.table, row, number);
             checked_table::insert(self.pieces, &key, piece)?;
         }
-        for number in value.len().div_ceil(length)..before.div_ceil(length) {
-            let key = piece_key(self.table, row, number);
-            self.pieces.remove(key.as_slice())?;
+        let mut number = value.len().div_ceil(length);
+        while before > 0
+            && self
+                .pieces
+                .remove(piece_key(self.table, row, number).as_slice())?
+                .is_some()
+        {
+            number += 1;
         }
         Ok(())
     }

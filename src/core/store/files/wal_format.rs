@@ -19,9 +19,11 @@ const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in either file
 /// changes, so that the store refuses directories of other versions.
-pub(super) const DIRECTORY_FORMAT: u8 = 15;
+pub(super) const DIRECTORY_FORMAT: u8 = 16;
 /// The format of version 0.2.0. A start converts such a directory.
 const OLDEST_FORMAT: u8 = 13;
+/// The formats of 0.2.0, of 0.3.0 and of this version. No release has used another.
+const READABLE_FORMATS: [u8; 3] = [OLDEST_FORMAT, 14, DIRECTORY_FORMAT];
 
 // The fields of the header of the file.
 const FORMAT: usize = MAGIC.len();
@@ -115,7 +117,7 @@ pub(super) fn parse_header(
     header: &[u8],
     directory: &Path,
 ) -> Result<Option<(Uuid, Marker)>, StoreError> {
-    if header.starts_with(MAGIC) && !(OLDEST_FORMAT..=DIRECTORY_FORMAT).contains(&header[FORMAT]) {
+    if header.starts_with(MAGIC) && !READABLE_FORMATS.contains(&header[FORMAT]) {
         return Err(StoreError::OtherVersion {
             directory: directory.to_owned(),
         });

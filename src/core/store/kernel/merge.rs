@@ -12,14 +12,11 @@ use super::{
     origin::CellOrigin,
     replace::{PreviousRows, difference},
 };
-use crate::{Rows, StoreError, StoredEntity, Table, layout};
+use crate::{Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, layout};
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =
     "only deletions are accepted until the disk of the node has space again";
-
-/// The search for one dot visits each chunk of an entity. For more dots, sorting all is faster.
-const MAX_AFFECTED_DOTS: usize = 64;
 
 impl WriteBatch<'_> {
     /// Advances the version vector to include `claimed`.
@@ -84,7 +81,14 @@ impl WriteBatch<'_> {
             return Ok(false);
         }
         let affected = affected_dots(&stored.entity, fence, cells.clone());
-        let old_rows = PreviousRows::with_affected(id, &stored, self.schema, affected);
+        let change = affected.is_some().then(|| FieldChange {
+            before: stored.clone(),
+            keys: cells.clone().map(|cell| cell.field.clone()).collect(),
+        });
+        let old_rows = PreviousRows {
+            change,
+            ..PreviousRows::with_affected(id, &stored, self.schema, affected)
+        };
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
         let old_value_bytes = entity.value_bytes();
@@ -109,8 +113,7 @@ impl WriteBatch<'_> {
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
-        let limit = self.origin.max_bytes();
-        if row_bytes > limit && has_grown {
+        if has_grown && let Some(limit) = self.origin.exceeded_limit(&entity, row_bytes) {
             return Err(StoreError::EntityTooLarge {
                 entity: Box::new(id.clone()),
                 bytes: row_bytes,
@@ -250,5 +253,5 @@ fn affected_dots<'c>(
         }
         dots.extend(cells_of(entity, field).chain([cell]).map(|cell| cell.dot));
     }
-    (dots.len() <= MAX_AFFECTED_DOTS).then(|| dots.into_iter().collect())
+    Some(dots.into_iter().collect())
 }

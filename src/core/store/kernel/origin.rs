@@ -1,5 +1,7 @@
 //! Where cells come from. It decides how large their entity may become.
 
+use grapevine_crdt::raw::Entity;
+
 /// The maximum size of an entity's row that a local write may create, in bytes. An entity is never
 /// split, and it must fit into a frame between peers together with the vector of its partition.
 pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
@@ -8,6 +10,10 @@ pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 /// edit an entity at the same time, each up to the limit for a write, and the edits still merge.
 /// The result fits into a frame between peers, so every merged entity can be sent.
 pub(crate) const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
+
+/// Each replica that counts adds a slot to a number. This many bytes of such slots do not count
+/// towards [`MAX_ENTITY_BYTES`]. The rest up to [`MAX_MERGED_BYTES`] is for concurrent edits.
+const MAX_FURTHER_SLOTS_BYTES: usize = 5 * MAX_ENTITY_BYTES;
 
 /// The origin of the cells, which determines the checks on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,11 +27,18 @@ pub(super) enum CellOrigin {
 }
 
 impl CellOrigin {
-    pub(super) const fn max_bytes(self) -> usize {
-        match self {
-            Self::Local => MAX_ENTITY_BYTES,
+    /// Returns the limit for the row of `entity`, if `row_bytes` is above it.
+    pub(super) fn exceeded_limit(self, entity: &Entity, row_bytes: usize) -> Option<usize> {
+        if row_bytes <= MAX_ENTITY_BYTES {
+            return None;
+        }
+        let limit = match self {
+            Self::Local => {
+                MAX_ENTITY_BYTES + entity.further_slots_bytes().min(MAX_FURTHER_SLOTS_BYTES)
+            }
             Self::Peer => MAX_MERGED_BYTES,
             Self::Wal => usize::MAX,
-        }
+        };
+        (row_bytes > limit).then_some(limit)
     }
 }

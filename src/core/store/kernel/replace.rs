@@ -1,7 +1,7 @@
 //! The only place where the row of an entity changes, together with its log rows, index rows,
 //! digest and counts.
 
-use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
@@ -12,8 +12,10 @@ use grapevine_model::{
 
 use super::WriteBatch;
 use crate::{
-    RowValue, Rows, StoreError, StoredEntity, Table, entity_row::hash_and_encode,
-    large_entity::LargeEntity, layout, read_entity,
+    RowValue, Rows, StoreError, StoredEntity, Table,
+    entity_row::hash_and_encode,
+    large_entity::{FieldChange, LargeEntity},
+    layout, read_entity,
 };
 
 /// The stored rows about an entity before it changes.
@@ -31,7 +33,9 @@ pub(super) struct PreviousRows {
     pub(super) found_by: BTreeSet<Bytes>,
     /// The generations under which the entity counts in the size of its group.
     pub(super) generations: Generations,
-    pub(super) large: Option<Arc<LargeEntity>>,
+    pub(super) copied_bytes: usize,
+    /// The only fields of a large entity that change, if they are known.
+    pub(super) change: Option<FieldChange>,
 }
 
 impl PreviousRows {
@@ -49,7 +53,8 @@ impl PreviousRows {
     ) -> Self {
         Self {
             hash: stored.hash,
-            large: stored.large.clone(),
+            copied_bytes: stored.copied_bytes,
+            change: None,
             dots: dots_among(&stored.entity, affected.as_deref()),
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
@@ -119,8 +124,12 @@ impl WriteBatch<'_> {
             self.put(Table::Search, row.to_vec(), index_value(true));
         }
         let (hash, row_bytes, row) = if entity.is_large() {
-            let large = LargeEntity::new(id, entity, old.large.as_deref())?;
-            (large.hash, large.row_bytes, RowValue::Large(large.into()))
+            let large = LargeEntity::new(id, entity, old.copied_bytes, old.change.as_ref())?;
+            (
+                large.stored.hash,
+                large.stored.row_bytes,
+                RowValue::Large(large.into()),
+            )
         } else {
             let (hash, row) = hash_and_encode(id, entity)?;
             (hash, row.len(), RowValue::Bytes(row))

@@ -7,20 +7,27 @@
 //!
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.
+//!
+//! Idempotency records come after all other entities. In the order of the dots, a counter would come
+//! after all its records, because it has only the dot of its last count.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::raw::{Dot, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, VersionVector};
 use grapevine_model::{
-    Collection, Cursor, DeltaPage, EntityCells, EntityId, Frontier, PartitionId, PartitionState,
+    Collection, Cursor, DeltaPage, EntityCells, EntityId, Frontier, ObsoleteRecords, PartitionId,
+    PartitionState,
 };
 
 use crate::{
-    Rows, StoreError, Table,
+    MAX_MERGED_BYTES, Rows, StoreError, Table,
     layout::{self, parse_log_key, parse_log_value},
     require_intact,
     rows::require,
 };
+
+/// Maximum number of obsolete records that one page leaves out. It bounds the time of a response.
+const MAX_OMITTED_RECORDS: usize = 250_000;
 
 /// The limits of one page. An entity is never split, so a page may exceed them by one entity.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +50,19 @@ pub fn read_delta(
     cursor: Option<Cursor>,
     budget: DeltaBudget,
 ) -> Result<DeltaPage, StoreError> {
-    UncoveredLog::new(partition, state, base).page(rows, cursor, budget)
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, None)
+}
+
+/// Like [`read_delta`], but leaves out the idempotency records that are `obsolete`.
+pub fn read_delta_without(
+    rows: &dyn Rows,
+    (partition, state): (PartitionId, &PartitionState),
+    base: &VersionVector,
+    cursor: Option<Cursor>,
+    budget: DeltaBudget,
+    obsolete: Option<&ObsoleteRecords>,
+) -> Result<DeltaPage, StoreError> {
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, obsolete)
 }
 
 /// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
@@ -63,6 +82,14 @@ pub fn visit_changed(
         }
         ControlFlow::Continue(())
     })
+}
+
+/// Returns true for a large entity that a delta meets again after the replica of `dot`.
+fn has_later_replica(entity: &Entity, dot: Dot, base: &VersionVector) -> bool {
+    entity.is_large()
+        && entity
+            .cells()
+            .any(|(_, cell)| cell.dot.replica > dot.replica && !base.covers(cell.dot))
 }
 
 /// The rows of the log of a partition whose dots a vector does not cover.
@@ -94,7 +121,8 @@ impl<'a> UncoveredLog<'a> {
         &self,
         rows: &dyn Rows,
         cursor: Option<Cursor>,
-        budget: DeltaBudget,
+        mut budget: DeltaBudget,
+        obsolete: Option<&ObsoleteRecords>,
     ) -> Result<DeltaPage, StoreError> {
         let partition = self.partition;
         let state = self.state;
@@ -110,30 +138,40 @@ impl<'a> UncoveredLog<'a> {
         let mut sent = BTreeSet::new();
         let mut sent_before = BTreeSet::new();
         let mut bytes = 0;
-        let mut position = cursor.map(|Cursor(dot)| dot);
-        while let Some((dot, id)) = self.next(rows, position)? {
-            let before = position.replace(dot);
-            if sent.contains(&id) || sent_before.contains(&(dot.replica, id.clone())) {
+        let mut omitted = 0;
+        let mut position = cursor;
+        while let Some((dot, id)) = self.next(rows, &mut position, &sent)? {
+            let before = position.replace(Cursor::at(&id, dot));
+            if sent_before.contains(&(dot.replica, id.clone())) {
                 continue;
             }
             if page.entities.len() >= budget.entities || bytes >= budget.bytes {
-                page.next = before.map(Cursor);
-                return Ok(page);
+                return Ok(end_full_page(page, before));
             }
             let key = layout::entity_key(partition, &id);
             let Some(row) = rows.get(Table::Entities, &key)? else {
                 continue;
             };
             if !page.entities.is_empty() && bytes + row.len() > budget.bytes {
-                page.next = before.map(Cursor);
-                return Ok(page);
+                return Ok(end_full_page(page, before));
             }
             let stored = layout::decode_entity(&row)?;
+            if omitted < MAX_OMITTED_RECORDS
+                && obsolete.is_some_and(|obsolete| obsolete.contains(&id, &stored.entity))
+            {
+                omitted += 1;
+                continue;
+            }
             let dots = stored.entity.cells().map(|(_, cell)| cell.dot);
             let mut dots = dots.filter(|dot| !base.covers(*dot));
             if dots.any(|other| other.replica == dot.replica && other.seq < dot.seq) {
                 sent_before.insert((dot.replica, id));
                 continue;
+            }
+            // Each page that reaches another replica of this entity sends it again. So a long one
+            // makes room for as many other bytes, or a map of 500 starts could go out 500 times.
+            if page.entities.is_empty() && has_later_replica(&stored.entity, dot, base) {
+                budget.bytes = budget.bytes.max(MAX_MERGED_BYTES.min(2 * row.len()));
             }
             bytes += row.len();
             page.entities
@@ -144,7 +182,7 @@ impl<'a> UncoveredLog<'a> {
             Ok(()) => page.frontier = Some(Frontier::clone(&state.frontier)),
             // The peer gets all intact cells, but never the last page. So its vector does not
             // advance over writes that it lacks.
-            Err(_) if !page.entities.is_empty() => page.next = position.map(Cursor),
+            Err(_) if !page.entities.is_empty() => page.next = position,
             Err(damaged) => return Err(damaged),
         }
         Ok(page)
@@ -161,17 +199,34 @@ impl<'a> UncoveredLog<'a> {
         require_intact(rows, |id| lost.contains(id) && filter(id))
     }
 
-    /// Returns the first row after `position`.
+    /// Returns the first row after `position`, in the order of a delta. It moves `position` past
+    /// the rows of `sent` entities in one scan, because an old map has very many.
     fn next(
         &self,
         rows: &dyn Rows,
-        position: Option<Dot>,
+        position: &mut Option<Cursor>,
+        sent: &BTreeSet<EntityId>,
     ) -> Result<Option<(Dot, EntityId)>, StoreError> {
+        let (after, reads_records) = match *position {
+            None => (None, false),
+            Some(Cursor::Data(dot)) => (Some(dot), false),
+            Some(Cursor::Records(dot)) => (dot, true),
+        };
         let mut first = None;
-        self.scan(rows, position, &mut |dot, id| {
+        self.scan(rows, after, &mut |dot, id| {
+            if is_record(&id) != reads_records {
+                return ControlFlow::Continue(());
+            }
+            if sent.contains(&id) {
+                *position = Some(Cursor::at(&id, dot));
+                return ControlFlow::Continue(());
+            }
             first = Some((dot, id));
             ControlFlow::Break(())
         })?;
+        if first.is_none() && !reads_records {
+            return self.next(rows, &mut Some(Cursor::Records(None)), sent);
+        }
         Ok(first)
     }
 
@@ -206,4 +261,20 @@ impl<'a> UncoveredLog<'a> {
         }
         Some(Dot::new(replica, self.base.get(replica)))
     }
+}
+
+fn is_record(id: &EntityId) -> bool {
+    id.collection() == Collection::IdempotencyKeys
+}
+
+/// Ends a page that is full at `position`. If it has both data and records, the records move to the
+/// next page, because the receiver applies only whole pages.
+fn end_full_page(mut page: DeltaPage, position: Option<Cursor>) -> DeltaPage {
+    page.next = position;
+    let data = page.entities.partition_point(|cells| !is_record(&cells.id));
+    if (1..page.entities.len()).contains(&data) {
+        page.entities.truncate(data);
+        page.next = Some(Cursor::Records(None));
+    }
+    page
 }

@@ -1,5 +1,7 @@
 //! Entities with many writes, and entities that grew by merging.
 
+use std::collections::BTreeSet;
+
 use grapevine_crdt::raw::{
     Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector,
 };
@@ -12,7 +14,8 @@ use tempfile::tempdir;
 
 use super::fixture::{TestResult, apply_group, check_state, open, options};
 use crate::{
-    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, large_entity::LargeEntity,
+    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError,
+    large_entity::{FieldChange, LargeEntity},
     layout, read_delta,
 };
 
@@ -62,6 +65,46 @@ fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
 }
 
 #[test]
+fn a_delta_has_a_long_map_once_although_its_replicas_wrote_other_entities() -> TestResult {
+    let map = EntityId::new(Collection::Maps, "a")?;
+    let other = EntityId::new(Collection::Kv, "a")?;
+    let mut rows = MemoryRows::default();
+    let mut state = State::default();
+    for start in 1..=3 {
+        for (id, fields) in [(&map, LARGE_ENTITY_FIELDS), (&other, 1)] {
+            let set = |edit: Edit<'_>| {
+                let map = LwwMap::new(edit.entity);
+                let names = (0..fields).map(|field| format!("{start} {field}"));
+                Ok::<_, String>(
+                    names
+                        .flat_map(|name| map.set(&name, b"", edit.dot, edit.time))
+                        .collect(),
+                )
+            };
+            apply_group(&mut rows, &mut state, |batch| {
+                batch.write(id, ReplicaId::from_bytes([start; 16]), 1, set)
+            })?;
+        }
+    }
+    let partition = map.partition();
+    let base = VersionVector::default();
+    let budget = DeltaBudget {
+        entities: 10,
+        bytes: 1_000,
+    };
+    let page = read_delta(
+        &rows,
+        partition,
+        state.partition(partition),
+        &base,
+        None,
+        budget,
+    )?;
+    assert_eq!((page.entities.len(), page.next), (2, None));
+    Ok(())
+}
+
+#[test]
 fn the_largest_entity_that_a_merge_stores_can_be_read() {
     let mut entity = Entity::default();
     let value = vec![0; MAX_MERGED_BYTES];
@@ -70,6 +113,39 @@ fn the_largest_entity_that_a_merge_stores_can_be_read() {
     entity.merge_under(None, cells);
     let row = layout::encode_entity(0, &entity).expect("the entity can be encoded");
     assert!(layout::decode_entity(&row).is_ok_and(|read| read.entity == entity));
+}
+
+fn shares_fields(one: &Entity, other: &Entity) -> bool {
+    one.fields()
+        .zip(other.fields())
+        .all(|((_, one), (_, other))| std::ptr::eq(one, other))
+}
+
+#[test]
+fn the_slots_of_many_starts_do_not_fill_a_map_but_new_fields_do() -> TestResult {
+    let id = EntityId::new(Collection::Maps, "a")?;
+    let mut rows = MemoryRows::default();
+    let mut state = State::default();
+    // Long names make a few slots as large as thousands.
+    let mut count = |start: u8, name: &str| {
+        let name = name.repeat(6 * 1024 * 1024);
+        let add = |edit: Edit<'_>| {
+            MapEdit::new(edit.entity, edit.dot, edit.time, 0)
+                .add(&name, 1)
+                .map(|(cells, _)| cells)
+        };
+        apply_group(&mut rows, &mut state, |batch| {
+            Ok(batch.write(&id, ReplicaId::from_bytes([start; 16]), 1, add))
+        })
+    };
+    for start in 1..=2 {
+        assert!(matches!(count(start, "a"), Ok(Ok(Some(_)))));
+    }
+    assert!(matches!(
+        count(2, "b"),
+        Err(StoreError::EntityTooLarge { .. })
+    ));
+    Ok(())
 }
 
 /// Sets the fields with these numbers, or deletes them.
@@ -101,7 +177,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
     assert!(
         before
             .entity(&id)?
-            .is_some_and(|again| again.chunks()[0].ptr_eq(&old.chunks()[0]))
+            .is_some_and(|again| shares_fields(&again, &old))
     );
     let encoded = layout::encode_entity(0, &old)?;
     // The log keeps the dot of a write until its last field is replaced.
@@ -160,7 +236,7 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
     let first = snapshot.entity(&id)?.ok_or("no counter")?;
     let second = snapshot.entity(&id)?.ok_or("no counter")?;
     assert_eq!(PnCounter::new(&first, 0).value(), 5_010);
-    assert!(first.chunks()[0].ptr_eq(&second.chunks()[0]));
+    assert!(shares_fields(&first, &second));
     Ok(())
 }
 
@@ -177,6 +253,7 @@ proptest! {
         for (seq, (first, count, kind)) in (1..).zip(steps) {
             let dot = Dot::new(REPLICA, Seq::new(seq));
             let time = Timestamp::from_unix_ms(seq);
+            let mut keys = BTreeSet::new();
             for name in (first..first + count).map(|number| number.to_string()) {
                 let map = LwwMap::new(&entity);
                 let cells = match kind {
@@ -185,13 +262,15 @@ proptest! {
                     1 => map.set(&first.to_string(), &vec![1; 500 * count as usize], dot, time),
                     _ => map.set(&name, &kind.to_be_bytes().repeat(30), dot, time),
                 };
+                keys.extend(cells.iter().map(|cell| cell.field.clone()));
                 entity.merge_under(None, cells);
             }
-            let large = LargeEntity::new(&id, &entity, earlier.as_ref())?;
-            prop_assert_eq!(large.hash, layout::entity_hash(&id, &entity)?);
-            prop_assert!(large.to_row() == layout::encode_entity(large.hash, &entity)?);
+            let change = earlier.map(|before| FieldChange { before, keys });
+            let large = LargeEntity::new(&id, &entity, 0, change.as_ref())?;
+            prop_assert_eq!(large.stored.hash, layout::entity_hash(&id, &entity)?);
+            prop_assert_eq!(large.stored.row_bytes, large.to_row().len());
             prop_assert!(layout::decode_entity(&large.to_row())?.entity == entity);
-            earlier = Some(large);
+            earlier = Some(large.stored);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The writer thread, and what waits for it.
 
 pub(crate) mod batch;
+pub(crate) mod handover;
 pub(crate) mod prefetch;
 pub(crate) mod publication;
 pub(crate) mod queued_write;

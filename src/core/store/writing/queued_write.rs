@@ -23,6 +23,9 @@ pub(crate) struct Incarnation {
     ends: bool,
     /// The time when the previous incarnation was given up because of a peer's claim.
     given_up_at: Option<Instant>,
+    /// The last incarnation that has released a partition. Only the running sync engine knows which
+    /// one (invariant 18), so that incarnation ends with the process.
+    last_releaser: Option<ReplicaId>,
 }
 
 /// The shortest time between two incarnations that end because of a peer's claim.
@@ -52,7 +55,22 @@ impl Incarnation {
     /// id: a node that does not write, or may not write because of its clock, must still identify
     /// itself.
     pub(crate) const fn end_at_next_write(&mut self) {
-        self.ends = self.replica.is_some();
+        self.ends = true;
+    }
+
+    /// Continues under `replica`. Returns false if the store has written or its clock has jumped.
+    pub(super) const fn resume(&mut self, replica: ReplicaId) -> bool {
+        let is_unused = self.replica.is_none() && !self.ends;
+        if is_unused {
+            self.replica = Some(replica);
+        }
+        is_unused
+    }
+
+    /// Returns the replica id if the next process may continue under it.
+    pub(super) fn resumable(&self) -> Option<ReplicaId> {
+        self.replica
+            .filter(|_| !self.ends && self.last_releaser != self.replica)
     }
 
     /// Ends this incarnation because a peer claims writes that it did not make. Returns false, and
@@ -257,6 +275,9 @@ impl QueuedWrite for PeerOperation {
                 self.decided = Err(StoreError::Overclaim);
                 return;
             }
+        }
+        if matches!(op.claim, Claim::Transition(Transition::Release(_))) {
+            incarnation.last_releaser = incarnation.replica;
         }
         let had_layout = write_batch.state().layout().is_some();
         self.decided = preserve_unbound_values(&op, write_batch, incarnation, now)

@@ -9,16 +9,18 @@
 
 use std::{
     iter,
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use grapevine_crdt::raw::Dot;
 use grapevine_model::{Claim, CommitRecord, EntityId, PartitionId};
+use grapevine_util::mutex::lock;
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
+    handover::{StoreFingerprint, SuspendedIncarnation},
     publication::Publication,
     queued_write::{Incarnation, QueuedWrite},
 };
@@ -61,6 +63,8 @@ pub(crate) struct Writer {
     pub(crate) has_space: bool,
     /// The time when the files were last reopened.
     pub(crate) reopened_at: Option<Instant>,
+    /// Gets the incarnation when the store closes, if it can continue.
+    pub(crate) suspended: Arc<Mutex<Option<SuspendedIncarnation>>>,
     /// Becomes `true` once the files are closed.
     pub(crate) closed: watch::Sender<bool>,
 }
@@ -262,10 +266,17 @@ impl Writer {
     }
 
     /// Writes the memtable to `data.redb` and closes the files.
-    pub(super) fn end(self) {
+    pub(super) fn end(mut self) {
+        self.read_clock();
         if let Storage::Open(OpenStorage { wal, flusher }) = self.storage {
+            let fingerprint = StoreFingerprint::new(self.store_id, &self.publication);
             drop(flusher.end(true));
             drop(wal);
+            let replica = self.incarnation.resumable();
+            *lock(&self.suspended) = replica.map(|replica| SuspendedIncarnation {
+                replica,
+                fingerprint,
+            });
         }
         tracing::debug!("the store is closed");
         self.closed.send_replace(true);

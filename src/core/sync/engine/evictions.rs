@@ -8,8 +8,8 @@
 //! member that is not evicted. When all partitions are done, it reports that
 //! ([`EngineCommand::Returned`]), and its evictions are cleared in the member list.
 //!
-//! Evictions name stores, not incarnations, because an evicted member comes back with another
-//! incarnation.
+//! Evictions name stores, not incarnations, because an evicted member can come back with
+//! another incarnation.
 //!
 //! Only the member list stores evictions. After a crash during the return, the return begins again.
 //!
@@ -40,6 +40,13 @@ impl Engine {
             self.evictions.done.clear();
         }
         self.evictions.entered = view.replica().is_some_and(|us| list.members.contains(&us));
+        // Pushes were ignored during an eviction, and the next report on a metered link is far away.
+        let evicted = &self.evictions.evicted;
+        let has_returned =
+            |store| evicted.contains_key(&store) && !list.evicted.contains_key(&store);
+        for peer in self.peers.iter_up().filter(|peer| peer.is_metered) {
+            peer.recheck |= has_returned(us) || has_returned(peer.store);
+        }
         self.evictions.evicted = Arc::clone(&list.evicted);
     }
 

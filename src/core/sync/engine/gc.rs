@@ -131,7 +131,7 @@ impl Engine {
 
     /// Returns true if this node has met a member since its start. New nodes that know only each
     /// other do not count.
-    fn has_met_member(&self, view: &dyn View) -> bool {
+    pub(super) fn has_met_member(&self, view: &dyn View) -> bool {
         let member_list = view.partition(MEMBER_LIST);
         self.gc.met && ClusterMark::read(&member_list.vector) != ClusterMark::New
     }

@@ -40,6 +40,7 @@ mod gc;
 mod hello;
 mod known_vector;
 mod leaves;
+mod obsolete_records;
 mod own_report;
 mod peer;
 mod probes;

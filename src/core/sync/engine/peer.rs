@@ -59,6 +59,8 @@ pub(super) struct Peer {
     pub(super) is_metered: bool,
     /// True if it is a leaf, and this node is its hub.
     pub(super) is_leaf: bool,
+    /// Its wall clock when this connection began (milliseconds since 1970).
+    pub(super) hello_unix_ms: u64,
     /// The last root digest that it sent.
     pub(super) root: Option<Root>,
     /// The time of its last message, or at which it went down.
@@ -261,6 +263,7 @@ impl Peers {
         *peer = Peer {
             up: true,
             store: info.store,
+            hello_unix_ms: info.unix_ms,
             is_metered: info.metered || we_are_leaf,
             is_leaf: info.metered && !we_are_leaf,
             last_heard_ms: now.monotonic_ms,

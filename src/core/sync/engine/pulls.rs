@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{DeltaPage, Frontier, PartitionId};
+use grapevine_model::{Cursor, DeltaPage, Frontier, PartitionId};
 
 use super::{
     View,
@@ -215,8 +215,25 @@ impl Engine {
         if let Some(op) = op {
             self.apply(step, Purpose::Page(id), op, announced);
         }
+        self.postpone_records(id);
         self.advance_pull(step, id);
         Ok(())
+    }
+
+    /// Interrupts a pull of a leaf that has reached the idempotency records, if other partitions
+    /// wait. Their counters must not wait behind these records.
+    fn postpone_records(&mut self, id: u64) {
+        if self.config.metered
+            && let Some(pull) = self.pulls.in_flight.get(&id)
+            && pull.cursor() == Some(Cursor::Records(None))
+            && let Some(peer) = self.peers.up(pull.peer)
+            && !peer.pending.is_empty()
+        {
+            peer.pulls.remove(&pull.partition);
+            peer.parked.take(pull.partition);
+            peer.schedule_pull(pull.partition, PullReason::Ahead);
+            self.pulls.interrupt(|pull| pull.id == id);
+        }
     }
 
     /// Records that a peer has answered a request for a page that was sent at `requested_ms`.

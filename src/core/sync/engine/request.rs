@@ -2,7 +2,7 @@
 //! the response needs, so this node keeps no state for it.
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Cursor, EntityId, HashedVector, PartitionId};
+use grapevine_model::{Cursor, EntityId, HashedVector, ObsoleteRecords, PartitionId};
 
 use crate::{EncodingHints, PageId};
 
@@ -40,6 +40,8 @@ pub struct PullRequest {
     pub base: VersionVector,
     /// The position in the log after which the page starts.
     pub cursor: Option<Cursor>,
+    /// The idempotency records that need not be sent either.
+    pub obsolete: Option<ObsoleteRecords>,
     /// How to encode the vectors of the response.
     pub vector_encoding: VectorEncoding,
 }

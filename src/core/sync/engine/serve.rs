@@ -61,6 +61,7 @@ impl Engine {
             id,
             base: base.into_vector(),
             cursor: reported.cursor,
+            obsolete: self.obsolete_records(step, peer_partition, vector.vector()),
             vector_encoding,
         };
         let fresh = reported.fresh && vector.vector().is_empty();

@@ -316,7 +316,7 @@ fn delta(
 }
 
 fn cursor(replica: ReplicaId, seq: u64) -> Cursor {
-    Cursor(Dot::new(replica, Seq::new(seq)))
+    Cursor::Data(Dot::new(replica, Seq::new(seq)))
 }
 
 fn apply(ticket: u64, entities: Vec<EntityCells>, claim: Claim) -> EngineCommand {

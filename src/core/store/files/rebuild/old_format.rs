@@ -1,6 +1,8 @@
 //! Reads the `data.redb` of versions 0.2.0 and 0.3.0. It has no checksums, and a table for each
 //! kind of state.
 
+use grapevine_model::{EntityId, short_hash};
+use grapevine_util::codec;
 use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError, TableDefinition,
     TableHandle,
@@ -8,11 +10,13 @@ use redb::{
 
 use crate::{
     StoreError, Table,
+    entity_row::is_compared,
     files::{
         checked_table::{Definition, ReadOnlyTable},
         long_values::piece_key,
         state_table::{RowKind, StateRows},
     },
+    layout,
 };
 
 const META: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("meta_v1");
@@ -59,4 +63,26 @@ pub(super) fn read_long_value(
         number += 1;
     }
     Ok(value)
+}
+
+/// Returns true if the row of an entity can be read, and its cells match its hash. These versions
+/// hashed all cells together.
+pub(super) fn matches_hash(key: &[u8], row: &[u8]) -> bool {
+    let (Ok(id), Ok(stored)) = (layout::parse_entity_key(key), layout::decode_entity(row)) else {
+        return false;
+    };
+    let hash = codec::encode(&(&id, stored.entity.fence())).and_then(|mut input| {
+        let head_bytes = input.len();
+        for cell in stored.entity.digested().filter(|_| is_compared(&id)) {
+            codec::encode_into(&cell, &mut input)?;
+        }
+        Ok(if input.len() > head_bytes {
+            short_hash(&input)
+        } else {
+            0
+        })
+    });
+    let is_in_its_partition =
+        EntityId::new(id.collection(), id.key()).is_ok_and(|named| named == id);
+    is_in_its_partition && hash.is_ok_and(|hash| hash == stored.hash)
 }

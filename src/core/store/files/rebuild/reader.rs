@@ -70,7 +70,7 @@ impl SourceTable {
                 checked_row(self.table, key, Cow::Owned(stored))?.into_owned(),
             ));
         }
-        if self.table == Table::Entities && !layout::matches_hash(key, &stored) {
+        if self.table == Table::Entities && !old_format::matches_hash(key, &stored) {
             return Err(corrupted(self.table.name(), "a wrong hash"));
         }
         Ok(Some(stored))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{PARTITIONS, PartitionId};
+use grapevine_model::{Cursor, PARTITIONS, PartitionId};
 use uuid::Uuid;
 
 use crate::{
@@ -104,12 +104,16 @@ impl Pulls {
             .filter(|partition| !is_pulled[partition.index()]);
         free.copied().min_by_key(|partition| {
             // An interrupted pull goes first: the peer may not have to send all of its page again.
-            let is_new = !self.interrupted.contains_key(partition);
+            let interrupted = self.interrupted.get(partition);
+            let is_new = interrupted.is_none();
+            // But idempotency records come after the data of all partitions.
+            let reads_records =
+                matches!(interrupted.and_then(Pull::cursor), Some(Cursor::Records(_)));
             let rank = partition
                 .get()
                 .wrapping_mul(factor | 1)
                 .wrapping_add(offset);
-            (is_new, rank)
+            (reads_records, is_new, rank)
         })
     }
 }

@@ -155,6 +155,7 @@ fn a_pull_that_covers_more_than_ours_is_answered_with_a_page_and_a_pull() {
         id: PageId::new(0, 0, partition()),
         base: vector(&[(ANN, 3)]),
         cursor: None,
+        obsolete: None,
         vector_encoding: vector_encoding(&[(ANN, 3)]),
     };
     assert_eq!(

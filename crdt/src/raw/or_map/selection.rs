@@ -1,0 +1,65 @@
+//! Selects the fields for a view of a large map. It takes the sum of a chunk instead of its slots,
+//! where that gives the same results.
+
+use super::{
+    keys::{KeyRange, key_length},
+    lifetimes::Lifetimes,
+    summary::{Chunk, SlotSum},
+};
+use crate::raw::{Field, FieldKey};
+
+/// The input of a view.
+pub(super) struct Selection<'a> {
+    /// `None` if sums are not allowed, because an offline edit cancels single slots.
+    lifetimes: Option<Lifetimes>,
+    pub(super) fields: Vec<(&'a FieldKey, &'a Field)>,
+    pub(super) sums: Vec<(&'a Chunk, &'a SlotSum)>,
+}
+
+impl<'a> Selection<'a> {
+    pub(super) const fn new(lifetimes: Option<Lifetimes>) -> Self {
+        Self {
+            lifetimes,
+            fields: Vec::new(),
+            sums: Vec::new(),
+        }
+    }
+
+    /// Adds all of `chunk`, except the subtrees for which `skip` returns true.
+    pub(super) fn add(&mut self, chunk: &'a Chunk, skip: &mut impl FnMut(&'a Chunk) -> bool) {
+        if skip(chunk) || self.add_sum(chunk) {
+            return;
+        }
+        self.fields
+            .extend(chunk.entries().iter().map(|(key, field)| (key, field)));
+        for child in chunk.children() {
+            self.add(child, skip);
+        }
+    }
+
+    /// Adds the fields of `chunk` that are in `range`.
+    pub(super) fn add_range(&mut self, chunk: &'a Chunk, range: &KeyRange) {
+        let has_only_longer_names = chunk.summary().min_key_length > key_length(&range.first);
+        if has_only_longer_names || (range.contains(&chunk.first().0) && self.add_sum(chunk)) {
+            return;
+        }
+        let fields = chunk.entries().iter().map(|(key, field)| (key, field));
+        self.fields
+            .extend(fields.filter(|(key, _)| range.contains(key)));
+        let indexes = chunk.child_index(&range.first)..=chunk.child_index(&range.last);
+        for child in chunk.children().get(indexes).unwrap_or_default() {
+            self.add_range(child, range);
+        }
+    }
+
+    /// Returns false if no sum can stand for `chunk`.
+    fn add_sum(&mut self, chunk: &'a Chunk) -> bool {
+        if let (Some(sum), Some(lifetimes)) = (&chunk.summary().slots, &self.lifetimes)
+            && sum.expires_together(lifetimes)
+        {
+            self.sums.push((chunk, sum));
+            return true;
+        }
+        false
+    }
+}

@@ -1,0 +1,156 @@
+//! Keeps the permits of stopped nodes in memory, and gives each of them out at most once.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use grapevine_cluster::{MemberList, transport::Link};
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_store::ClockWatch;
+use grapevine_sync::MAX_REPORTED;
+use grapevine_util::{clock::WallClock, mutex::lock};
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+
+use super::messages::{IdPermit, Request, receive, send};
+use crate::context::read_member_list;
+
+/// Maximum number of permits: one for each member. A further node takes a new id.
+const MAX_PERMITS: usize = MAX_REPORTED;
+
+/// Maximum duration of one connection.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The clock is read at least this often, so that a slow drift does not look like a jump.
+const CLOCK_CHECK_PERIOD: Duration = Duration::from_secs(30);
+
+struct Entry {
+    permit: IdPermit,
+    /// A hub gets back the permits that it has passed on, because a leaf may reach no other hub.
+    depositor: Option<ReplicaId>,
+}
+
+/// The permits that this process has and does not use.
+pub(super) struct IdKeeper {
+    entries: Mutex<BTreeMap<ReplicaId, Entry>>,
+    clock: Arc<dyn WallClock>,
+    clock_watch: Mutex<ClockWatch>,
+    started: Instant,
+}
+
+impl IdKeeper {
+    pub(super) fn new(clock: Arc<dyn WallClock>) -> Self {
+        let mut clock_watch = ClockWatch::default();
+        clock_watch.sample(clock.unix_ms(), 0);
+        Self {
+            entries: Mutex::default(),
+            clock,
+            clock_watch: Mutex::new(clock_watch),
+            started: Instant::now(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries().is_empty()
+    }
+
+    pub(super) fn insert(&self, depositor: Option<ReplicaId>, permits: Vec<IdPermit>) {
+        // This does not check the clock, so the next check also drops permits that were on their way.
+        let mut entries = lock(&self.entries);
+        let free = MAX_PERMITS.saturating_sub(entries.len());
+        for permit in permits.into_iter().take(free) {
+            entries.insert(permit.replica, Entry { permit, depositor });
+        }
+    }
+
+    pub(super) fn take_all(&self) -> Vec<IdPermit> {
+        let entries = std::mem::take(&mut *self.entries());
+        entries.into_values().map(|entry| entry.permit).collect()
+    }
+
+    /// Removes the permit of `replica`, and those that came with it. Removes nothing if the
+    /// fingerprint differs, as that of an old backup does.
+    fn take(&self, replica: ReplicaId, fingerprint: u128) -> Vec<IdPermit> {
+        let mut entries = self.entries();
+        let entry = entries.get(&replica);
+        if entry.is_none_or(|entry| entry.permit.fingerprint != fingerprint) {
+            return Vec::new();
+        }
+        let (claimed, others): (BTreeMap<_, _>, _) = std::mem::take(&mut *entries)
+            .into_iter()
+            .partition(|(id, entry)| *id == replica || entry.depositor == Some(replica));
+        *entries = others;
+        claimed.into_values().map(|entry| entry.permit).collect()
+    }
+
+    /// Serves the connections of other nodes.
+    pub(super) async fn serve(
+        self: Arc<Self>,
+        mut links: mpsc::Receiver<Link>,
+        member_list: MemberList,
+    ) {
+        let mut connections = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                link = links.recv() => match link {
+                    Some(link) => connections.push(self.serve_link(link, &member_list)),
+                    None => return,
+                },
+                Some(()) = connections.next() => {}
+                () = sleep(CLOCK_CHECK_PERIOD) => drop(self.entries()),
+            }
+        }
+    }
+
+    /// Serves only one request, so a repeated frame cannot bring a permit back.
+    async fn serve_link(&self, mut link: Link, member_list: &MemberList) {
+        // An earlier jump of the clock must not cost the permits of this connection.
+        drop(self.entries());
+        let exchange = async {
+            let request = receive(&mut link).await?;
+            let permits = self.respond(request, member_list).await;
+            send(&link, &permits)?;
+            // The caller closes the connection when it has the response.
+            link.receiver.receive().await.ok()
+        };
+        let _too_slow = timeout(CONNECTION_TIMEOUT, exchange).await;
+        link.sender.abort();
+    }
+
+    async fn respond(&self, request: Request, member_list: &MemberList) -> Vec<IdPermit> {
+        match request {
+            Request::Deposit { depositor, permits } => {
+                self.insert(depositor, permits);
+                Vec::new()
+            }
+            Request::Claim {
+                replica,
+                fingerprint,
+            } => {
+                // An id that has left the list was evicted, or its node has taken a new one.
+                if let Ok(list) = read_member_list(member_list).await {
+                    self.entries().retain(|id, _| list.members.contains_key(id));
+                }
+                self.take(replica, fingerprint)
+            }
+        }
+    }
+
+    /// Returns the entries. After a jump of the clock there are none: this process may be the restored
+    /// snapshot of a machine, and its permits may be in use.
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Entry>> {
+        let mut entries = lock(&self.entries);
+        let mut clock_watch = lock(&self.clock_watch);
+        let monotonic_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        clock_watch.sample(self.clock.unix_ms(), monotonic_ms);
+        if clock_watch.take_leap() {
+            entries.clear();
+        }
+        entries
+    }
+}
