@@ -211,7 +211,7 @@ impl Model for Handover {
                 running(&mut machines[machine], Process::Other)?.disk = state.backup;
             }
             Action::Claim { machine, hub, disk } => {
-                self.claim(&mut machines[machine], &mut hubs[hub], disk)
+                self.claim(&mut machines[machine], &mut hubs[hub], disk);
             }
             Action::ReceiveResponse(machine) => {
                 // The response stays in the network, so it can arrive again.

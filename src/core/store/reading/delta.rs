@@ -15,8 +15,8 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, VersionVector};
 use grapevine_model::{
-    Collection, Cursor, DeltaPage, EntityCells, EntityId, Frontier, ObsoleteRecords, PartitionId,
-    PartitionState,
+    Collection, Cursor, Deletions, DeltaPage, EntityCells, EntityId, Frontier, ObsoleteRecords,
+    PartitionId, PartitionState,
 };
 
 use crate::{
@@ -263,8 +263,9 @@ impl<'a> UncoveredLog<'a> {
     }
 }
 
+/// Only idempotency records are deleted by each node on its own.
 fn is_record(id: &EntityId) -> bool {
-    id.collection() == Collection::IdempotencyKeys
+    id.collection().rules().deletions == Deletions::Local
 }
 
 /// Ends a page that is full at `position`. If it has both data and records, the records move to the
