@@ -88,7 +88,11 @@ fn server() -> &'static Server {
         let service = Service::new(store, Arc::new(SingleNodeCluster), options);
         let mut state = HttpState::new(Arc::new(service), limits);
         state.spool = directory.path().into();
-        let contacts = Contacts::new(Arc::clone(&state.service), SortLocale::default());
+        let contacts = Contacts::new(
+            Arc::clone(&state.service),
+            SortLocale::default(),
+            directory.path(),
+        );
         let cards = CardDav::new(Arc::clone(&state.service), true);
         let routes = vec![
             grapevine_contacts::http::routes(Arc::new(contacts)),

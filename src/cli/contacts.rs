@@ -1,28 +1,33 @@
 //! `grapevine contacts`: the address book.
 
+mod conflicts;
 pub(crate) mod export;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod import;
+mod import_preview;
+mod import_undo;
 pub(crate) mod lookup;
 pub(crate) mod photo;
 mod text;
 pub(crate) mod trash;
 
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Conflict, Contact, Duplicates};
+use grapevine_client::{Client, Contact, Duplicates};
 use grapevine_contacts::SortLocale;
+use serde_json::json;
 
 use self::{
+    conflicts::Settle,
     export::Export,
     fields::{Add, Edit},
     import::Import,
     lookup::{any_id_of, exact_id_of, id_of},
     photo::PhotoOf,
-    text::{described, field_name, writer},
+    text::described,
     trash::{Restore, Trash},
 };
-use super::terminal::{Column, ListLimit, Output, or_dash};
+use super::terminal::{Column, ListLimit, Output, or_dash, printable};
 
 /// Manage the address book
 #[derive(Debug, Subcommand)]
@@ -70,6 +75,14 @@ pub(super) enum Action {
         /// Contact to merge into it and delete
         other: String,
     },
+    /// Rename a group, with all its members
+    #[command(after_help = "Example:\n  grapevine contacts rename-group Crew \"Deck crew\"")]
+    RenameGroup {
+        /// Current name
+        from: String,
+        /// New name
+        to: String,
+    },
     /// Show a contact
     #[command(
         after_help = "Examples:\n  grapevine contacts show ada\n  grapevine contacts show \"Ada Byron\""
@@ -100,9 +113,25 @@ pub(super) enum Action {
     /// Import contacts from a vCard or CSV file; importing the same file again changes nothing
     ///
     /// Exit code 1 means that some cards or values were rejected.
-    #[command(after_help = "Examples:\n  grapevine contacts import friends.vcf\n  \
-            grapevine contacts import kontakte.csv --map \"Nom=name;Tel=phone:home\"")]
+    #[command(
+        after_help = "Examples:\n  grapevine contacts import friends.vcf --dry-run\n  \
+            grapevine contacts import kontakte.csv --map \"Nom=name;Tel=phone:home\""
+    )]
     Import(Import),
+    /// List the imports that one node can undo, newest first
+    #[command(after_help = "Example:\n  grapevine contacts imports")]
+    Imports(ListLimit),
+    /// Undo an import: new contacts go to the trash, and changed ones get their old values
+    ///
+    /// Use the node that imported the file. Later edits stay and are listed. Exit code 1 means that
+    /// some contacts could not be reverted.
+    #[command(
+        after_help = "Example:\n  grapevine contacts undo-import 01972b5c-7a00-7000-8000-000000000000"
+    )]
+    UndoImport {
+        /// Id of the import, from `contacts imports`
+        id: String,
+    },
     /// Export the address book to a file or to standard output, with all properties of imported
     /// vCards
     #[command(
@@ -134,10 +163,10 @@ pub(super) enum Action {
         limit: ListLimit,
     },
     /// Resolve a conflict: use the value that lost
-    #[command(after_help = "Example:\n  grapevine contacts choose ada 5f0c")]
+    #[command(after_help = "Example:\n  grapevine contacts choose \"Ada Byron\" title")]
     Choose(Settle),
     /// Resolve a conflict: keep the current value
-    #[command(after_help = "Example:\n  grapevine contacts dismiss ada 5f0c")]
+    #[command(after_help = "Example:\n  grapevine contacts dismiss \"Ada Byron\" title")]
     Dismiss(Settle),
 }
 
@@ -145,14 +174,6 @@ pub(super) enum Action {
 pub(crate) struct Id {
     /// Id of the contact, or its name if the name is unique
     id: String,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Settle {
-    /// Id of the contact, or its name if the name is unique
-    id: String,
-    /// Id of the conflict, from `contacts conflicts`
-    conflict: String,
 }
 
 impl Action {
@@ -204,6 +225,12 @@ impl Action {
             Self::Delete { ids } => remove(client, output, &ids).await?,
             Self::Photo(photo) => photo.run(client, output).await?,
             Self::Import(import) => import.run(client, output).await?,
+            Self::Imports(limit) => {
+                limit
+                    .print(output, contacts.imports(), import_undo::COLUMNS)
+                    .await?;
+            }
+            Self::UndoImport { id } => import_undo::undo(client, output, &id).await?,
             Self::Export(export) => export.run(client).await?,
             Self::History { id, limit } => {
                 let changes = contacts.history(&any_id_of(client, &id).await?);
@@ -212,20 +239,24 @@ impl Action {
             Self::Undo(Id { id }) => history::undo(client, output, &id).await?,
             Self::Trash(trash) => trash.run(client, output).await?,
             Self::Restore(restore) => restore.run(client, output).await?,
-            Self::Conflicts { id, limit } => {
-                let list = match &id {
-                    Some(id) => contacts.conflicts_of(&id_of(client, id).await?),
-                    None => contacts.conflicts(),
-                };
-                limit.print(output, list, CONFLICT_COLUMNS).await?;
+            Self::RenameGroup { from, to } => {
+                contacts.rename_group(&from, &to).await?;
+                output.emit(&json!({ "group": to }), |_| printable(&to))?;
             }
+            Self::Conflicts { id, limit } => conflicts::list(client, output, id, limit).await?,
             Self::Choose(settle) => {
-                let id = id_of(client, &settle.id).await?;
-                output.emit(&contacts.choose(&id, &settle.conflict).await?, described)?;
+                let conflict = settle.find(client).await?;
+                output.emit(
+                    &contacts.choose(&conflict.key, &conflict.id).await?,
+                    described,
+                )?;
             }
             Self::Dismiss(settle) => {
-                let id = id_of(client, &settle.id).await?;
-                output.emit(&contacts.dismiss(&id, &settle.conflict).await?, described)?;
+                let conflict = settle.find(client).await?;
+                output.emit(
+                    &contacts.dismiss(&conflict.key, &conflict.id).await?,
+                    described,
+                )?;
             }
         }
         Ok(())
@@ -278,24 +309,5 @@ const DUPLICATE_COLUMNS: &[Column<Duplicates>] = &[
         let contacts = duplicates.contacts.iter();
         let names = contacts.map(|contact| format!("{} ({})", contact.name, contact.id));
         names.collect::<Vec<_>>().join(", ")
-    }),
-];
-
-const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
-    ("CONTACT", |conflict| conflict.key.clone()),
-    ("CONFLICT", |conflict| conflict.id.clone()),
-    ("FIELD", |conflict| {
-        field_name(&conflict.field, conflict.element.as_deref())
-    }),
-    ("LOST", |conflict| history::text(&conflict.lost.value)),
-    ("SHOWN", |conflict| history::text(&conflict.shown.value)),
-    ("BY", |conflict| {
-        writer(
-            conflict.lost.node.as_deref(),
-            conflict.lost.author.as_deref(),
-        )
-    }),
-    ("AT", |conflict| {
-        conflict.lost.at.clone().unwrap_or_default()
     }),
 ];

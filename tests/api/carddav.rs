@@ -17,6 +17,7 @@ mod edits;
 mod errors;
 mod groups;
 mod refusals;
+mod renames;
 mod restores;
 mod stale;
 

@@ -214,7 +214,7 @@ fn the_error_for_a_port_in_use_names_the_flag_that_changes_it() {
 
 #[test]
 fn ports_above_65535_are_refused() {
-    let output = run(grapevine().args(["dev", "--http-port", "65534"]));
+    let output = run(grapevine().args(["dev", "--nodes", "3", "--http-port", "65534"]));
     let stderr = error_message(&output);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
     for part in ["--http-port", "65534", "0 to 65533 with 3 nodes"] {

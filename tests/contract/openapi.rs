@@ -115,9 +115,33 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     ])
 }
 
+/// Imports a new contact, and returns the id of the import.
+async fn import(client: &Client, node: &str) -> String {
+    let card = format!("BEGIN:VCARD\nFN:{}\nEND:VCARD\n", uuid::Uuid::now_v7());
+    let request = client.post(format!("{node}/v1/contacts/import")).body(card);
+    let response = request.send().await.expect("the node answers");
+    let report: Value = response.json().await.expect("the text is JSON");
+    report["import_id"].as_str().expect("an id").to_owned()
+}
+
 async fn get(client: &Client, node: &str, path: &str) -> Response {
     let response = client.get(format!("{node}{path}")).send().await;
     response.expect("the node answers")
+}
+
+/// Makes the node "here" the only voter, and waits until it is ready.
+async fn become_voter(client: &Client, http: &str) {
+    let voters = client.put(format!("{http}/v1/cluster/voters"));
+    let voters = voters.json(&json!({"voters": ["here"]})).send().await;
+    assert!(voters.expect("the node answers").status().is_success());
+    until("a ready node", async || {
+        client
+            .get(format!("{http}/readyz"))
+            .send()
+            .await?
+            .error_for_status()
+    })
+    .await;
 }
 
 /// Returns the replica id of a member that is gone.
@@ -198,17 +222,7 @@ async fn every_example_in_the_api_description_works() {
     let client = http_client();
     let http = url(&here);
     let description = described(&client, &http).await;
-    let voters = client.put(format!("{http}/v1/cluster/voters"));
-    let voters = voters.json(&json!({"voters": ["here"]})).send().await;
-    assert!(voters.expect("the node answers").status().is_success());
-    until("a ready node", async || {
-        client
-            .get(format!("{http}/readyz"))
-            .send()
-            .await?
-            .error_for_status()
-    })
-    .await;
+    become_voter(&client, &http).await;
     let lost = lost_member(&client, &here, directory.path()).await;
     let first = operations(&description);
     let first = first.first().expect("there are operations");
@@ -240,6 +254,7 @@ async fn every_example_in_the_api_description_works() {
                     "getToken" | "revokeToken" | "confirmToken" => {
                         known.insert("id".to_owned(), token)
                     }
+                    "undoImport" => known.insert("id".to_owned(), import(&client, &http).await),
                     "getMessage" | "deleteMessage" => known.insert("id".to_owned(), message),
                     // Each idempotency key is used for one request.
                     _ => known.insert(
@@ -268,6 +283,8 @@ async fn every_example_in_the_api_description_works() {
                     request = request.body(bundle.expect("the response is complete"));
                 } else if operation.name() == "revokeAllTokens" {
                     request = request.json(&json!({"keep": [created["id"]]}));
+                } else if operation.name() == "renameGroup" {
+                    request = request.json(&json!({"from": "friends", "to": uuid::Uuid::now_v7()}));
                 } else if let Some((kind, bytes)) = body.clone() {
                     request = request.header(CONTENT_TYPE, kind).body(bytes);
                 }

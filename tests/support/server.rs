@@ -56,6 +56,7 @@ pub(crate) struct HttpSide {
     client: reqwest::Client,
     stop: Option<DropGuard>,
     served: JoinHandle<()>,
+    _imports: tempfile::TempDir,
 }
 
 impl HttpSide {
@@ -72,7 +73,12 @@ impl HttpSide {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();
-        let contacts = Contacts::new(Arc::clone(&state.service), SortLocale::default());
+        let imports = tempfile::tempdir().expect("a temporary directory can be made");
+        let contacts = Contacts::new(
+            Arc::clone(&state.service),
+            SortLocale::default(),
+            imports.path(),
+        );
         let cards = CardDav::new(Arc::clone(&state.service), merges_cards);
         routes.extend([
             grapevine_contacts::http::routes(Arc::new(contacts)),
@@ -86,6 +92,7 @@ impl HttpSide {
             client: client.expect("the client can be built"),
             stop: Some(stop.drop_guard()),
             served,
+            _imports: imports,
         }
     }
 

@@ -50,6 +50,10 @@ export type DuplicateReason = "phone" | "email" | "name";
  */
 export type Duration = number | string;
 /**
+ * The format of an imported file.
+ */
+export type ImportFileFormat = "vcard" | "csv";
+/**
  * The report of an import.
  */
 export type ImportReport = ImportCounts & {
@@ -138,6 +142,7 @@ export interface Schemas {
   ClusterLayout: ClusterLayout;
   ClusterStatus: ClusterStatus;
   Conflict: Conflict;
+  ConflictCounts: ConflictCounts;
   Contact: Contact;
   ContactBody: ContactBody;
   ContactChange: ContactChange;
@@ -158,13 +163,20 @@ export interface Schemas {
   FieldNumber: FieldNumber;
   FieldVersion: FieldVersion;
   GarbageCollection: GarbageCollection;
+  GroupRename: GroupRename;
   GroupSize: GroupSize;
   Health: Health;
   Hint: Hint;
   Hinted: Hinted;
   HintsSummary: HintsSummary;
+  ImportColumn: ImportColumn;
   ImportCounts: ImportCounts;
+  ImportFile: ImportFile;
+  ImportFileFormat: ImportFileFormat;
+  ImportInfo: ImportInfo;
   ImportReport: ImportReport;
+  ImportUndoReport: ImportUndoReport;
+  KeptContact: KeptContact;
   KeyEntry: KeyEntry;
   KeyLocation: KeyLocation;
   KeyReplica: KeyReplica;
@@ -196,6 +208,7 @@ export interface Schemas {
   Page_Counter: Page_Counter;
   Page_Duplicates: Page_Duplicates;
   Page_Hint: Page_Hint;
+  Page_ImportInfo: Page_ImportInfo;
   Page_KeyEntry: Page_KeyEntry;
   Page_Lease: Page_Lease;
   Page_MapEntry: Page_MapEntry;
@@ -519,6 +532,11 @@ export interface CardProperty {
  * The result of one card.
  */
 export interface CardReport {
+  contact?: Contact | null;
+  /**
+   * True if the card is unchanged, but its contact was edited or deleted since its import.
+   */
+  edited_since?: boolean;
   /**
    * The id of the contact.
    */
@@ -702,6 +720,20 @@ export interface ClusterStatus {
    * Problems with members that need an operator, as sentences that say what to do.
    */
   warnings: string[];
+}
+/**
+ * The numbers of conflicts that an access token can see. Counting stops at 1,000 in each
+ * collection.
+ */
+export interface ConflictCounts {
+  /**
+   * The number of conflicts of contacts.
+   */
+  contacts: number;
+  /**
+   * The number of conflicts of maps.
+   */
+  maps: number;
 }
 /**
  * A contact.
@@ -1305,6 +1337,19 @@ export interface GarbageCollection {
   remembered_bytes: number;
 }
 /**
+ * A new name for a group of contacts.
+ */
+export interface GroupRename {
+  /**
+   * The current name.
+   */
+  from: string;
+  /**
+   * The new name: one line that is not blank.
+   */
+  to: string;
+}
+/**
  * A group of contacts.
  */
 export interface GroupSize {
@@ -1404,6 +1449,23 @@ export interface HintsSummary {
   oldest_age_ms: number | null;
 }
 /**
+ * A column of an imported CSV file.
+ */
+export interface ImportColumn {
+  /**
+   * One of its values; null if none was found.
+   */
+  example: string | null;
+  /**
+   * Its field, as a value for `map`; null if the column is not imported.
+   */
+  field: string | null;
+  /**
+   * Its text in the header row.
+   */
+  header: string;
+}
+/**
  * The number of cards by result.
  */
 export interface ImportCounts {
@@ -1412,6 +1474,10 @@ export interface ImportCounts {
    */
   created: number;
   /**
+   * How the file was read.
+   */
+  file: ImportFile;
+  /**
    * Cards that are groups, not contacts.
    */
   groups: number;
@@ -1419,6 +1485,10 @@ export interface ImportCounts {
    * CSV columns that were not imported.
    */
   ignored_columns?: string[];
+  /**
+   * The id for an undo of the import. It is missing if nothing was written.
+   */
+  import_id?: string | null;
   /**
    * Cards that were rejected.
    */
@@ -1439,6 +1509,99 @@ export interface ImportCounts {
    * Cards that changed a contact.
    */
   updated: number;
+}
+/**
+ * How an imported file was read.
+ */
+export interface ImportFile {
+  /**
+   * The charset, such as `UTF-8` or `windows-1252`.
+   */
+  charset: string;
+  /**
+   * True if the node had to guess the charset. Then check the letters of some names.
+   */
+  charset_guessed: boolean;
+  /**
+   * The columns of a CSV file, in order.
+   */
+  columns: ImportColumn[];
+  /**
+   * The fields that `map` can give to a column.
+   */
+  fields: string[];
+  /**
+   * The format.
+   */
+  format: ImportFileFormat;
+}
+/**
+ * An import that can be undone on the node that ran it.
+ */
+export interface ImportInfo {
+  /**
+   * When the import began (RFC 3339).
+   */
+  at: string;
+  /**
+   * Cards that created a contact.
+   */
+  created: number;
+  /**
+   * The id for the undo.
+   */
+  id: string;
+  /**
+   * The name of the file; null if the request gave none.
+   */
+  name: string | null;
+  /**
+   * Cards that changed a contact.
+   */
+  updated: number;
+}
+/**
+ * The result of the undo of an import.
+ */
+export interface ImportUndoReport {
+  /**
+   * The number of contacts that `kept` and `failed` have no room for.
+   */
+  contacts_left_out: number;
+  /**
+   * The number of new contacts that went to the trash.
+   */
+  deleted: number;
+  /**
+   * The contacts that could not be reverted, because the history no longer has their old values.
+   */
+  failed: KeptContact[];
+  /**
+   * The contacts that somebody has edited since the import. Those edits stay.
+   */
+  kept: KeptContact[];
+  /**
+   * The number of changed contacts that got their old values back.
+   */
+  reverted: number;
+}
+/**
+ * A contact that is not as it was before an import, although the import was undone.
+ */
+export interface KeptContact {
+  /**
+   * The fields that stay, such as `title` or `phones`. `deleted` and `merged` mean that somebody
+   * has deleted or merged the contact.
+   */
+  fields: string[];
+  /**
+   * The id of the contact.
+   */
+  id: string;
+  /**
+   * Its full name.
+   */
+  name: string;
 }
 /**
  * A key in a list.
@@ -2200,6 +2363,19 @@ export interface Page_Hint {
    * The items of this page. An empty page may have a next page.
    */
   items: Hint[];
+  /**
+   * The `cursor` of the next page; null on the last page.
+   */
+  next: string | null;
+}
+/**
+ * A page of a list.
+ */
+export interface Page_ImportInfo {
+  /**
+   * The items of this page. An empty page may have a next page.
+   */
+  items: ImportInfo[];
   /**
    * The `cursor` of the next page; null on the last page.
    */

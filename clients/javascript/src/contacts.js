@@ -27,6 +27,11 @@ export class Contacts {
   summary() {
     return this.#client.request("GET", "/v1/contacts/summary");
   }
+  /** @param {string} from @param {string} to @returns {Promise<void>} */
+  renameGroup(from, to) {
+    const call = { json: { from, to }, timeoutMs: 600_000 };
+    return this.#client.request("POST", "/v1/groups/rename", call);
+  }
   /** @param {string} id @returns {Promise<Contact>} */
   get(id) {
     return this.#client.request("GET", path("contacts", id));
@@ -152,19 +157,21 @@ export class Contacts {
     });
   }
   /**
-   * Imports a file of contacts. The same file again changes nothing, so a failed import can be
-   * repeated.
+   * Imports a file of contacts. A node skips the cards that it has imported before, so a failed
+   * import can be repeated. With `restore`, it takes back later edits and deletions of these cards.
+   * `dryRun` gives the same report and writes nothing. `name` is for the list of imports.
    * @param {Blob | string} file
-   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string,
-   *   onCard?: (card: CardReport) => void, signal?: AbortSignal }} options
+   * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string, name?: string,
+   *   dryRun?: boolean, restore?: boolean, onCard?: (card: CardReport) => void,
+   *   signal?: AbortSignal }} options
    * @returns {Promise<ImportCounts>}
    */
-  async import(file, { type, map, onCard = () => {}, signal }) {
+  async import(file, { type, map, name, dryRun, restore, onCard = () => {}, signal }) {
     const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
     const call = {
       body: file,
       headers,
-      query: { map },
+      query: { map, name, restore, dry_run: dryRun },
       signal,
       timeoutMs: 3_600_000,
       repeatable: true,
@@ -180,6 +187,23 @@ export class Contacts {
       kind: "unreachable",
       mayHaveHappened: true,
     });
+  }
+  /**
+   * The imports that the responding node can undo, the newest first.
+   * @param {Paging} [query]
+   * @returns {Promise<Page<Schemas["ImportInfo"]>>}
+   */
+  imports(query) {
+    return this.#client.request("GET", "/v1/imports", { query });
+  }
+  /**
+   * Undoes an import of the responding node. Later edits stay, and are listed in `kept`.
+   * @param {string} id
+   * @returns {Promise<Schemas["ImportUndoReport"]>}
+   */
+  undoImport(id) {
+    const call = { timeoutMs: 3_600_000 };
+    return this.#client.request("POST", path("imports", id, "undo"), call);
   }
   /**
    * @param {{ format?: "vcard3" | "vcard4" | "csv", group?: string, q?: string,

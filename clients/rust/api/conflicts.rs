@@ -43,3 +43,13 @@ pub struct Conflict {
     /// The value that is shown in its place.
     pub shown: FieldVersion,
 }
+
+/// The numbers of conflicts that an access token can see. Counting stops at 1,000 in each
+/// collection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ConflictCounts {
+    /// The number of conflicts of contacts.
+    pub contacts: u64,
+    /// The number of conflicts of maps.
+    pub maps: u64,
+}

@@ -1,7 +1,9 @@
-//! The result of an import of contacts.
+//! The result of an import of contacts, and of its undo.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::contacts::Contact;
 
 /// The outcome of the import of one card.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -40,6 +42,12 @@ pub struct CardReport {
     /// Why the card was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// True if the card is unchanged, but its contact was edited or deleted since its import.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub edited_since: bool,
+    /// The contact as it will look. Only the first 20 people of a dry run have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contact: Option<Box<Contact>>,
 }
 
 /// A property or a cell of a card that was not imported.
@@ -71,6 +79,50 @@ pub struct ImportCounts {
     /// CSV columns that were not imported.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored_columns: Vec<String>,
+    /// The id for an undo of the import. It is missing if nothing was written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import_id: Option<String>,
+    /// How the file was read.
+    pub file: ImportFile,
+}
+
+/// The format of an imported file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ImportFileFormat {
+    /// vCard 2.1, 3.0 or 4.0.
+    #[default]
+    Vcard,
+    /// CSV with a header row.
+    Csv,
+}
+
+/// How an imported file was read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportFile {
+    /// The format.
+    pub format: ImportFileFormat,
+    /// The charset, such as `UTF-8` or `windows-1252`.
+    pub charset: String,
+    /// True if the node had to guess the charset. Then check the letters of some names.
+    pub charset_guessed: bool,
+    /// The columns of a CSV file, in order.
+    pub columns: Vec<ImportColumn>,
+    /// The fields that `map` can give to a column.
+    pub fields: Vec<String>,
+}
+
+/// A column of an imported CSV file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportColumn {
+    /// Its text in the header row.
+    pub header: String,
+    /// Its field, as a value for `map`; null if the column is not imported.
+    #[schema(required)]
+    pub field: Option<String>,
+    /// One of its values; null if none was found.
+    #[schema(required)]
+    pub example: Option<String>,
 }
 
 /// The report of an import.
@@ -102,4 +154,47 @@ pub enum ImportLine {
     },
     /// The result of a card.
     Card(CardReport),
+}
+
+/// An import that can be undone on the node that ran it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportInfo {
+    /// The id for the undo.
+    pub id: String,
+    /// The name of the file; null if the request gave none.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// When the import began (RFC 3339).
+    pub at: String,
+    /// Cards that created a contact.
+    pub created: usize,
+    /// Cards that changed a contact.
+    pub updated: usize,
+}
+
+/// The result of the undo of an import.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportUndoReport {
+    /// The number of new contacts that went to the trash.
+    pub deleted: usize,
+    /// The number of changed contacts that got their old values back.
+    pub reverted: usize,
+    /// The contacts that somebody has edited since the import. Those edits stay.
+    pub kept: Vec<KeptContact>,
+    /// The contacts that could not be reverted, because the history no longer has their old values.
+    pub failed: Vec<KeptContact>,
+    /// The number of contacts that `kept` and `failed` have no room for.
+    pub contacts_left_out: usize,
+}
+
+/// A contact that is not as it was before an import, although the import was undone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeptContact {
+    /// The id of the contact.
+    pub id: String,
+    /// Its full name.
+    pub name: String,
+    /// The fields that stay, such as `title` or `phones`. `deleted` and `merged` mean that somebody
+    /// has deleted or merged the contact.
+    pub fields: Vec<String>,
 }

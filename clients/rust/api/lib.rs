@@ -42,7 +42,7 @@ pub use cluster::{
     Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
     LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
 };
-pub use conflicts::{Conflict, FieldVersion};
+pub use conflicts::{Conflict, ConflictCounts, FieldVersion};
 pub use contacts::{
     AddressBody, ChangeKind, Contact, ContactBody, ContactChange, Email, EmailBody, Entry,
     FieldChange, NameParts, Phone, PhoneBody, Photo, PostalAddress, Url, UrlBody,
@@ -54,7 +54,8 @@ pub use export::ExportFormat;
 pub use grapevine_consistency::{InvalidWriteConcern, WriteConcern, session};
 pub use hints::{Hint, Hinted, HintsSummary};
 pub use import::{
-    CardReport, CardStatus, ImportCounts, ImportLine, ImportReport, RejectedProperty,
+    CardReport, CardStatus, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
+    ImportLine, ImportReport, ImportUndoReport, KeptContact, RejectedProperty,
 };
 pub use invalid_field::InvalidField;
 pub use kv::{AddBody, KeyEntry, Number};
@@ -75,7 +76,7 @@ pub use recovery::{
     RecoveryReport,
 };
 pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
-pub use summary::{ContactsSummary, GroupSize};
+pub use summary::{ContactsSummary, GroupRename, GroupSize};
 pub use tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };

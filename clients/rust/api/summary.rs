@@ -23,3 +23,14 @@ pub struct GroupSize {
     /// The number of its members.
     pub contacts: u64,
 }
+
+/// A new name for a group of contacts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRename {
+    /// The current name.
+    pub from: String,
+    /// The new name: one line that is not blank.
+    #[schema(min_length = 1, max_length = 128)]
+    pub to: String,
+}

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use grapevine_api::{
     CardReport, Conflict, Contact, ContactBody, ContactChange, Duplicates, ExportFormat,
-    ImportCounts, ImportReport, Photo,
+    GroupRename, ImportCounts, ImportInfo, ImportReport, ImportUndoReport, Photo,
 };
 use hyper::header;
 use serde::Serialize;
@@ -14,10 +14,12 @@ use super::{
     call::{Call, Condition, Tagged, escaped, unique_key},
     client::Client,
     error::Result,
-    import::ContactsFile,
+    import::{ContactsFile, REPORT_TIMEOUT},
     list::List,
 };
 
+/// The timeout for a node to write all members of a group.
+const RENAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 const MERGE_PATCH: &str = "application/merge-patch+json";
 /// The timeout for a node to import the cards of one request.
 const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
@@ -272,6 +274,24 @@ impl Contacts<'_> {
         self.0.send(call.timeout(IMPORT_TIMEOUT)).await?.json()
     }
 
+    /// Lists the imports that the node that answers can undo, newest first.
+    #[must_use]
+    pub fn imports(&self) -> List<ImportInfo> {
+        List::new(self.0, Call::get("/v1/imports"))
+    }
+
+    /// Undoes an import of the node that answers. Later edits stay. The report lists them, and the
+    /// contacts that could not be reverted.
+    ///
+    /// If cancelled, a part of the data may have been written. Call it again to undo the rest.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
+    pub async fn undo_import(&self, id: &str) -> Result<ImportUndoReport> {
+        let call = Call::post(format!("/v1/imports/{}/undo", escaped(id))).repeatable();
+        self.0.send(call.timeout(REPORT_TIMEOUT)).await?.json()
+    }
+
     /// Lists the changes of a contact that the node that answers remembers, newest first.
     #[must_use]
     pub fn history(&self, id: &str) -> List<ContactChange> {
@@ -313,6 +333,23 @@ impl Contacts<'_> {
     pub fn conflicts_of(&self, id: &str) -> List<Conflict> {
         let call = Call::get(format!("{}/conflicts", path(id)));
         List::new(self.0, call)
+    }
+
+    /// Renames a group, with all its members.
+    ///
+    /// If cancelled, the group may have been renamed.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if another group has the name `to`.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn rename_group(&self, from: &str, to: &str) -> Result<()> {
+        let rename = GroupRename {
+            from: from.to_owned(),
+            to: to.to_owned(),
+        };
+        let call = Call::post("/v1/groups/rename").json(&rename)?;
+        self.0.send(call.timeout(RENAME_TIMEOUT)).await?;
+        Ok(())
     }
 
     /// Lists the conflicts of all contacts.

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// How long the node may be silent after the upload, and between two lines of its report.
-const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
+pub(super) const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
 /// Maximum number of bytes of the report on one card.
 const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 
@@ -25,17 +25,23 @@ const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 pub struct ContactsFile {
     content_type: String,
     map: Option<String>,
+    name: Option<String>,
+    is_dry_run: bool,
+    restores: bool,
     payload: Payload,
 }
 
 impl ContactsFile {
     /// The file at `path`, which is streamed. `content_type` is `text/vcard` or `text/csv`, with a
-    /// charset if it is not UTF-8.
+    /// charset if you know it.
     pub fn at(path: impl Into<PathBuf>, content_type: impl Into<String>) -> Self {
+        let path = path.into();
         Self {
-            content_type: content_type.into(),
-            map: None,
-            payload: Payload::File(path.into()),
+            name: path
+                .file_name()
+                .map(|name| name.to_string_lossy().into_owned()),
+            payload: Payload::File(path),
+            ..Self::from_bytes(Bytes::new(), content_type)
         }
     }
 
@@ -44,6 +50,9 @@ impl ContactsFile {
         Self {
             content_type: content_type.into(),
             map: None,
+            name: None,
+            is_dry_run: false,
+            restores: false,
             payload: Payload::Bytes(bytes.into()),
         }
     }
@@ -52,6 +61,27 @@ impl ContactsFile {
     #[must_use]
     pub fn with_map(mut self, map: impl Into<String>) -> Self {
         self.map = Some(map.into());
+        self
+    }
+
+    /// Sets the name of the file in the list of imports.
+    #[must_use]
+    pub fn with_name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// With true, the import reports its result, but writes nothing.
+    #[must_use]
+    pub const fn dry_run(mut self, is_dry_run: bool) -> Self {
+        self.is_dry_run = is_dry_run;
+        self
+    }
+
+    /// With true, the import also takes back later edits and deletions of the file's contacts.
+    #[must_use]
+    pub const fn restore(mut self, restores: bool) -> Self {
+        self.restores = restores;
         self
     }
 
@@ -66,7 +96,10 @@ impl ContactsFile {
             .repeatable()
             .body(&self.content_type, self.payload)?
             .header(ACCEPT, "application/x-ndjson")?
-            .optional("map", self.map.as_deref());
+            .optional("map", self.map.as_deref())
+            .optional("name", self.name.as_deref())
+            .optional("dry_run", self.is_dry_run.then_some("true"))
+            .optional("restore", self.restores.then_some("true"));
         call.timeout = Some(REPORT_TIMEOUT);
         let (node, response) = client.stream(&call).await?;
         let mut body = response.into_body();

@@ -73,7 +73,8 @@ pub use feed::Feed;
 pub use grapevine_api::{
     AccessRight, ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout,
     ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted,
-    HintsSummary, ImportCounts, ImportReport, KeyLocation, KeyReplica, LayoutBlock, Member,
+    HintsSummary, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
+    ImportReport, ImportUndoReport, KeptContact, KeyLocation, KeyReplica, LayoutBlock, Member,
     MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, RebalanceBody,
     RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
     RejectedProperty, Replacement, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,

@@ -2,11 +2,11 @@
 //! one.
 
 use grapevine_client::{ChangeKind, Client, Condition, ContactChange, FieldChange};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     lookup::any_id_of,
-    text::{described, field_name, photo_summary, writer},
+    text::{described, field_name, value_text, writer},
 };
 use crate::terminal::{Column, Output, printable};
 
@@ -19,7 +19,7 @@ pub(super) const COLUMNS: &[Column<ContactChange>] = &[
             entry.author.as_deref(),
         )
     }),
-    ("CHANGE", |entry| text(&json!(entry.change))),
+    ("CHANGE", |entry| value_text(&json!(entry.change))),
     ("FIELDS", |entry| {
         let fields: Vec<String> = entry.fields.iter().map(change_text).collect();
         fields.join("; ")
@@ -27,19 +27,10 @@ pub(super) const COLUMNS: &[Column<ContactChange>] = &[
 ];
 
 fn change_text(change: &FieldChange) -> String {
-    let name = field_name(&change.field, change.element.as_deref());
-    let before = text(&change.before);
-    let after = text(&change.after);
+    let name = field_name(&change.field);
+    let before = value_text(&change.before);
+    let after = value_text(&change.after);
     format!("{name}: {before} -> {after}")
-}
-
-/// Returns the value of a field as one line.
-pub(crate) fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => printable(text),
-        other => photo_summary(other).unwrap_or_else(|| printable(&other.to_string())),
-    }
 }
 
 /// Undoes the last change and prints the contact.

@@ -1,16 +1,22 @@
 //! `grapevine contacts import`: imports a vCard or CSV file in one request, and reports on each
 //! card.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
-use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportReport};
+use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportCounts, ImportReport};
 
+use super::import_preview::preview;
 use crate::terminal::{Output, counted, input, printable, progress};
 
 /// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
+/// Maximum number of cards of each other result that a dry run prints.
+const MAX_PREVIEWED: usize = 100;
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
@@ -23,9 +29,15 @@ pub(crate) struct Import {
     /// docs/api-address-book.md)
     #[arg(long)]
     map: Option<String>,
-    /// Character set of text that does not declare one [default: UTF-8]
+    /// Character set of text that does not declare one [default: detected]
     #[arg(long)]
     charset: Option<String>,
+    /// Show the charset, the columns and the result of each card, but write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Restore the state of the file: take back later edits and deletions of its contacts
+    #[arg(long)]
+    restore: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -54,9 +66,16 @@ impl Import {
         if let Some(map) = self.map {
             file = file.with_map(map);
         }
-        let bar = progress::counting("importing");
+        let file = file.dry_run(self.dry_run).restore(self.restore);
+        let bar = progress::counting(if self.dry_run {
+            "checking"
+        } else {
+            "importing"
+        });
         let is_json = output.is_json();
         let mut named = 0;
+        let mut edited = 0;
+        let mut previewed = BTreeMap::new();
         let mut report = ImportReport::default();
         let imported = client
             .contacts()
@@ -65,60 +84,110 @@ impl Import {
                 let is_rejected = card.status == CardStatus::Rejected || !card.rejected.is_empty();
                 let is_named = is_rejected && named < MAX_NAMED;
                 named += usize::from(is_named);
-                if is_json || is_named {
+                edited += usize::from(card.edited_since);
+                let count = previewed
+                    .entry((card.status as u8, card.edited_since))
+                    .or_insert(0);
+                *count += 1;
+                if is_json || is_named || (self.dry_run && *count <= MAX_PREVIEWED) {
                     report.cards.push(card);
+                } else {
+                    report.cards_left_out += 1;
                 }
             })
             .await;
         bar.finish_and_clear();
+        if imported.is_err() && !self.dry_run && !previewed.is_empty() {
+            eprintln!("grapevine: to undo the imported part, see `grapevine contacts imports`");
+        }
         report.counts = imported?;
         output.emit(&report, |report| {
-            let counts = &report.counts;
-            let others = [
-                (counts.groups, "group", "groups"),
-                (counts.rejected_values, "value rejected", "values rejected"),
-                (
-                    counts.stray_lines,
-                    "line outside of any card",
-                    "lines outside of any card",
-                ),
-            ];
-            let others = others.into_iter().filter(|(count, ..)| *count > 0);
-            let others: Vec<String> = others
-                .map(|(count, one, many)| format!(", {}", counted(count, one, many)))
-                .collect();
-            let others = others.concat();
-            format!(
-                "{} created, {} updated, {} unchanged, {} rejected{others}",
-                counts.created, counts.updated, counts.unchanged, counts.rejected
-            )
+            let summary = summary(&report.counts);
+            if self.dry_run {
+                format!(
+                    "{}\n\nDry run, nothing was written: {summary}",
+                    preview(report)
+                )
+            } else {
+                summary
+            }
         })?;
         output.flush()?;
-        if !report.counts.ignored_columns.is_empty() {
-            let columns = report.counts.ignored_columns.join(", ");
-            eprintln!("grapevine: ignored columns: {}", printable(&columns));
+        if !is_json {
+            print_hints(&report.counts, edited, self.dry_run);
         }
-        let is_rejected = |card: &&CardReport| card.problem.is_some() || !card.rejected.is_empty();
-        for card in report.cards.iter().filter(is_rejected).take(MAX_NAMED) {
-            let name = card.name.as_deref().map(printable).unwrap_or_default();
-            if let Some(why) = &card.problem {
-                eprintln!("grapevine: card {}: {}", card.index, printable(why));
-            }
-            for value in &card.rejected {
-                let property = printable(&value.property);
-                let why = printable(&value.problem);
-                eprintln!("grapevine: card {} ({name}): {property}: {why}", card.index);
-            }
-        }
+        print_rejected(&report);
         let cards = report.counts.rejected;
         let values = report.counts.rejected_values;
         let rejected_cards = counted(cards, "card", "cards");
         let rejected_values = counted(values, "value", "values");
         match (cards, values) {
             (0, 0) => Ok(()),
+            _ if self.dry_run => {
+                bail!("the import would reject {rejected_cards} and {rejected_values}")
+            }
             (0, _) => bail!("rejected {rejected_values}; everything else was imported"),
             (_, 0) => bail!("rejected {rejected_cards}"),
             (..) => bail!("rejected {rejected_cards}, and {rejected_values} of other cards"),
+        }
+    }
+}
+
+fn summary(counts: &ImportCounts) -> String {
+    let others = [
+        (counts.groups, "group", "groups"),
+        (counts.rejected_values, "value rejected", "values rejected"),
+        (
+            counts.stray_lines,
+            "line outside of any card",
+            "lines outside of any card",
+        ),
+    ];
+    let others = others.into_iter().filter(|(count, ..)| *count > 0);
+    let others: Vec<String> = others
+        .map(|(count, one, many)| format!(", {}", counted(count, one, many)))
+        .collect();
+    let others = others.concat();
+    format!(
+        "{} created, {} updated, {} unchanged, {} rejected{others}",
+        counts.created, counts.updated, counts.unchanged, counts.rejected
+    )
+}
+
+/// `edited` is the number of unchanged cards whose contacts were edited or deleted since.
+fn print_hints(counts: &ImportCounts, edited: usize, is_dry_run: bool) {
+    if counts.file.charset_guessed && !is_dry_run {
+        let charset = printable(&counts.file.charset);
+        eprintln!("grapevine: guessed the charset {charset}; if it is wrong, use --charset");
+    }
+    if edited > 0 {
+        let contacts = counted(edited, "contact was", "contacts were");
+        eprintln!(
+            "grapevine: {contacts} edited or deleted since an earlier import; \
+             --restore takes that back"
+        );
+    }
+    if let Some(id) = &counts.import_id {
+        let id = printable(id);
+        eprintln!("grapevine: to undo this import: grapevine contacts undo-import {id}");
+    }
+}
+
+fn print_rejected(report: &ImportReport) {
+    if !report.counts.ignored_columns.is_empty() {
+        let columns = report.counts.ignored_columns.join(", ");
+        eprintln!("grapevine: ignored columns: {}", printable(&columns));
+    }
+    let is_rejected = |card: &&CardReport| card.problem.is_some() || !card.rejected.is_empty();
+    for card in report.cards.iter().filter(is_rejected).take(MAX_NAMED) {
+        let name = card.name.as_deref().map(printable).unwrap_or_default();
+        if let Some(why) = &card.problem {
+            eprintln!("grapevine: card {}: {}", card.index, printable(why));
+        }
+        for value in &card.rejected {
+            let property = printable(&value.property);
+            let why = printable(&value.problem);
+            eprintln!("grapevine: card {} ({name}): {property}: {why}", card.index);
         }
     }
 }

@@ -6,13 +6,30 @@ use serde_json::Value;
 
 use crate::terminal::{counted, or_dash, printable, render_table};
 
+/// The parts of entries, names and photos, in the order in which people read them.
+const VALUE_PARTS: &[&str] = &[
+    "number",
+    "address",
+    "url",
+    "po_box",
+    "extended",
+    "street",
+    "locality",
+    "region",
+    "postal_code",
+    "country",
+    "prefix",
+    "given",
+    "additional",
+    "family",
+    "suffix",
+    "uri",
+    "problem",
+];
+
 /// Returns a contact as text, one line for each field that it has.
 pub(super) fn described(contact: &Contact) -> String {
     let mut rows: Vec<(&str, String)> = vec![("name", printable(&contact.name))];
-    let labelled = |text: &str, label: Option<&str>| match label {
-        Some(label) => format!("{} ({})", printable(text), printable(label)),
-        None => printable(text),
-    };
     if let Some(parts) = &contact.name_parts {
         for (part, text) in [
             ("prefix", &parts.prefix),
@@ -120,9 +137,40 @@ pub(super) fn writer(node: Option<&str>, author: Option<&str>) -> String {
     author.map_or_else(|| node.clone(), |author| format!("{author} on {node}"))
 }
 
-/// Returns the name of a field, or of one element of it.
-pub(super) fn field_name(field: &str, element: Option<&str>) -> String {
-    element.map_or_else(|| field.to_owned(), |element| format!("{field}/{element}"))
+/// Returns the name of a field of the API for people.
+pub(super) fn field_name(field: &str) -> &str {
+    match field {
+        "phones" => "phone",
+        "emails" => "e-mail",
+        "urls" => "url",
+        "addresses" => "postal address",
+        "groups" => "group",
+        "name_parts" => "name parts",
+        other => other,
+    }
+}
+
+/// Returns the value of a field as one line, such as `+44 20 7946 0000 (work)`.
+pub(super) fn value_text(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => printable(text),
+        Value::Object(_) => photo_summary(value).unwrap_or_else(|| {
+            let parts = VALUE_PARTS.iter().filter_map(|part| value[part].as_str());
+            labelled(
+                &parts.collect::<Vec<_>>().join(", "),
+                value["label"].as_str(),
+            )
+        }),
+        other => printable(&other.to_string()),
+    }
+}
+
+fn labelled(text: &str, label: Option<&str>) -> String {
+    match label {
+        Some(label) => format!("{} ({})", printable(text), printable(label)),
+        None => printable(text),
+    }
 }
 
 /// Returns a text that tells entries with the same name apart.

@@ -1,5 +1,7 @@
 //! Prints lists on standard output.
 
+use std::future::ready;
+
 use clap::Args;
 use grapevine_client::List;
 use serde::{Serialize, de::DeserializeOwned};
@@ -22,9 +24,25 @@ impl ListLimit {
     pub(crate) async fn print<T: Serialize + DeserializeOwned>(
         self,
         output: &mut Output,
-        mut list: List<T>,
+        list: List<T>,
         columns: &[Column<T>],
     ) -> anyhow::Result<()> {
+        self.print_with(output, list, columns, |item| ready(Ok(item)))
+            .await
+    }
+
+    /// Like [`Self::print`]. `to_row` adds to an item the details that only the table shows.
+    pub(crate) async fn print_with<T, R, F>(
+        self,
+        output: &mut Output,
+        mut list: List<T>,
+        columns: &[Column<R>],
+        to_row: impl Fn(T) -> F,
+    ) -> anyhow::Result<()>
+    where
+        T: Serialize + DeserializeOwned,
+        F: Future<Output = anyhow::Result<R>>,
+    {
         if output.is_json() {
             let mut left = self.limit.unwrap_or(usize::MAX);
             while left > 0
@@ -41,7 +59,7 @@ impl ListLimit {
         while rows.len() < limit
             && let Some(item) = list.next().await?
         {
-            rows.push(row(&item, columns));
+            rows.push(row(&to_row(item).await?, columns));
         }
         if rows.is_empty() {
             return Ok(());

@@ -1,6 +1,6 @@
 //! `/v1/conflicts` and `/v1/maps/{key}/conflicts`: lists and settles conflicts.
 
-use grapevine_api::{Conflict, Nothing, Page};
+use grapevine_api::{Conflict, ConflictCounts, Nothing, Page};
 use grapevine_model::{EntityId, conflict::Settlement};
 use grapevine_service::{MapCommand, PageRequest};
 use serde::Deserialize;
@@ -10,7 +10,7 @@ use crate::{
     live::watch::read_filter,
     maps::map_id,
     openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, page},
+    request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, ok_json, page},
 };
 
 #[derive(Deserialize, IntoParams)]
@@ -75,6 +75,21 @@ pub(super) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
         page_request,
     );
     page(ListKind::Conflicts, conflicts.await?)
+}
+
+/// Count the conflicts
+#[utoipa::path(
+    get, path = "/v1/conflicts/count", tag = "conflicts", operation_id = "countConflicts",
+    params(SessionTokenHeader),
+    responses((status = 200, description = "The counts", body = ConflictCounts))
+)]
+pub(super) async fn count(request: ApiRequest) -> ApiResult {
+    ok_json(
+        &request
+            .state
+            .conflict_counts(&request.caller, &request.session)
+            .await?,
+    )
 }
 
 /// Responds with a page of the conflicts of one item.

@@ -91,6 +91,7 @@ fn collection_routes() -> Routes {
         .route(Policy::WRITE, routes!(maps::patch))
         .route(Policy::WRITE, routes!(maps::delete))
         .route(Policy::READ, routes!(conflicts::list_all))
+        .route(Policy::READ, routes!(conflicts::count))
         .route(Policy::READ, routes!(conflicts::list))
         .route(Policy::WRITE, routes!(conflicts::choose))
         .route(Policy::WRITE, routes!(conflicts::dismiss))

@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, ops::ControlFlow};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_api::FieldVersion;
+use grapevine_api::{ConflictCounts, FieldVersion};
 use grapevine_crdt::raw::{Dot, Entity, Rank};
 use grapevine_model::{
     Collection, EntityId, Role,
@@ -25,6 +25,10 @@ use crate::{
 /// Maximum number of bytes of a field's name in a cursor. The longest key and the longest name
 /// together would not fit a URL.
 const MAX_CURSOR_NAME_BYTES: usize = 256;
+/// Maximum number of conflicts that are counted in a collection.
+const MAX_COUNTED: usize = 1_000;
+/// Maximum number of pages that a count reads of a collection. A page can be short or empty.
+const MAX_COUNTED_PAGES: usize = 10;
 
 impl Service {
     /// Lists the conflicts that the client may see. Without `collection`, it lists those of all
@@ -48,8 +52,7 @@ impl Service {
         let collections: Vec<_> = Collection::ALL
             .into_iter()
             .filter(|&listed| {
-                (listed == Collection::Maps || self.features.collection(listed).is_some())
-                    && caller.scope().overlaps(Role::Read, listed)
+                self.shows_conflicts(caller, listed)
                     && collection.is_none_or(|collection| collection == listed)
                     && resumed.is_none_or(|resumed| resumed <= listed)
             })
@@ -65,6 +68,57 @@ impl Service {
                 page.finish()
             })
             .await
+    }
+
+    /// Counts the conflicts that the client may see.
+    pub async fn conflict_counts(
+        &self,
+        caller: &Caller,
+        session: &Session,
+    ) -> Result<ConflictCounts, ServiceError> {
+        Ok(ConflictCounts {
+            contacts: self
+                .count_conflicts(caller, session, Collection::Contacts)
+                .await?,
+            maps: self
+                .count_conflicts(caller, session, Collection::Maps)
+                .await?,
+        })
+    }
+
+    async fn count_conflicts(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        collection: Collection,
+    ) -> Result<u64, ServiceError> {
+        if !self.shows_conflicts(caller, collection) {
+            return Ok(0);
+        }
+        let mut count = 0;
+        let mut after = None;
+        for _ in 0..MAX_COUNTED_PAGES {
+            let request = PageRequest {
+                prefix: String::new(),
+                after,
+                limit: MAX_COUNTED - count,
+            };
+            let page = self
+                .conflicts(caller, session, Some(collection), request)
+                .await?;
+            count += page.items.len();
+            after = page.next;
+            if after.is_none() || count == MAX_COUNTED {
+                break;
+            }
+        }
+        Ok(count as u64)
+    }
+
+    /// Returns true if `collection` keeps conflicts, and the client may read a part of it.
+    fn shows_conflicts(&self, caller: &Caller, collection: Collection) -> bool {
+        (collection == Collection::Maps || self.features.collection(collection).is_some())
+            && caller.scope().overlaps(Role::Read, collection)
     }
 
     /// Lists the conflicts of one item, which must exist or have some.

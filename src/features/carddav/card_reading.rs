@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow, vec};
 
 use grapevine_contacts::{
-    cards::{BOOK_KEY, card_name, is_group_card},
+    cards::{BOOK_KEY, card_name, has_own_card, is_group_card},
     commands::contact_id,
     membership::touched_groups,
     search::next_group,
@@ -173,7 +173,7 @@ impl Output {
         let mut read = 0;
         data.list(&listing, &mut |id, entity| {
             read += 1;
-            let flow = if entity.is_visible() && self.client.caller.may_see(&id) {
+            let flow = if has_own_card(&entity) && self.client.caller.may_see(&id) {
                 self.add_card(data, &card_name(id.key(), &entity), id.key(), &entity)
             } else {
                 ControlFlow::Continue(())
@@ -193,7 +193,9 @@ impl Output {
             return Ok(());
         };
         after.clone_from(&group);
-        self.add_group(data, group, |entity, exists| exists && !entity.is_visible())
+        self.add_group(data, group, |entity, exists| {
+            exists && !has_own_card(entity)
+        })
     }
 
     /// Adds the card of a group if `is_listed` returns true for its entity and whether it exists.
@@ -215,7 +217,7 @@ impl Output {
         }
         let name = card_name(id.key(), &entity);
         let card = ServedCard::read(data, &self.client, id.key(), &entity)?;
-        let card = card.filter(|_| self.lists_all_groups || entity.is_visible());
+        let card = card.filter(|_| self.lists_all_groups || has_own_card(&entity));
         if is_listed(&entity, card.is_some()) {
             let card = card.as_ref();
             let _flow = self.add(card.map_or(CardEvent::Missing(&name), |card| {

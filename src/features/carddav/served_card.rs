@@ -4,7 +4,7 @@ use std::{borrow::Cow, cell::OnceCell, collections::BTreeSet};
 
 use grapevine_contacts::{
     CardVersion,
-    cards::{CardTag, ContactGroup, served_card, uid_of_card},
+    cards::{CardTag, ContactGroup, has_own_card, served_card, uid_of_card},
     commands::contact_id,
     search::load_group,
 };
@@ -41,7 +41,7 @@ impl<'a> ServedCard<'a> {
         let has_members = group
             .as_ref()
             .is_some_and(|group| !group.members.is_empty());
-        Ok((has_members || entity.is_visible()).then(|| Self {
+        Ok((has_members || has_own_card(&entity)).then(|| Self {
             data,
             id,
             entity,

@@ -2,25 +2,25 @@
 //!
 //! A file is read in batches: only a few cards are in memory at a time, however many there are.
 //! While the cards of one batch are written, the next one is read.
+//!
+//! Each card is first *planned*: its effect is computed from a view of the store. A dry run ends
+//! there. A real import adds the plan to its undo log, and then writes the card.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs::File,
-    io::{self, BufReader, Seek as _},
-    sync::Arc,
-};
+mod overlay;
+mod reader;
+mod report;
+mod sources;
+mod undo;
 
-use encoding_rs::Encoding;
-use grapevine_api::{CardReport, CardStatus, ImportCounts};
+use std::{collections::BTreeSet, fs::File, sync::Arc};
+
+use grapevine_api::{CardReport, ImportCounts};
 use grapevine_contacts_model::{
-    Card, CardReader, Change, ImportedCards, ImportedContactGroups, IndexList, RejectedCard,
-    UnreadableFile,
-    csv::{ColumnMap, InvalidCsv, RowReader, check_csv},
-    read_charset,
-    vcard::edit::CardOwner,
+    Card, Change, IndexList, Region, RejectedCard, WriteStamp, import_undo::ImportChange,
+    read_contact, vcard::edit::CardOwner,
 };
-use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, PartitionSet, Role, short_hash};
+use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId, PartitionSet, Role};
 use grapevine_service::{
     AuditEntry, Caller, DataView, Reply, RequiredWrites, Service, ServiceError, Session, Write,
     WriteReceipt, Writes,
@@ -28,152 +28,52 @@ use grapevine_service::{
 use grapevine_store::run_blocking;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+pub use self::reader::{ImportError, ImportFormat};
+use self::{
+    overlay::Overlay,
+    reader::Batch,
+    report::{complete, count, report, unread},
+    sources::{Sources, mark_copied_rows},
+};
 use crate::{
     ContactCommand, ContactReply, Contacts,
     commands::{ImportedCard, contact_id},
-    search::{find_card_owner, has_rows},
+    search::{ContactRows as _, find_card_owner, has_rows},
     service::MAX_IMPORTS,
+    undo_log::{LogWriter, Record, with_logs},
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
 pub(crate) const MAX_CARDS_PER_IMPORT: usize = 500_000;
-/// The number of cards in a batch: enough to share a commit, and few enough to let other writes
-/// through.
-const CARDS_AT_ONCE: usize = 512;
-/// A batch ends when its cards reach this size.
-const BYTES_AT_ONCE: usize = 8 * 1_024 * 1_024;
+/// The number of people that a dry run shows.
+const PREVIEWED_CONTACTS: usize = 20;
+/// The writer of planned cells. They are never stored.
+const PLANNER: ReplicaId = ReplicaId::from_bytes([0xff; 16]);
 
-/// The format of a file to import.
-#[derive(Debug)]
-pub enum ImportFormat {
-    /// vCards.
-    Cards {
-        /// The declared charset, if there is one.
-        charset: Option<String>,
-    },
-    /// CSV with a header.
-    Csv {
-        /// The declared charset, if there is one.
-        charset: Option<&'static Encoding>,
-        /// The fields of columns whose headers are not known.
-        map: ColumnMap,
-    },
+/// The options of an import.
+#[derive(Clone, Debug, Default)]
+pub struct ImportOptions {
+    /// Report the result, but write nothing.
+    pub is_dry_run: bool,
+    /// Take back later edits and deletions of the contacts in the file.
+    pub restores: bool,
+    /// The name of the file, for the list of imports.
+    pub name: Option<String>,
 }
 
-/// Why an import ended. The cards before the error are imported.
-#[derive(Debug, thiserror::Error)]
-pub enum ImportError {
-    /// The file cannot be read at all.
-    #[error(transparent)]
-    File(#[from] UnreadableFile),
-    /// The file is not valid CSV.
-    #[error(transparent)]
-    Csv(#[from] InvalidCsv),
-    /// The node cannot import it.
-    #[error(transparent)]
-    Service(#[from] ServiceError),
-}
-
-impl From<io::Error> for ImportError {
-    fn from(error: io::Error) -> Self {
-        ServiceError::internal(error).into()
-    }
-}
-
-impl ImportFormat {
-    /// CSV in the charset `charset`. `map` has the fields of columns, such as
-    /// `Nom=name;Tel=phone:home`.
-    pub fn csv(charset: Option<&str>, map: &str) -> Result<Self, ImportError> {
-        let map = ColumnMap::read(map)
-            .map_err(|error| ServiceError::malformed("map", error.to_string()))?;
-        let charset = charset.map(read_charset).transpose()?;
-        Ok(Self::Csv { charset, map })
-    }
-
-    /// Opens the file. CSV is checked completely first, and vCards are searched for groups.
-    fn open(self, file: &File) -> Result<Reader, ImportError> {
-        let (charset, map) = match self {
-            Self::Cards { charset } => {
-                let groups = ImportedContactGroups::read(|| from_start(file), charset.as_deref())?;
-                let reader = CardReader::new(from_start(file)?, charset.as_deref(), groups)?;
-                return Ok(Reader::Cards(reader));
-            }
-            Self::Csv { charset, map } => (charset, map),
-        };
-        let open = || from_start(file).map(|file| RowReader::decoded(file, charset));
-        let shape = check_csv(open()?)??;
-        let days = RowReader::new(open()?, shape, &map)?.day_order()?;
-        let rows = RowReader::new(open()?, shape, &map)?;
-        Ok(Reader::Rows(rows.with(charset, days)))
-    }
-}
-
-/// Returns a reader from the start of the file. Other readers of the file share its position and
-/// are moved too.
-fn from_start(file: &File) -> io::Result<BufReader<File>> {
-    let mut file = file.try_clone()?;
-    file.rewind()?;
-    Ok(BufReader::new(file))
-}
-
-/// The reader of an imported file.
-enum Reader {
-    Cards(CardReader<'static>),
-    Rows(RowReader<'static>),
-}
-
-/// A batch of cards in their order, and the number of lines so far that belong to no card.
-type Batch = (Vec<Result<Card, RejectedCard>>, usize);
-
-impl Reader {
-    /// Sends all cards to `batches`.
-    fn send(mut self, batches: &mpsc::Sender<Result<Batch, ImportError>>) {
-        let mut is_first = true;
-        loop {
-            let batch = match self.next_batch() {
-                // A vCard file without any card is an error.
-                Ok((cards, _)) if cards.is_empty() => match self {
-                    Self::Cards(_) if is_first => Err(UnreadableFile::NoCard.into()),
-                    Self::Cards(_) | Self::Rows(_) => return,
-                },
-                batch => batch.map_err(ImportError::from),
-            };
-            is_first = false;
-            let is_last = batch.is_err();
-            if batches.blocking_send(batch).is_err() || is_last {
-                return;
-            }
-        }
-    }
-
-    fn next_batch(&mut self) -> io::Result<Batch> {
-        let mut cards = Vec::with_capacity(CARDS_AT_ONCE);
-        let mut bytes = 0;
-        while cards.len() < CARDS_AT_ONCE && bytes < BYTES_AT_ONCE {
-            let next = match self {
-                Self::Cards(cards) => cards.next_card(),
-                Self::Rows(rows) => rows.next_card(),
-            };
-            let Some(card) = next? else {
-                break;
-            };
-            if let Ok(card) = &card {
-                bytes += card.raw.iter().map(|raw| raw.line.len()).sum::<usize>();
-            }
-            cards.push(card);
-        }
-        let stray_lines = match self {
-            Self::Cards(cards) => cards.stray_lines(),
-            Self::Rows(_) => 0,
-        };
-        Ok((cards, stray_lines))
-    }
+/// A card that will change its contact.
+struct PlannedCard {
+    card: ImportedCard,
+    /// The contact after the card.
+    entity: Entity,
+    change: ImportChange,
 }
 
 /// The permission to run one import.
 #[derive(Debug)]
 pub struct ImportPermit {
     caller: Caller,
+    options: ImportOptions,
     audited: AuditEntry,
     _permit: OwnedSemaphorePermit,
 }
@@ -186,32 +86,50 @@ pub struct Import {
     needs: Option<RequiredWrites>,
     counts: ImportCounts,
     written: Writes,
-    /// The cards that each contact got so far, by a hash of its id.
-    sources: BTreeMap<u128, ImportedCards>,
+    sources: Sources,
     batches: mpsc::Receiver<Result<Batch, ImportError>>,
     permit: ImportPermit,
+    overlay: Overlay,
+    /// `None` in a dry run.
+    log: Option<LogWriter>,
+    /// The number of reports that have a contact.
+    previewed: usize,
 }
 
 impl Contacts {
     /// Checks whether the client may import contacts now. Call it before the file is received.
-    pub fn permit_import(&self, caller: &Caller) -> Result<ImportPermit, ServiceError> {
-        caller.check_all_for(Role::Write, Collection::Contacts, "")?;
-        drop(self.begin_writing()?);
-        self.check_concern(caller)?;
-        let permit = self.imports.clone().try_acquire_owned();
-        let permit = permit.map_err(|_none_left| {
-            let detail = format!("this node already runs {MAX_IMPORTS} imports; try again later");
-            ServiceError::Overloaded(detail)
-        })?;
+    pub fn permit_import(
+        &self,
+        caller: &Caller,
+        options: ImportOptions,
+    ) -> Result<ImportPermit, ServiceError> {
+        let permit = self.acquire_import(caller)?;
+        let operation = if options.is_dry_run {
+            "contacts preview import"
+        } else {
+            "contacts import"
+        };
         Ok(ImportPermit {
             caller: caller.clone(),
-            audited: caller.begin(Role::Write, "contacts import"),
+            options,
+            audited: caller.begin(Role::Write, operation),
             _permit: permit,
         })
     }
 
-    /// Begins to import `file`. [`Import::next`] imports the cards. Importing a file again changes
-    /// nothing, on any node.
+    /// Checks the rights for an import or its undo, and limits how many of them run at once.
+    fn acquire_import(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, ServiceError> {
+        caller.check_all_for(Role::Write, Collection::Contacts, "")?;
+        drop(self.begin_writing()?);
+        self.check_concern(caller)?;
+        let permit = self.imports.clone().try_acquire_owned();
+        permit.map_err(|_none_left| {
+            let detail = format!("this node already runs {MAX_IMPORTS} imports; try again later");
+            ServiceError::Overloaded(detail)
+        })
+    }
+
+    /// Begins to import `file`. [`Import::next`] imports the cards.
     pub async fn import_contacts(
         &self,
         permit: ImportPermit,
@@ -223,12 +141,17 @@ impl Contacts {
         let needs = self
             .begin_reading(&permit.caller, &session, PartitionSet::USER)
             .await?;
-        let opened = run_blocking(move || format.open(&file)).await;
-        let reader = opened.map_err(ServiceError::internal)??;
-        let mut counts = ImportCounts::default();
-        if let Reader::Rows(rows) = &reader {
-            counts.ignored_columns = rows.ignored_columns().map(str::to_owned).collect();
-        }
+        let is_dry_run = permit.options.is_dry_run;
+        let opened = run_blocking(move || format.open(&file, is_dry_run)).await;
+        let (reader, counts) = opened.map_err(ServiceError::internal)??;
+        let logs = &self.undo_logs;
+        let (overlay, log) = if is_dry_run {
+            let overlay = with_logs(logs, |logs| Overlay::for_dry_run(logs.data_directory()));
+            (overlay.await?, None)
+        } else {
+            let log = LogWriter::new(logs, permit.options.name.clone()).await;
+            (Overlay::default(), Some(log))
+        };
         let (sender, batches) = mpsc::channel(1);
         let _detached = run_blocking(move || reader.send(&sender));
         Ok(Import {
@@ -237,16 +160,21 @@ impl Contacts {
             needs,
             counts,
             written: Writes::default(),
-            sources: BTreeMap::new(),
+            sources: Sources::default(),
             batches,
             permit,
+            overlay,
+            log,
+            previewed: 0,
         })
     }
 
     /// Ends an import. Returns the number of its cards and the new session token.
     pub async fn end_import(&self, import: Import) -> (ImportCounts, Result<String, ServiceError>) {
         // A card that changed nothing depends on an earlier import.
-        if let Some(tracker) = import.permit.caller.tracker() {
+        if let Some(tracker) = import.permit.caller.tracker()
+            && !import.permit.options.is_dry_run
+        {
             tracker.add_partitions(PartitionSet::USER);
         }
         import.permit.audited.end_with(true);
@@ -273,7 +201,8 @@ impl Import {
             .caller
             .check_valid()
             .map_err(ServiceError::from)?;
-        let (cards, stray_lines) = batch?;
+        let (mut cards, stray_lines) = batch?;
+        mark_copied_rows(&mut cards);
         self.counts.stray_lines = stray_lines;
         let counts = &self.counts;
         let first =
@@ -287,15 +216,21 @@ impl Import {
         let mut pending = Vec::with_capacity(cards.len());
         let mut ids = BTreeSet::new();
         for (index, card) in (first..).zip(cards) {
-            let card = match card {
+            let mut card = match card {
                 Ok(card) => card,
                 Err(card) => {
                     reports.push(unread(index, card));
                     continue;
                 }
             };
+            self.sources.separate_equal_row(&mut card);
             let mut found = self.find_card_owner(&data, &card).await?;
-            if ids.contains(&card.identity.id) || ids.contains(&found.0.id) {
+            let candidates: Vec<String> = card.identity.candidates().cloned().collect();
+            if candidates
+                .iter()
+                .chain([&found.0.id])
+                .any(|id| ids.contains(id))
+            {
                 let changed = self.write(std::mem::take(&mut pending), &mut reports);
                 let changed = changed.await?;
                 let refreshed = data.refresh(self.service.store(), &changed);
@@ -304,30 +239,25 @@ impl Import {
                 found = self.find_card_owner(&data, &card).await?;
             }
             let (owner, entity) = found;
-            let source = self.source_of(owner.merged.as_ref().unwrap_or(&owner.id));
-            source.add(&card.identity);
-            let source = source.clone();
-            let id = contact_id(owner.id.clone())?;
-            let is_known = entity.filter(|entity| owner.has_all(entity, &source));
-            ids.extend([card.identity.id.clone(), owner.id.clone()]);
-            let report = report(index, &owner, &card);
-            if let Some(entity) = is_known {
-                self.written.add(&WriteReceipt::nothing(&id, &entity));
-                reports.push(report);
-            } else {
-                let command = ContactCommand::Import(Box::new(ImportedCard {
-                    card,
-                    owner,
-                    source,
-                }));
-                pending.push((Write::new(id, command), report));
+            let source = self.sources.add(&owner, &card);
+            ids.extend(candidates.into_iter().chain([owner.id.clone()]));
+            let restores = self.permit.options.restores;
+            let card = ImportedCard {
+                card,
+                owner,
+                source,
+                restores,
+            };
+            match self.plan(index, card, entity)? {
+                (Some(card), report) => pending.push((card, report)),
+                (None, report) => reports.push(report),
             }
         }
         drop(data);
         self.write(pending, &mut reports).await?;
         reports.sort_unstable_by_key(|card| card.index);
         for card in &reports {
-            self.count(card);
+            count(&mut self.counts, card);
         }
         Ok(Some(reports))
     }
@@ -340,8 +270,9 @@ impl Import {
         let data = self.service.view_with(self.needs.clone())?;
         data.prefetch(1, || has_rows(&data, IndexList::Merged))
             .await?;
-        let find = |card: &&Card| find_card_owner(&data, card, false).is_ok();
-        data.prefetch(4 * cards.len(), || {
+        let rows = self.overlay.over(&data);
+        let find = |card: &&Card| find_card_owner(&rows, card, |_| false).is_ok();
+        data.prefetch(6 * cards.len(), || {
             cards.iter().flatten().filter(find).count()
         })
         .await?;
@@ -350,107 +281,117 @@ impl Import {
 
     /// Returns the contact that the card belongs to, as far as this node knows.
     async fn find_card_owner(
-        &mut self,
+        &self,
         data: &DataView,
         card: &Card,
-    ) -> Result<(CardOwner, Option<Entity>), ServiceError> {
-        let before = self.source_of(&card.identity.id);
-        let in_one_file = before.has_others(&card.identity);
-        data.resolve(|| Ok(find_card_owner(data, card, in_one_file)?))
-            .await
+    ) -> Result<(CardOwner, Entity), ServiceError> {
+        let in_one_file = |id: &str| self.sources.has_others(id, card);
+        let rows = self.overlay.over(data);
+        data.resolve(|| {
+            let (owner, entity) = find_card_owner(&rows, card, in_one_file)?;
+            let entity = entity.map_or_else(|| rows.contact(&owner.id), Ok)?;
+            Ok((owner, entity))
+        })
+        .await
     }
 
-    fn source_of(&mut self, id: &str) -> &mut ImportedCards {
-        self.sources.entry(short_hash(id.as_bytes())).or_default()
+    /// Computes the effect of the card `index` on its contact `entity`.
+    fn plan(
+        &mut self,
+        index: usize,
+        card: ImportedCard,
+        mut entity: Entity,
+    ) -> Result<(Option<PlannedCard>, CardReport), ServiceError> {
+        let id = contact_id(card.owner.id.clone())?;
+        let report = report(index, &card.owner, &card.card);
+        let stamp = WriteStamp {
+            dot: Dot::new(PLANNER, Seq::new(index as u64 + 1)),
+            time: Timestamp::from_unix_ms(self.service.now_ms()).max(self.service.store().clock()),
+            collected: None,
+            region: self.service.region().and_then(Region::from_name),
+        };
+        let (cells, effect) = match card.edit(&entity, stamp) {
+            Ok(edit) => edit,
+            Err(error) => return Ok((None, complete(report, Err(error))?)),
+        };
+        let mut report = complete(report, Ok(effect))?;
+        let mut change = None;
+        if cells.is_empty() {
+            report.edited_since = !card.restores && card.owner.edited_since(&entity, &card.card);
+            if self.log.is_some() {
+                self.written.add(&WriteReceipt::nothing(&id, &entity));
+            }
+        } else {
+            let before = entity.clone();
+            entity.merge_under(None, cells);
+            change = Some(ImportChange::between(&before, &entity));
+        }
+        if self.log.is_none() && self.previewed < PREVIEWED_CONTACTS {
+            report.contact = read_contact(id.key(), &entity).map(Box::new);
+            self.previewed += usize::from(report.contact.is_some());
+        }
+        Ok((
+            change.map(|change| PlannedCard {
+                card,
+                entity,
+                change,
+            }),
+            report,
+        ))
     }
 
-    /// Imports cards of different contacts, and returns their ids. They share a commit, unless they
-    /// are too large for one.
+    /// Imports cards of different contacts, and returns the ids that it has written. They share a
+    /// commit, unless they are too large for one.
     async fn write(
         &mut self,
-        cards: Vec<(Write, CardReport)>,
+        cards: Vec<(PlannedCard, CardReport)>,
         reports: &mut Vec<CardReport>,
     ) -> Result<Vec<EntityId>, ServiceError> {
-        let (writes, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
+        let (cards, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
+        let mut writes = Vec::new();
+        let mut changes = Vec::new();
+        for PlannedCard {
+            card,
+            entity,
+            change,
+        } in cards
+        {
+            let id = contact_id(card.owner.id.clone())?;
+            self.overlay
+                .insert(id.key(), &entity)
+                .map_err(|error| ServiceError::file("the dry run", &error))?;
+            changes.push((card.owner.id.clone(), change));
+            writes.push(Write::new(id, ContactCommand::Import(Box::new(card))));
+        }
+        let Some(log) = self.log.as_ref().filter(|_| !writes.is_empty()) else {
+            reports.extend(drafts);
+            return Ok(Vec::new());
+        };
+        log.append(Record::Planned(changes.clone())).await?;
+        self.counts.import_id = Some(log.id().to_string());
         let ids = writes.iter().map(|write| write.id.clone()).collect();
-        let service = &self.service;
         let caller = &self.permit.caller;
-        let replies = service.write_all(caller, &self.session, writes, &mut self.written);
-        for (report, reply) in drafts.into_iter().zip(replies.await?) {
-            reports.push(complete(report, reply)?);
+        let replies = self
+            .service
+            .write_all(caller, &self.session, writes, &mut self.written);
+        let mut is_as_planned = true;
+        for ((report, reply), (_, planned)) in
+            drafts.into_iter().zip(replies.await?).zip(&mut changes)
+        {
+            let effect = reply.map(Reply::into_feature).map(|reply| match reply {
+                // If a forwarded write is repeated, it changes nothing, and the plan still holds.
+                Some(ContactReply::Imported(effect, change)) if effect != Change::Unchanged => {
+                    is_as_planned &= *planned == *change;
+                    *planned = *change;
+                    effect
+                }
+                _ => Change::Unchanged,
+            });
+            reports.push(complete(report, effect)?);
+        }
+        if !is_as_planned {
+            log.append(Record::Corrected(changes)).await?;
         }
         Ok(ids)
-    }
-
-    fn count(&mut self, card: &CardReport) {
-        let counts = &mut self.counts;
-        let count = match card.status {
-            CardStatus::Created => &mut counts.created,
-            CardStatus::Updated => &mut counts.updated,
-            CardStatus::Unchanged => &mut counts.unchanged,
-            CardStatus::Group => &mut counts.groups,
-            CardStatus::Rejected => &mut counts.rejected,
-        };
-        *count += 1;
-        if card.status != CardStatus::Rejected {
-            counts.rejected_values += card.rejected.len();
-        }
-    }
-}
-
-/// Returns the report on a card that changes nothing in its contact.
-fn report(index: usize, owner: &CardOwner, card: &Card) -> CardReport {
-    CardReport {
-        index,
-        id: Some(owner.id.clone()),
-        name: Some(card.draft.name.clone()),
-        status: CardStatus::Unchanged,
-        taken: card.taken_names.clone(),
-        kept: card.raw.iter().map(|raw| raw.property.clone()).collect(),
-        rejected: card.rejected.clone(),
-        problem: None,
-    }
-}
-
-/// Adds the reply to the write of a card to its report.
-fn complete(
-    report: CardReport,
-    reply: Result<Reply, ServiceError>,
-) -> Result<CardReport, ServiceError> {
-    let status = match reply.map(Reply::into_feature) {
-        Ok(Some(ContactReply::Imported(Change::Created))) => CardStatus::Created,
-        Ok(Some(ContactReply::Imported(Change::Updated))) => CardStatus::Updated,
-        Ok(_) => CardStatus::Unchanged,
-        Err(ServiceError::Invalid { detail, .. }) => {
-            return Ok(CardReport {
-                status: CardStatus::Rejected,
-                taken: Vec::new(),
-                kept: Vec::new(),
-                rejected: Vec::new(),
-                problem: Some(detail),
-                ..report
-            });
-        }
-        Err(error) => return Err(error),
-    };
-    Ok(CardReport { status, ..report })
-}
-
-/// The report on a card that does not become a contact.
-fn unread(index: usize, card: RejectedCard) -> CardReport {
-    let is_group = card.group.is_some();
-    CardReport {
-        index,
-        id: None,
-        name: card.group,
-        status: if is_group {
-            CardStatus::Group
-        } else {
-            CardStatus::Rejected
-        },
-        taken: card.taken_names,
-        kept: Vec::new(),
-        rejected: card.rejected,
-        problem: (!is_group).then_some(card.problem),
     }
 }

@@ -8,6 +8,7 @@
 pub mod commands;
 mod export;
 mod group_names;
+mod group_rename;
 mod hooks;
 #[cfg(feature = "http")]
 pub mod http;
@@ -18,13 +19,14 @@ mod reads;
 pub mod search;
 mod service;
 mod trash_list;
+mod undo_log;
 
 pub use commands::{ContactCommand, ContactReply, photo_tag};
 pub use export::Export;
 pub use grapevine_contacts_model::*;
 pub use group_names::ContactGroupNameWorker;
 pub use hooks::FEATURE;
-pub use import::{Import, ImportError, ImportFormat, ImportPermit};
+pub use import::{Import, ImportError, ImportFormat, ImportOptions, ImportPermit};
 pub use lists::ContactsRequest;
 pub use service::Contacts;
 pub use trash_list::TrashSelection;

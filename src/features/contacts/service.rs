@@ -1,11 +1,13 @@
 //! The address book of one node.
 
-use std::{ops::Deref, sync::Arc};
+use std::{ops::Deref, path::Path, sync::Arc};
 
 use grapevine_contacts_model::{ContactQuery, SortLocale};
 use grapevine_service::{Service, ServiceError};
 use serde::Serialize;
 use tokio::sync::Semaphore;
+
+use crate::undo_log::UndoLogs;
 
 /// The maximum number of imports that run at once.
 pub(crate) const MAX_IMPORTS: usize = 4;
@@ -17,16 +19,19 @@ pub struct Contacts {
     pub(crate) sort_locale: SortLocale,
     /// Limits the imports that run at once.
     pub(crate) imports: Arc<Semaphore>,
+    pub(crate) undo_logs: Arc<UndoLogs>,
 }
 
 impl Contacts {
     /// The address book in `service`, which must have the feature [`FEATURE`](crate::FEATURE).
+    /// `data` is the data directory of the node.
     #[must_use]
-    pub fn new(service: Arc<Service>, sort_locale: SortLocale) -> Self {
+    pub fn new(service: Arc<Service>, sort_locale: SortLocale, data: &Path) -> Self {
         Self {
             service,
             sort_locale,
             imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
+            undo_logs: Arc::new(UndoLogs::new(data)),
         }
     }
 }

@@ -126,9 +126,12 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         data if name == CLIENT && requested.is_none() => String::from_utf8_lossy(&data)
             .replace("from \"./", &format!("from \".{FOLDER}{version}/client/"))
             .into(),
-        data if media_type(name) == SCRIPT => without_docs(&String::from_utf8_lossy(&data))
-            .replace(CLIENT_IN_REPOSITORY, "client/")
-            .into(),
+        // The comments of libraries name their licenses.
+        data if media_type(name) == SCRIPT && !name.starts_with("page/vendor/") => {
+            without_comments(&String::from_utf8_lossy(&data))
+                .replace(CLIENT_IN_REPOSITORY, "client/")
+                .into()
+        }
         Cow::Borrowed(data) => Bytes::from_static(data),
         Cow::Owned(data) => data.into(),
     };
@@ -153,16 +156,16 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
     Ok(response)
 }
 
-/// Empties the lines that have only a documentation comment. Browsers load less, and report errors
-/// with the line numbers of the source.
-fn without_docs(script: &str) -> String {
+/// Empties the lines that have only a comment. Browsers load less, and report errors with the line
+/// numbers of the source.
+fn without_comments(script: &str) -> String {
     let mut output = String::new();
     let mut is_in_block = false;
     for line in script.split_inclusive('\n') {
         let text = line.trim();
         is_in_block |= text == "/**";
         let is_short_doc = text.starts_with("/** ") && text.find("*/") == Some(text.len() - 2);
-        output.push_str(if is_in_block || is_short_doc {
+        output.push_str(if is_in_block || is_short_doc || text.starts_with("// ") {
             "\n"
         } else {
             line

@@ -110,6 +110,7 @@ const PICTURES = /** @type {const} */ ([
   ["selection", "contacts", { width: 375, height: 720 }],
   ["merge", "contacts/merge/Grace/hopper", { width: 1200, height: 720 }],
   ["trash", "contacts/trash", { width: 1200, height: 720, colorScheme: "dark" }],
+  ["import", "contacts/import", { width: 1200, height: 900 }],
   ["connect", "contacts/connect", { width: 1200, height: 720 }],
   ["data", "maps/id/ship%2Fnorthern-light", { width: 1000, height: 680 }],
   ["topics", "topics/id/bridge", { width: 1000, height: 420 }],
@@ -136,6 +137,13 @@ const STEPS = {
   async selection(page) {
     for (const index of [1, 3, 4]) await page.locator("[data-check]").nth(index).click();
     await page.getByText("3 selected").waitFor();
+  },
+  async import(page) {
+    const rows = "Name;Mobile;Rango\nJosé Muñoz;+34 600 000 001;Capitán\nMaría Peña;+34 600 000 002;Oficial\n";
+    const file = { name: "crew.csv", mimeType: "text/csv", buffer: Buffer.from(rows, "latin1") };
+    await page.locator("input[type=file]").setInputFiles(file);
+    await page.getByLabel("Rango").selectOption("title");
+    await page.getByText("Oficial").waitFor();
   },
   async connect(page) {
     await page.getByLabel("Address at which").fill("https://book.example");

@@ -39,5 +39,6 @@ pub(super) fn open(config: &NodeConfig, service: &Arc<Service>) -> Arc<Contacts>
     Arc::new(Contacts::new(
         Arc::clone(service),
         locale.unwrap_or_default(),
+        &config.data,
     ))
 }

@@ -35,7 +35,13 @@ pub(crate) fn missing_features(features: FeatureSet) -> Vec<MissingFeature> {
     let missing = features.missing().iter().map(|feature| MissingFeature {
         name: feature.as_str(),
         paths: match feature {
-            FeatureName::Contacts => &["/v1/contacts", "/v1/conflicts", "/v1/trash"],
+            FeatureName::Contacts => &[
+                "/v1/contacts",
+                "/v1/conflicts",
+                "/v1/groups",
+                "/v1/imports",
+                "/v1/trash",
+            ],
             FeatureName::CardDav => &["/dav", "/.well-known/carddav"],
             FeatureName::Redis => &[],
             FeatureName::Lease => &["/v1/leases", "/v1/cluster/voters"],

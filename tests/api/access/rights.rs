@@ -57,7 +57,8 @@ const HIDDEN_FROM_PAGES: [&str; 11] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 12] = [
+const FILTERED: [&str; 13] = [
+    "countConflicts",
     "listAllConflicts",
     "batch",
     "createTicket",
@@ -126,7 +127,7 @@ impl<'a> Operation<'a> {
     /// Returns true if a token that may write only in `collection` may use the operation.
     fn is_within(&self, collection: &str) -> bool {
         let target = match self.path.split('/').nth(2).unwrap_or_default() {
-            "trash" => "contacts",
+            "groups" | "imports" | "trash" => "contacts",
             segment => segment,
         };
         let is_own = target == collection && self.role() != Some("admin");

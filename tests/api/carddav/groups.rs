@@ -17,12 +17,12 @@ use crate::support::{
     wait::until,
 };
 
-fn member(uid: &str) -> String {
+pub(super) fn member(uid: &str) -> String {
     format!("X-ADDRESSBOOKSERVER-MEMBER:urn:uuid:{uid}")
 }
 
 /// Adds three contacts, and the first two to the group "Crew". Returns the card of the group.
-async fn crew(mac: &Device, is_from_page: bool) -> LocalCard {
+pub(super) async fn crew(mac: &Device, is_from_page: bool) -> LocalCard {
     for (uid, name) in [("ada", "Ada"), ("bo", "Bo"), ("cy", "Cy")] {
         mac.create(uid, card(uid, name, "")).await;
     }

@@ -304,7 +304,7 @@ async fn a_merged_contact_has_everything_that_both_had() {
         ),
         (
             &json!("Ada"),
-            &json!("first"),
+            &json!("first\n\nsecond"),
             &json!("Countess"),
             &json!(["x", "y", "z"])
         )

@@ -56,12 +56,7 @@ async fn the_same_rows_make_the_same_contacts_again_and_on_another_node() {
 #[tokio::test]
 async fn a_broken_file_is_refused_and_a_bad_row_is_rejected_alone() {
     let server = TestServer::start().await;
-    for (file, line, column) in [
-        ("Name,Notes\nAda,x\nEve,\"y\n", 3, 5),
-        ("Name,Notes\nAda,x\nEve,\"y\"z\n", 3, 7),
-        ("Notes\nx\n", 1, 1),
-        ("", 1, 1),
-    ] {
+    for (file, line, column) in [("Notes\nx\n", 1, 1), ("", 1, 1)] {
         let response = post(&server, "", file.as_bytes()).await;
         let problem = expect_problem(response, 422, Some("body")).await;
         assert_eq!(
@@ -97,7 +92,28 @@ async fn a_request_can_name_the_charset_and_the_columns() {
     let report = expect(send(request.body(file)).await, 200).await;
     assert_eq!(report["cards"][0]["name"], "Andr\u{e9}");
     let silent = post(&server, "", b"Name\nAndr\xe9\n").await;
-    assert_eq!(expect(silent, 200).await["rejected"], 1);
+    let guessed = expect(silent, 200).await;
+    assert_eq!(guessed["cards"][0]["name"], "André");
+    assert_eq!(guessed["file"]["charset"], "windows-1252");
+    assert_eq!(guessed["file"]["charset_guessed"], true);
+    assert_eq!(report["file"]["charset_guessed"], false);
+}
+
+#[tokio::test]
+async fn columns_can_be_mapped_by_position_with_and_without_a_header() {
+    let server = TestServer::start().await;
+    let query = "?map=%231=name;%232=phone:work;%233=ignore";
+    for (file, header, ignored, stray_lines) in [
+        ("Liste\nWer;Ruf;Notes\nAda;5550101;x", "Ruf", "Notes", 1),
+        ("Eve;5550101;x", "", "#3", 0),
+    ] {
+        let report = expect(post(&server, query, file.as_bytes()).await, 200).await;
+        assert_eq!(report["ignored_columns"], json!([ignored]));
+        assert_eq!(report["stray_lines"], stray_lines);
+        let column = json!({"header": header, "field": "phone:work", "example": "5550101"});
+        assert_eq!(report["file"]["columns"][1], column);
+    }
+    assert_eq!(names(&server).await, ["Ada", "Eve"]);
 }
 
 #[tokio::test]
@@ -117,7 +133,10 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
     let media_type = response.headers()["content-type"].clone();
     assert_eq!(media_type, "text/csv; charset=utf-8; header=present");
     let file = response.text().await.expect("the response is UTF-8");
-    assert!(file.starts_with("Id,Name,Last Name,First Name,"), "{file}");
+    assert!(
+        file.starts_with("\u{feff}Id,Name,Last Name,First Name,"),
+        "{file}"
+    );
     let other = TestServer::start().await;
     assert_eq!(import(&other, &file).await["created"], 1);
     let after = expect(other.get("/v1/contacts/ada").await, 200).await;

@@ -426,11 +426,12 @@ async fn files_that_are_not_vcards_are_refused() {
 }
 
 #[tokio::test]
-async fn a_declared_charset_is_used_and_an_undeclared_one_is_reported() {
+async fn a_declared_charset_is_used_and_an_undeclared_one_is_guessed() {
     let server = TestServer::start().await;
     let latin = b"BEGIN:VCARD\r\nVERSION:3.0\r\nFN:Andr\xe9\r\nEND:VCARD\r\n".to_vec();
     let silent = import(&server, latin.clone()).await;
-    assert_eq!(silent["rejected"], 1, "{silent}");
+    assert_eq!(silent["cards"][0]["name"], "André");
+    assert_eq!(silent["file"]["charset_guessed"], true);
     let request = server
         .request("POST", "/v1/contacts/import")
         .header("content-type", "text/x-vcard; charset=\"ISO-8859-1\"");
@@ -471,7 +472,8 @@ async fn a_changed_card_updates_its_contact_and_the_same_card_keeps_an_edit() {
 #[tokio::test]
 async fn two_cards_of_one_contact_in_one_file_are_imported_in_order() {
     let server = TestServer::start().await;
-    let file = card("UID:u\r\nFN:Ada\r\nTEL:1") + &card("UID:u\r\nFN:Ada Lovelace\r\nTEL:2");
+    let file =
+        card("UID:u\r\nFN:Ada\r\nTEL:1") + &card("UID:u\r\nFN:Ada Lovelace\r\nTEL:1\r\nTEL:2");
     let report = import(&server, file.clone()).await;
     assert_eq!(report["cards"][0]["status"], "created");
     assert_eq!(report["cards"][1]["status"], "updated");

@@ -1,11 +1,11 @@
-//! An import ends when its client may not write any more.
+//! An import ends when its client may not write any more. Its first part can be undone.
 
 use std::{
     io::Write as _,
     sync::{Arc, atomic::Ordering},
 };
 
-use grapevine_contacts::{Contacts, Import, ImportFormat, SCHEMA, SortLocale};
+use grapevine_contacts::{Contacts, Import, ImportFormat, ImportOptions, SCHEMA, SortLocale};
 use grapevine_secret::Keyring;
 use grapevine_service::{RequestSource, Service, ServiceOptions, Session};
 use grapevine_store::{Store, StoreOptions};
@@ -20,7 +20,7 @@ const CARDS: usize = 1_500;
 struct World {
     service: Contacts,
     cluster: Arc<FakeCluster>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl World {
@@ -37,9 +37,10 @@ impl World {
             service: Contacts::new(
                 Arc::new(Service::new(store, cluster.clone(), options)),
                 SortLocale::default(),
+                directory.path(),
             ),
             cluster,
-            _directory: directory,
+            directory,
         }
     }
 
@@ -53,7 +54,7 @@ impl World {
         let caller = self.service.admit(None, RequestSource::local());
         let permit = self
             .service
-            .permit_import(&caller.expect("the node is open"));
+            .permit_import(&caller.expect("the node is open"), ImportOptions::default());
         let permit = permit.expect("no import is running");
         let format = ImportFormat::Cards { charset: None };
         let session = Session::default();
@@ -84,4 +85,32 @@ async fn an_import_ends_when_its_client_loses_access() {
     first.expect("the first token is created");
     let refused = import.next().await.expect_err("requests need a token now");
     assert!(refused.to_string().contains("revoked"), "{refused}");
+}
+
+#[tokio::test]
+async fn an_undo_accepts_a_torn_log_and_refuses_a_damaged_one() {
+    let world = World::new();
+    let counts = world.import().await.counts().clone();
+    let id = counts.import_id.expect("the first cards are written");
+    let path = world.directory.path().join("imports").join(&id);
+    let log = std::fs::read(&path).expect("the import has a log");
+    let caller = world.service.admit_owner();
+    let undo = async |log: &[u8]| {
+        std::fs::write(&path, log).expect("the log can be written");
+        world
+            .service
+            .undo_import(&caller, Session::default(), &id)
+            .await
+    };
+    let mut damaged = log.clone();
+    damaged[log.len() / 2] ^= 1;
+    undo(&damaged).await.expect_err("the checksum is wrong");
+    let torn = [&log[..], &[0, 0, 1, 0, 7]].concat();
+    let (report, _) = undo(&torn)
+        .await
+        .expect("the torn batch was never imported");
+    assert_eq!(report.deleted, counts.created);
+    // A crash before the end of the undo leaves the log.
+    let (report, _) = undo(&log).await.expect("an undo can be repeated");
+    assert_eq!((report.deleted, report.kept.len()), (0, 0));
 }

@@ -158,7 +158,7 @@ async fn contacts_stay_merged_when_their_file_is_imported_again() {
     let before = list(&server, "").await;
     assert_eq!(before.len(), 1);
     // New data in such a card is added, and existing data comes first.
-    let changed = card(&["UID:third", "FN:N. Haddad", "TITLE:Cook", "TEL:5550188"]);
+    let changed = card(&["UID:third", "FN:Noor Haddad", "TITLE:Cook", "TEL:5550188"]);
     assert_eq!(
         import_as(&server, "text/vcard", changed).await["updated"],
         1

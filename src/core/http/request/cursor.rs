@@ -28,7 +28,7 @@ pub enum ListKind {
     ItemConflicts,
     /// The conflicts of many items.
     Conflicts,
-    /// A list of a feature, with a number that no other list has: 0xe0, 0xf4, 0xf5, 0xf7
+    /// A list of a feature, with a number that no other list has: 0xe0, 0xe3, 0xf4, 0xf5, 0xf7
     /// and 0xf8 are in use.
     Feature(u8),
 }

@@ -20,4 +20,4 @@ pub use conditions::{read_response, tagged_response};
 pub use cursor::ListKind;
 pub(crate) use lifetime::LifetimeQuery;
 pub use path::Path;
-pub use query::{Cursor, Limit, PageQuery, PrefixQuery};
+pub use query::{Cursor, Limit, PageQuery, PrefixQuery, flag};

@@ -183,7 +183,7 @@ impl Wait {
 }
 
 /// Parses a parameter that is `true` or `false`. The default is false.
-pub(crate) fn flag(name: &str, text: Option<&str>) -> Result<bool, Problem> {
+pub fn flag(name: &str, text: Option<&str>) -> Result<bool, Problem> {
     let parsed = text.map_or(Ok(false), str::parse);
     parsed.map_err(|_| Problem::malformed(name, format!("{name} must be true or false")))
 }

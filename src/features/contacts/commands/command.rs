@@ -1,13 +1,13 @@
 //! The changes of contacts that clients ask for.
 
-use grapevine_api::CardData;
+use grapevine_api::{CardData, GroupRename};
 use grapevine_contacts_model::{ContactDraft, NewPhoto, Settlement, membership::MembershipChange};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_service::{ServiceError, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{ImportedCard, OtherContact, contact_id, steps::ContactStep};
+use super::{ImportUndo, ImportedCard, OtherContact, contact_id, steps::ContactStep};
 
 /// A change of a contact.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,8 +45,12 @@ pub enum ContactCommand {
     PutCardData(CardData),
     /// Changes the groups of the contact.
     Card(ContactGroupChange),
+    /// Renames the group with this id, without its members.
+    RenameGroup(GroupRename),
     /// Adds a card of an imported file to the contact.
     Import(Box<ImportedCard>),
+    /// Undoes the change that an import made.
+    UndoImport(Box<ImportUndo>),
     /// Completes a change of another contact.
     Step(ContactStep),
     /// Merges another contact into this one, and then deletes the other. So the cluster always
@@ -70,7 +74,9 @@ impl ContactCommand {
             Self::DeletePhoto => "contacts delete photo",
             Self::PutCardData(_) => "contacts put card",
             Self::Card(_) => "contacts set group",
+            Self::RenameGroup(_) => "contacts rename group",
             Self::Import(_) => "contacts import",
+            Self::UndoImport(_) => "contacts undo import",
             Self::Step(_) => "contacts complete",
             Self::Merge(_) => "contacts merge",
             Self::Unmerge(_) => "contacts unmerge",

@@ -1,6 +1,10 @@
 //! The replies of commands on contacts, and what all of these commands need.
 
-use grapevine_contacts_model::{Change, Contact, Photo, Region, WriteStamp, edits, read_contact};
+use grapevine_contacts_model::{
+    Change, Contact, Photo, Region, WriteStamp, edits,
+    import_undo::{ImportChange, UndoOutcome},
+    read_contact,
+};
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{FeatureReply, Preconditions, Reply, RequestContext, ServiceError, Tag};
@@ -29,8 +33,10 @@ pub enum ContactReply {
         /// True if the write created the contact.
         is_new: bool,
     },
-    /// The effect of an imported card on its contact.
-    Imported(Change),
+    /// The effect of an imported card on its contact, and the change for its undo.
+    Imported(Change, Box<ImportChange>),
+    /// The effect of the undo of an import on one contact.
+    ImportUndone(UndoOutcome),
     /// The entries that a write restored from the trash.
     Restored {
         /// The number of contacts.
@@ -53,7 +59,11 @@ impl FeatureReply for ContactReply {
     fn bytes(&self) -> usize {
         match self {
             Self::Contact { contact, .. } => codec::encode(contact).map_or(0, |bytes| bytes.len()),
-            Self::Card { .. } | Self::Imported(_) | Self::Restored { .. } | Self::Photo { .. } => 0,
+            Self::Card { .. }
+            | Self::Imported(..)
+            | Self::ImportUndone(_)
+            | Self::Restored { .. }
+            | Self::Photo { .. } => 0,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_contacts_model::{
     Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, WriteStamp,
-    card_data, conflicts, edits, history, offline_patch, photo, read_contact,
+    card_data, cards::rename_group, conflicts, edits, history, offline_patch, photo, read_contact,
     trash::is_deleted_group, with_visible_ids,
 };
 use grapevine_crdt::raw::{Entity, FieldCell};
@@ -37,7 +37,7 @@ impl FeatureCommand for ContactCommand {
     fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)> {
         match self {
             // An import has one entry for the whole file.
-            Self::Import(_) => Vec::new(),
+            Self::Import(_) | Self::UndoImport(_) => Vec::new(),
             command => vec![(id.clone(), command.name())],
         }
     }
@@ -178,10 +178,15 @@ impl ContactCommand {
                 let stamp = stamp(edit, None);
                 Ok(card_data::replace(id.key(), edit.entity, data, stamp)?)
             }),
+            Self::RenameGroup(rename) => writer.write(id, |edit| {
+                let cells = rename_group(edit.entity, &rename, stamp(edit, None))?;
+                Ok((cells, ContactReply::Card { is_new: false }.into()))
+            }),
             Self::Card(ContactGroupChange::Membership(group, change)) => {
                 writer.change_membership(id, &group, &change)
             }
             Self::Import(card) => card.run(id, writer),
+            Self::UndoImport(undo) => undo.run(id, writer),
             Self::Step(step) => writer.run_step(id, step).map(|()| Reply::Deleted),
             Self::Merge(OtherContact(other)) => run_merge([id, &other], preconditions, writer),
             Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], preconditions, writer),

@@ -18,7 +18,7 @@ use grapevine_http::{
     request::{
         ApiRequest, ApiResult,
         body::{self, JSON_LINES},
-        ok_json,
+        flag, ok_json,
         streamed::relayed,
         with_token,
     },
@@ -31,7 +31,7 @@ use tokio::sync::mpsc;
 use utoipa::IntoParams;
 
 use super::export::accepted_ranges;
-use crate::{Contacts, Import, ImportError, ImportFormat};
+use crate::{Contacts, Import, ImportError, ImportFormat, ImportOptions};
 
 /// The longest that an import may take after its file has arrived.
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
@@ -46,14 +46,23 @@ const MAX_CHUNKS_WAITING: usize = 1;
 #[into_params(parameter_in = Query)]
 pub(crate) struct ImportQuery {
     /// For CSV: the fields of columns whose headers are not known, such as
-    /// `Nom=name;Tel=phone:home`.
+    /// `Nom=name;Tel=phone:home`. `#3=ignore` skips the third column.
     #[param(max_length = 4096)]
     map: Option<String>,
+    /// Report the result, but write nothing.
+    #[param(value_type = Option<bool>, example = true)]
+    dry_run: Option<String>,
+    /// Restore the state of the file: take back later edits and deletions of its contacts.
+    #[param(value_type = Option<bool>, example = false)]
+    restore: Option<String>,
+    /// The name of the file, for the list of imports.
+    #[param(example = "friends.vcf", max_length = 255)]
+    name: Option<String>,
 }
 
 /// Import contacts from vCards or CSV
 ///
-/// A second import of the same file changes nothing, on any node. With
+/// A second import of the same file changes nothing on a node that has the first. With
 /// `Accept: application/x-ndjson`, the answer has one line for each card as soon as it is imported.
 #[utoipa::path(
     post, path = "/v1/contacts/import", tag = "address book", operation_id = "importContacts",
@@ -83,10 +92,15 @@ pub(crate) async fn import(
 ) -> ApiResult {
     let query = &request.query;
     let format = format_of(request.headers(), query.map.as_deref())?;
+    let options = ImportOptions {
+        is_dry_run: flag("dry_run", query.dry_run.as_deref())?,
+        restores: flag("restore", query.restore.as_deref())?,
+        name: query.name.clone(),
+    };
     let is_streamed = accepts_lines(request.headers());
     let state = request.state.clone();
     let body = request.take_body();
-    let permit = contacts.permit_import(&request.caller)?;
+    let permit = contacts.permit_import(&request.caller, options)?;
     let max_bytes = state.limits.max_import_bytes;
     let file = spool(&state.spool, body, "contacts", max_bytes).await?;
     let import = contacts.import_contacts(permit, request.session, file, format);
@@ -126,12 +140,14 @@ async fn next(import: &mut Import) -> Result<Option<Vec<CardReport>>, Problem> {
         let counts = import.counts();
         let taken = counts.created + counts.updated + counts.unchanged;
         let problem = Problem::from(error);
-        if taken == 0 {
+        let Some(id) = &counts.import_id else {
             return problem;
-        }
-        problem.after(&format!(
-            "{taken} contacts were already imported; importing them again changes nothing"
-        ))
+        };
+        problem
+            .after(&format!(
+                "{taken} contacts were already imported; importing them again changes nothing"
+            ))
+            .with("import_id", json!(id))
     })
 }
 

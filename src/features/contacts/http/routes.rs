@@ -6,9 +6,11 @@ use serde_json::{Map, Value, json};
 use utoipa_axum::routes;
 
 use super::{
-    card_data, conflicts, contact, duplicates, export, history,
+    card_data, conflicts, contact, duplicates, export,
+    groups::{self, MAX_RENAME_TIME},
+    history,
     import::{self, MAX_CONTACTS_IMPORT_TIME},
-    list, merge, photo, summary, trash, writes,
+    import_undo, list, merge, photo, summary, trash, writes,
 };
 use crate::Contacts;
 use grapevine_http::{
@@ -30,7 +32,7 @@ const TAGS: &[OperationTag] = &[
     },
 ];
 
-/// Returns the routes of `/v1/contacts` and `/v1/trash`.
+/// Returns the routes of the address book.
 pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
     let owner_feature = Some(FeatureName::Contacts);
     let read = Policy {
@@ -41,7 +43,7 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         owner_feature,
         ..Policy::WRITE
     };
-    let upload = write.with_extra_time(MAX_CONTACTS_IMPORT_TIME).spooled();
+    let long_write = write.with_extra_time(MAX_CONTACTS_IMPORT_TIME);
     Routes::default()
         .route(read, routes!(list::list))
         .route(write, routes!(contact::create))
@@ -49,10 +51,16 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         .route(write, routes!(contact::put))
         .route(write, routes!(contact::patch))
         .route(write, routes!(contact::delete))
-        .route(upload, routes!(import::import))
+        .route(long_write.spooled(), routes!(import::import))
+        .route(read, routes!(import_undo::list))
+        .route(long_write, routes!(import_undo::undo))
         .route(read, routes!(export::get))
         .route(read, routes!(duplicates::list))
         .route(read, routes!(summary::get))
+        .route(
+            write.with_extra_time(MAX_RENAME_TIME),
+            routes!(groups::rename),
+        )
         .route(read, routes!(photo::get))
         .route(write, routes!(photo::put))
         .route(write, routes!(photo::delete))

@@ -15,7 +15,7 @@ use super::{
     },
     rules::InvalidField,
     uid::id_of_uid,
-    vcard::lines::is_boundary,
+    vcard::unfolder::is_boundary,
 };
 
 /// Maximum number of bytes of the `UID`, and of each text of a property apart from its line.

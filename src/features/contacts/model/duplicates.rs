@@ -11,9 +11,9 @@ use super::{
 };
 
 /// Words of labels that mark a number as that of one person.
-const MOBILE_LABELS: [&str; 3] = ["cell", "mobile", "iphone"];
+pub(crate) const MOBILE_LABELS: [&str; 3] = ["cell", "mobile", "iphone"];
 /// Words of a name that tell nothing about the person.
-const HONORIFICS: [&str; 5] = ["dr", "mr", "mrs", "ms", "prof"];
+pub(crate) const HONORIFICS: [&str; 5] = ["dr", "mr", "mrs", "ms", "prof"];
 
 /// Splits `contacts`, which share `value`, into groups of at least two that may be one person.
 /// Each contact fits all others of its group, so "Anna" does not join "Anna Berg" to "Anna Lind".
@@ -34,7 +34,8 @@ pub fn duplicate_groups<'a>(
     };
     let mut groups: Vec<Vec<&Candidate<'_>>> = Vec::new();
     for candidate in &candidates {
-        let fits = |member: &&Candidate<'_>| is_personal || member.fits(candidate);
+        let fits =
+            |member: &&Candidate<'_>| is_personal || names_fit(&member.words, &candidate.words);
         match groups.iter_mut().find(|group| group.iter().all(fits)) {
             Some(group) => group.push(candidate),
             None => groups.push(vec![candidate]),
@@ -83,20 +84,19 @@ impl<'a> Candidate<'a> {
             owns_value,
         }
     }
+}
 
-    /// Returns true if each word of the shorter name is a word of the other one, or its initial.
-    fn fits(&self, other: &Self) -> bool {
-        let mut names = [&self.words, &other.words];
-        names.sort_by_key(|words| words.len());
-        let mut unmatched: Vec<&String> = names[1].iter().collect();
-        names[0].iter().all(|word| {
-            let is_short_form =
-                |other: &&String| is_initial(word, other) || is_initial(other, word);
-            let same = unmatched.iter().position(|other| *other == word);
-            let index = same.or_else(|| unmatched.iter().position(is_short_form));
-            index.map(|index| unmatched.remove(index)).is_some()
-        })
-    }
+/// Returns true if each word of the shorter name is a word of the other one, or its initial.
+pub(crate) fn names_fit(one: &[String], other: &[String]) -> bool {
+    let mut names = [one, other];
+    names.sort_by_key(|words| words.len());
+    let mut unmatched: Vec<&String> = names[1].iter().collect();
+    names[0].iter().all(|word| {
+        let is_short_form = |other: &&String| is_initial(word, other) || is_initial(other, word);
+        let same = unmatched.iter().position(|other| *other == word);
+        let index = same.or_else(|| unmatched.iter().position(is_short_form));
+        index.map(|index| unmatched.remove(index)).is_some()
+    })
 }
 
 fn is_initial(letter: &str, word: &str) -> bool {

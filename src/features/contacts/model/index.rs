@@ -341,6 +341,14 @@ pub fn starts<'a>(words: &'a BTreeSet<String>, word: &'a str) -> impl Iterator<I
         .take_while(move |found| found.starts_with(word))
 }
 
+/// Returns the rows that find the contact `id` by other ids.
+pub fn merged_rows(id: &str, entity: &Entity) -> impl Iterator<Item = Bytes> {
+    entity
+        .attributes(MERGED_PREFIX)
+        .filter(|(_, field)| field.winner().bytes().is_some())
+        .map(move |(name, _)| IndexList::Merged.row(&[&name[MERGED_PREFIX.len()..], id]))
+}
+
 /// Returns the words of a folded name, in the form in which the index has them.
 pub fn name_words(name: &str) -> impl Iterator<Item = &str> {
     words(name).map(term)
@@ -363,7 +371,10 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     if !entity.is_visible() {
         let row = |deletion: Deletion| IndexList::Trash.row(&[&sort_key(deletion.at), id]);
-        return Deletion::from_entity(entity).map(row).into_iter().collect();
+        // The cards of merged contacts must find the deletion too, or an import brings them back.
+        return merged_rows(id, entity)
+            .chain(Deletion::from_entity(entity).map(row))
+            .collect();
     }
     let Some(terms) = ContactTerms::from_entity(entity) else {
         return group_rows(id, entity);

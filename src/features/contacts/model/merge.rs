@@ -17,7 +17,7 @@ use super::{
         encode_value, visible_text, with_edit_time,
     },
     contact::read_draft,
-    draft::ContactDraft,
+    draft::{ContactDraft, check_scalar},
     edits::{WriteStamp, diff, draft_attributes, keep},
     element::{ElementDraft, Kind},
     entries::{Entry, complete_write, editable},
@@ -36,6 +36,13 @@ pub(crate) const MAX_MERGED: usize = 100;
 pub(super) const SINGLE: [&str; 10] = [
     "VERSION", "N", "FN", "UID", "REV", "PRODID", "BDAY", "GENDER", "KIND", "PHOTO",
 ];
+
+pub(crate) const NOTE: &str = "note";
+/// An empty line separates the notes of merged contacts.
+const NOTE_SEPARATOR: &str = "\n\n";
+/// In [`MergeRecord::added`], the prefix of the text that was appended to the note. Its length in
+/// bytes follows.
+const APPENDED_PREFIX: &str = "note+";
 
 /// The values that a merge added to the remaining contact.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -57,11 +64,30 @@ impl MergeRecord {
             .filter(|(name, _)| !name.starts_with(GROUP_PREFIX));
         let added = added.filter(|(name, _)| LwwMap::new(entity).get(name).is_none());
         let added = added.map(|(name, bytes)| (name.clone(), short_hash(bytes)));
+        let appended = appended_note(&current, &other).map(|text| {
+            (
+                format!("{APPENDED_PREFIX}{}", text.len()),
+                short_hash(text.as_bytes()),
+            )
+        });
         Self {
             name: other.name,
-            added: added.collect(),
+            added: added.chain(appended).collect(),
             groups: other.groups.difference(&current.groups).cloned().collect(),
         }
+    }
+
+    /// Returns `note` without the text that the merge appended; `None` if that was edited since.
+    fn without_appended(&self, note: &str) -> Option<String> {
+        let (length, hash) = self.added.iter().find_map(|(name, hash)| {
+            Some((name.strip_prefix(APPENDED_PREFIX)?.parse().ok()?, *hash))
+        })?;
+        note.rmatch_indices('\n').find_map(|(start, _)| {
+            let (text, rest) = note[start..].split_at_checked(length)?;
+            let is_appended =
+                (rest.is_empty() || rest.starts_with('\n')) && short_hash(text.as_bytes()) == hash;
+            is_appended.then(|| [&note[..start], rest].concat())
+        })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -70,7 +96,7 @@ impl MergeRecord {
 }
 
 /// Returns the cells that merge the contact `other` into the contact `entity`. They add what
-/// `entity` lacks: single values, phones, e-mail addresses, web addresses, postal addresses,
+/// `entity` lacks: single values, the note, phones, e-mail, web and postal addresses,
 /// groups, and the vCard properties that are kept for export. `other_id` is the id of `other`, and
 /// `stamp` has the dot and the time of the write.
 pub fn merge_into(
@@ -132,7 +158,12 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
     let map = LwwMap::new(&view);
     let own = [ADDED_PREFIX, MERGED_PREFIX].map(|prefix| format!("{prefix}{other_id}"));
     let record = map.get(&own[0]).and_then(MergeRecord::decode);
-    let MergeRecord { added, groups, .. } = record.unwrap_or_default();
+    let record = record.unwrap_or_default();
+    let note = visible_text(entity, NOTE).and_then(|note| record.without_appended(&note));
+    let note = note
+        .iter()
+        .flat_map(|note| map.set(NOTE, note.as_bytes(), stamp.dot, stamp.time));
+    let MergeRecord { added, groups, .. } = record;
     let groups = groups
         .iter()
         .flat_map(|name| Membership::to_leave(entity, name));
@@ -141,7 +172,7 @@ pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<Fi
         always.iter().any(|other| other == name) || added.get(*name) == Some(&short_hash(bytes))
     });
     let cells = removed.flat_map(|(name, _)| map.unset(name, stamp.dot, stamp.time));
-    let mut cells = with_edit_time(entity, cells.collect());
+    let mut cells = with_edit_time(entity, cells.chain(note).collect());
     complete_write(entity, &entries, &mut cells, None);
     cells
 }
@@ -182,11 +213,27 @@ fn merge_drafts(own: &ContactDraft, other: &ContactDraft) -> Result<ContactDraft
         draft.name.clone_from(&other.name);
     }
     draft.complete_from(other);
+    if let (Some(note), Some(text)) = (&mut draft.note, appended_note(own, other)) {
+        note.push_str(&text);
+        check_scalar(NOTE, note).map_err(|detail| {
+            InvalidField::new(
+                NOTE,
+                format!("{detail} after the merge: shorten one of the notes"),
+            )
+        })?;
+    }
     for kind in Kind::ALL {
         add_new(kind, draft.elements_mut(kind), other.elements(kind));
     }
     draft.check_lengths(" after the merge: remove some from either contact, and merge again")?;
     Ok(draft)
+}
+
+/// Returns the text to append to the note of `own`; `None` if it has no note, or has the text.
+pub(crate) fn appended_note(own: &ContactDraft, other: &ContactDraft) -> Option<String> {
+    let (own, other) = own.note.as_ref().zip(other.note.as_ref())?;
+    let is_new = !format!("\n{own}\n").contains(&format!("\n{other}\n"));
+    is_new.then(|| format!("{NOTE_SEPARATOR}{other}"))
 }
 
 /// Adds the elements of `others` whose content `stored` does not have yet.

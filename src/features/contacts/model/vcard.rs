@@ -6,14 +6,15 @@
 //! nothing.
 
 pub(crate) mod address_label;
+mod backslashes;
 pub(crate) mod convert;
-pub(crate) mod decoder;
 pub mod edit;
 pub(crate) mod export;
 #[cfg(test)]
 mod export_laws;
 pub(crate) mod fields;
 pub(crate) mod groups;
+pub(crate) mod head;
 pub(crate) mod lines;
 pub(crate) mod media_types;
 mod origin;
@@ -21,14 +22,18 @@ pub(crate) mod parser;
 pub(crate) mod property;
 mod rejected;
 pub(crate) mod text;
+pub(crate) mod unfolder;
 pub(crate) mod valid;
 pub(crate) mod version;
 
 use std::io::{self, BufRead};
 
+use encoding_rs::Encoding;
+use grapevine_api::ImportFile;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    decode::FileCharset,
     draft::ContactDraft,
     identity::{CardIdentity, CardText},
     raw_property::RawProperty,
@@ -36,7 +41,7 @@ use super::{
     vcard::{
         fields::{fallback_name, labels},
         groups::ImportedContactGroups,
-        lines::{Line, RawCard, RawCards, UnreadableFile},
+        lines::{Line, RawCard, RawCards, UnreadableFile, detect_charset, read_charset},
         parser::CardParser,
         property::Property,
         version::CardVersion,
@@ -91,8 +96,8 @@ impl CardFile {
         charset: Option<&str>,
         max_cards: usize,
     ) -> Result<Self, UnreadableFile> {
-        let groups = ImportedContactGroups::read(|| Ok(bytes), charset).unwrap_or_default();
-        let mut reader = CardReader::new(bytes, charset, groups)?;
+        let charset = charset.map(read_charset).transpose()?;
+        let mut reader = CardReader::open(|| Ok(bytes), charset).expect("memory can be read");
         let mut cards = Vec::new();
         while let Ok(Some(card)) = reader.next_card() {
             if cards.len() == max_cards {
@@ -117,14 +122,25 @@ pub struct CardReader<'a> {
 }
 
 impl<'a> CardReader<'a> {
-    /// Reads from `reader`. `charset` is the declared charset of the whole file, and `groups` are
-    /// its groups.
-    pub fn new(
-        reader: impl BufRead + Send + 'a,
-        charset: Option<&str>,
-        groups: ImportedContactGroups,
-    ) -> Result<Self, UnreadableFile> {
-        RawCards::new(reader, charset).map(|cards| Self { cards, groups })
+    /// Finds the charset and the groups. `open` opens the file from its beginning each time.
+    pub fn open<R: BufRead + Send + 'a>(
+        mut open: impl FnMut() -> io::Result<R>,
+        declared: Option<&'static Encoding>,
+    ) -> io::Result<Self> {
+        let charset = detect_charset(open()?, declared)?;
+        let groups = ImportedContactGroups::read(&mut open, &charset)?;
+        let cards = RawCards::new(open()?, charset);
+        Ok(Self { cards, groups })
+    }
+
+    /// Describes how the file is read.
+    #[must_use]
+    pub fn file(&self) -> ImportFile {
+        ImportFile {
+            charset: self.cards.charset.name().to_owned(),
+            charset_guessed: self.cards.charset.is_guessed(),
+            ..ImportFile::default()
+        }
     }
 
     /// Returns the next card, or the reason why it is rejected; `None` at the end. The outer result
@@ -143,7 +159,7 @@ impl<'a> CardReader<'a> {
 
 impl Card {
     pub(crate) fn read(
-        raw_card: RawCard,
+        mut raw_card: RawCard,
         groups: &ImportedContactGroups,
     ) -> Result<Self, RejectedCard> {
         if let Some(problem) = raw_card.problem {
@@ -153,6 +169,12 @@ impl Card {
             return Err(group);
         }
         let version = version(&raw_card.lines);
+        let text = text(&raw_card.lines);
+        if version == "2.1" {
+            for line in &mut raw_card.lines {
+                backslashes::escape(&mut line.text);
+            }
+        }
         let properties: Vec<Option<Property<'_>>> = raw_card
             .lines
             .iter()
@@ -179,7 +201,6 @@ impl Card {
             };
             parser.draft.name = name;
         }
-        let text = text(&raw_card.lines);
         let uid = parser.uid.as_deref();
         Ok(Self {
             identity: text.card_identity(parser.own_id, uid, &parser.draft),
@@ -214,7 +235,7 @@ fn text(lines: &[Line]) -> CardText {
 
 /// Returns the text of the first card of `file`, which must be UTF-8.
 pub(super) fn text_of(file: &str) -> Option<CardText> {
-    let mut cards = RawCards::new(file.as_bytes(), None).ok()?;
+    let mut cards = RawCards::new(file.as_bytes(), FileCharset::default());
     Some(text(&cards.next().ok()??.lines))
 }
 

@@ -6,49 +6,113 @@ use std::ops::ControlFlow;
 use grapevine_contacts_model::{
     Card, IndexList,
     cards::is_group_card,
-    identity::{id_of_uid, is_same_person},
-    is_alias, read_draft,
+    identity::{Evidence, id_of_uid},
+    is_alias,
     trash::Deletion,
-    vcard::edit::CardOwner,
+    vcard::edit::{CardOwner, last_state},
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_store::{Rows, StoreError};
 
 use super::walk::{stored_contact, walk_prefix};
 
+/// The index and the contacts as an import sees them. A dry run adds contacts that are not stored.
+pub(crate) trait ContactRows: Rows {
+    /// Like [`stored_contact`].
+    fn contact(&self, id: &str) -> Result<Entity, StoreError>;
+}
+
 /// Finds the contact that `card` belongs to, or returns the id of the new contact that it makes.
-/// `in_one_file` means that an earlier card of the same file had the same id.
+/// `in_one_file` returns true for an id that got another card of the same file.
 ///
-/// Cost: for a new contact, one read of a contact and one seek in the index.
+/// The contact may be in the trash. Cost: for a new contact, one read of a contact and one seek in
+/// the index; three of each if the card has a serial number.
 pub(crate) fn find_card_owner(
-    rows: &dyn Rows,
+    rows: &dyn ContactRows,
     card: &Card,
-    in_one_file: bool,
+    in_one_file: impl Fn(&str) -> bool,
 ) -> Result<(CardOwner, Option<Entity>), StoreError> {
     let identity = &card.identity;
-    let new = |id: &String| (CardOwner::new(id.clone()), None);
-    if let Some((owner, entity)) = find(rows, &identity.id)? {
-        let namesake = identity.namesake.as_ref();
-        let Some(namesake) = namesake.filter(|_| !owner.knows(&entity, card)) else {
-            return Ok((owner, Some(entity)));
+    let mut best: Option<(Evidence, CardOwner, Entity)> = None;
+    let mut free_id = None;
+    for id in identity.candidates() {
+        let Some((owner, entity)) = find_with_deleted(rows, id)? else {
+            free_id = free_id.or(Some(id));
+            if *id == identity.id && *id != identity.content_id {
+                break;
+            }
+            continue;
         };
-        if let Some((other, entity)) = find(rows, namesake)? {
-            return Ok((other, Some(entity)));
-        }
-        let current = read_draft(&entity);
-        let is_same = |current| is_same_person(&current, &card.draft, in_one_file);
-        return Ok(if current.is_none_or(is_same) {
-            (owner, Some(entity))
+        let evidence = if *id == identity.content_id {
+            Some(Evidence::SameCard)
         } else {
-            new(namesake)
-        });
+            owner.evidence(
+                &entity,
+                card,
+                in_one_file(owner.merged.as_ref().unwrap_or(&owner.id)),
+            )
+        };
+        if evidence == Some(Evidence::SameCard) {
+            return Ok((owner, Some(entity)));
+        }
+        if evidence > best.as_ref().map(|(evidence, ..)| *evidence) {
+            best = evidence.map(|evidence| (evidence, owner, entity));
+        }
+    }
+    if let Some((_, owner, entity)) = best {
+        return Ok((owner, Some(entity)));
     }
     if let Some(text_id) = &identity.text_id
-        && let Some((id, entity)) = merged_into(rows, text_id)?
+        && let Some((owner, entity)) = find_with_deleted(rows, text_id)?
     {
-        return Ok((CardOwner::new(id), Some(entity)));
+        return Ok((CardOwner::new(owner.id), Some(entity)));
     }
-    Ok(new(&identity.id))
+    if free_id.is_none()
+        && let Some((owner, entity)) = find_with_deleted(rows, &identity.content_id)?
+    {
+        return Ok((owner, Some(entity)));
+    }
+    let id = free_id.unwrap_or(&identity.content_id);
+    Ok((CardOwner::new(id.clone()), None))
+}
+
+/// Like [`find`], but also finds a contact in the trash if there is no other.
+fn find_with_deleted(
+    rows: &dyn ContactRows,
+    id: &str,
+) -> Result<Option<(CardOwner, Entity)>, StoreError> {
+    let own = rows.contact(id)?;
+    if own.is_visible() {
+        return Ok(Some((CardOwner::new(id.to_owned()), own)));
+    }
+    let is_alone = |entity: &Entity| {
+        Deletion::from_entity(entity).is_some_and(|deletion| deletion.merged_into.is_none())
+    };
+    let was_deleted_alone = is_alone(&own);
+    let mut deleted = last_state(&own)
+        .is_visible()
+        .then(|| (CardOwner::new(id.to_owned()), own.clone()));
+    let visible = walk_prefix(rows, &IndexList::Merged.start(id, false), &mut |_, row| {
+        let entity = rows.contact(row.id)?;
+        if was_deleted_alone && !is_alias(&entity, id) {
+            return Ok(ControlFlow::Continue(()));
+        }
+        let mut owner = CardOwner {
+            id: row.id.to_owned(),
+            merged: Some(id.to_owned()),
+        };
+        if let Some(original) = owner.original_id(&entity) {
+            owner.merged = (original != row.id).then(|| original.to_owned());
+        }
+        if entity.is_visible() {
+            return Ok(ControlFlow::Break((owner, entity)));
+        }
+        if is_alone(&entity) && last_state(&entity).is_visible() {
+            deleted = Some((owner, entity));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(visible.or(deleted))
 }
 
 /// Returns the id of the contact that a card with this `UID` belongs to, if there is one.

@@ -1,6 +1,6 @@
 //! Finds groups and their members in the index.
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_contacts_model::{
     IndexList,
@@ -10,7 +10,7 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_store::{Rows, StoreError};
 
-use super::walk::{after_prefix, collect_rows, stored_contact, walk};
+use super::walk::{after_prefix, collect_rows, stored_contact, walk, walk_prefix};
 
 /// The number of ids that are always tried for a name. An earlier one may be free again.
 const MIN_ID_ATTEMPTS: u32 = 8;
@@ -48,6 +48,29 @@ pub fn next_group(rows: &dyn Rows, after: &str) -> Result<Option<String>, StoreE
     })
 }
 
+/// Returns the ids of the stored cards of groups with this name.
+pub(crate) fn group_cards(rows: &dyn Rows, name: &str) -> Result<Vec<String>, StoreError> {
+    ids(rows, &IndexList::GroupCards.start(name, false))
+}
+
+/// Returns the ids of the groups that their members show as `name`. There are several if two phones
+/// have each created one. Cost: one index row for each membership in the address book.
+pub(crate) fn groups_in_use(rows: &dyn Rows, name: &str) -> Result<BTreeSet<String>, StoreError> {
+    let mut groups = BTreeSet::new();
+    walk_prefix::<()>(
+        rows,
+        &IndexList::Memberships.start("", true),
+        &mut |_, row| {
+            let copy = ContactGroupName::from_index(row.name).and_then(|copy| copy.text);
+            if copy.as_deref() == Some(name) {
+                groups.insert(row.first.to_owned());
+            }
+            Ok(ControlFlow::Continue(()))
+        },
+    )?;
+    Ok(groups)
+}
+
 /// Returns the id and the current name of the group that a writer means by `name`. It may be a new
 /// one. The writer does not know of renames since `unknown_since`.
 pub(crate) fn find_group(
@@ -55,7 +78,7 @@ pub(crate) fn find_group(
     name: &str,
     unknown_since: Timestamp,
 ) -> Result<(String, ContactGroupName), StoreError> {
-    for id in ids(rows, &IndexList::GroupCards.start(name, false))? {
+    for id in group_cards(rows, name)? {
         if let Some(current) = group_of_card(&stored_contact(rows, &id)?) {
             return Ok((id, current));
         }

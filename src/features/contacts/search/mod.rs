@@ -20,19 +20,19 @@ mod trash;
 mod walk;
 mod words;
 
+pub(crate) use card_owner::{ContactRows, find_card_owner, merged_into};
 pub use card_owner::{contact_with_id, contact_with_uid};
-pub(crate) use card_owner::{find_card_owner, merged_into};
 pub use duplicates::{DuplicateCursor, list_duplicates};
 pub use groups::{
     RenamedContactGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
 };
-pub(crate) use groups::{awaiting_groups, find_group};
+pub(crate) use groups::{awaiting_groups, find_group, group_cards, groups_in_use};
 pub use listing::list_contacts;
 pub(crate) use summary::summarize;
 pub(crate) use trash::list_trash;
 #[cfg(test)]
 pub(crate) use walk::MAX_WORK_PER_PAGE;
-pub(crate) use walk::has_rows;
+pub(crate) use walk::{has_rows, stored_contact};
 pub use words::{SearchCursor, search};
 
 #[cfg(test)]

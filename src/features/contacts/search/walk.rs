@@ -117,7 +117,7 @@ pub(crate) fn has_rows(rows: &dyn Rows, list: IndexList) -> Result<bool, StoreEr
 }
 
 /// Reads the contact or group `id`, also a deleted one. The entity is empty if there is none.
-pub(super) fn stored_contact(rows: &dyn Rows, id: &str) -> Result<Entity, StoreError> {
+pub(crate) fn stored_contact(rows: &dyn Rows, id: &str) -> Result<Entity, StoreError> {
     // An invalid id names no contact.
     let Ok(id) = EntityId::new(Collection::Contacts, id) else {
         return Ok(Entity::default());

@@ -1,4 +1,5 @@
 // The frame of the page: the parts to choose from, the state of the connection, and the chosen part.
+import { ConflictCount } from "./counts.js";
 import { changes, copy, DATA, EDIT_WAIT_MS, isUnreachable, mayOpen, readStatus, signedOut } from "./data.js";
 import { lazy } from "./lazy.js";
 import { t } from "./texts.js";
@@ -20,6 +21,7 @@ const VIEWS = {
   topics: lazy("topics"),
   cluster: lazy("cluster"),
   access: lazy("access"),
+  transfer: lazy("transfer"),
   offline: lazy("offline"),
 };
 /** The parts of the page, with their views. */
@@ -29,6 +31,7 @@ const PARTS = /** @type {const} */ ({
   topics: ["topics"],
   cluster: ["cluster"],
   access: ["access"],
+  transfer: ["transfer"],
 });
 
 export function App() {
@@ -61,7 +64,9 @@ function Frame() {
           ({ part, views }) =>
             html`<li>
               <a href=${link(views[0])} aria-current=${views.some((view) => view === name) ? "page" : undefined}
-                ><${Icon} name=${part} /><span>${t.nav[part]}</span></a
+                ><${Icon} name=${part} /><span>${t.nav[part]}</span>
+                ${part === "contacts" && html`<${ConflictCount} collection="contacts" />`}
+                ${part === "data" && html`<${ConflictCount} collection="maps" />`}</a
               >
             </li>`,
         )}
@@ -76,7 +81,7 @@ function Frame() {
       ${!copy && html`<${Failure} error=${t.errors.storage} />`}
       <${View} key=${name} route=${rest} status=${status} />
     </main>
-    <${DropTarget} />
+    ${name !== "transfer" && html`<${DropTarget} />`}
   `;
 }
 

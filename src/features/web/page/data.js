@@ -13,7 +13,7 @@ import { language, t } from "./texts.js";
 /** @template T @typedef {import("../../../../clients/javascript/src/client.js").Page<T>} Page */
 
 /** The fields that a row of the list shows. */
-const LISTED = "name,organization,title,conflicts,groups,photo,updated_at,version";
+const LISTED = "name,organization,title,phones,conflicts,groups,photo,updated_at,version";
 const FIRST_ROWS = 100;
 const MORE_ROWS = 1_000;
 /** The wait for a node before the page shows the copy: for one entity, and for a list. */
@@ -131,7 +131,7 @@ export function viewOf(collection) {
 export function mayOpen(view) {
   const { collection, key } = rights;
   const hasData = !collection || (viewOf(collection) === view && !key);
-  return view === "cluster" || (hasData && (view !== "access" || mayManage));
+  return view === "cluster" || (hasData && (!["access", "transfer"].includes(view) || mayManage));
 }
 
 /**

@@ -46,6 +46,7 @@ const ICONS = {
   plus: "M12 5v14M5 12h14",
   search: "M11 18a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM20 20l-4-4",
   topics: "M4 5h16v11H10l-5 4v-4H4z",
+  transfer: "M9 9V3h6v6M7 9h10v10l-2 2H9l-2-2zM12 6h.01",
   trash: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13M10 11v5M14 11v5",
   upload: "M12 16V5M7 9l5-5 5 5M5 20h14",
   web: "M12 21a9 9 0 1 0 0-18 9 9 0 0 0 0 18zM3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",

@@ -54,13 +54,13 @@ async fn an_import_with_a_corrected_map_or_charset_replaces_the_wrong_values() {
         import_map("Who%3Dname%3BWhat%3Dtitle").await["unchanged"],
         1
     );
-    // A wrong charset, or none.
+    // A wrong charset.
     let latin = b"BEGIN:VCARD\nVERSION:3.0\nFN:J\xfcrgen M\xfcller\nN:M\xfcller;J\xfcrgen;;;\nTEL:5550102\nEND:VCARD\n";
     let utf8 = card(&["FN:Žofie Nováková", "TEL:5550103"]);
     for (file, wrong, right, name) in [
         (
             latin.to_vec(),
-            "text/vcard",
+            "text/vcard; charset=UTF-8",
             "text/vcard; charset=ISO-8859-1",
             "Jürgen Müller",
         ),

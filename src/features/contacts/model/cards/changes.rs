@@ -21,7 +21,7 @@ use crate::{
     merge::SINGLE,
     photo::view::is_photo,
     raw_property::{RawProperty, line_of_element},
-    vcard::{lines::head, parser::reread},
+    vcard::{head::head, parser::reread},
 };
 
 /// Lines that a program writes anew with each edit. Nobody typed them, so they have no conflicts.

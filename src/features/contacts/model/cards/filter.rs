@@ -2,7 +2,7 @@
 //! values.
 
 use crate::vcard::{
-    lines::split_line,
+    head::split_line,
     text::{split_unquoted, unescaped},
 };
 

@@ -3,10 +3,12 @@
 //! The contacts store their [memberships](crate::membership). So the card of a group stores its
 //! name and its other properties, and of its members only those that no contact has yet. It is in
 //! the collection of contacts, but it is not shown as one. A group has a stored card only after a
-//! program has written it. Until then, its card follows from its members.
+//! program has written it. Until then, its card follows from its members. A rename through the API
+//! stores only the name, and programs see such a group as before.
 
 use std::collections::BTreeSet;
 
+use grapevine_api::{GroupRename, InvalidField};
 use grapevine_crdt::raw::{Entity, FieldCell, LwwMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -19,10 +21,10 @@ use super::{
 };
 use crate::{
     attributes::{
-        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, stored_field,
-        visible_text,
+        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, is_contact,
+        stored_field, visible_text,
     },
-    draft::fit_group,
+    draft::{check_group, fit_group},
     edits::{ContactEdit, WriteStamp, diff},
     entries::last_values,
     membership::ContactGroupName,
@@ -39,6 +41,8 @@ use crate::{
 
 /// The kind of a stored card that is a group.
 const GROUP: &[u8] = b"group";
+/// The attribute that marks a group whose card no program has written.
+const NAME_ONLY: &str = "name_only";
 const URN: &str = "urn:uuid:";
 /// The maximum number of former names that a group remembers. The oldest is forgotten.
 const MAX_FORMER_NAMES: usize = 8;
@@ -173,7 +177,7 @@ impl GroupCardWrite {
             new
         };
         target.insert(KIND.to_owned(), GROUP.to_vec());
-        target.retain(|name, _| !name.starts_with(AWAITED_PREFIX));
+        target.retain(|name, _| name != NAME_ONLY && !name.starts_with(AWAITED_PREFIX));
         let awaited = self.awaited.iter();
         target.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
         if let Some(name) = self.name.as_ref().filter(|name| own_name(id) != **name)
@@ -192,6 +196,34 @@ impl GroupCardWrite {
         self.sender.add_receipt(entity, sent, &mut cells, stamp);
         (cells, change)
     }
+}
+
+/// Returns the cells of the write `stamp` that rename a group. Its members are not changed.
+pub fn rename_group(
+    entity: &Entity,
+    rename: &GroupRename,
+    stamp: WriteStamp<'_>,
+) -> Result<Vec<FieldCell>, InvalidField> {
+    check_group(&rename.to).map_err(|detail| InvalidField::new("to", detail))?;
+    if is_contact(entity) {
+        return Err(InvalidField::new(
+            "from",
+            "names a group whose id belongs to a contact",
+        ));
+    }
+    let mut target = last_values(entity);
+    if target.insert(KIND.to_owned(), GROUP.to_vec()).is_none() {
+        target.insert(NAME_ONLY.to_owned(), Vec::new());
+    }
+    target.insert(NAME.to_owned(), rename.to.clone().into_bytes());
+    remember_name(entity, &mut target, &rename.from);
+    Ok(diff(entity, target, stamp).0)
+}
+
+/// Returns true if `entity` shows a contact, or a group whose card a program has written.
+#[must_use]
+pub fn has_own_card(entity: &Entity) -> bool {
+    entity.is_visible() && LwwMap::new(entity).get(NAME_ONLY).is_none()
 }
 
 /// Adds `former` to the former names in `target`.

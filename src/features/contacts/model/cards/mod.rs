@@ -24,7 +24,7 @@ pub use book::{BOOK_KEY, book_name, name_book};
 pub use filter::{CardFilter, MatchKind, ParameterFilter, PropertyFilter, TextMatch};
 pub use group::{
     ContactGroup, GroupCardWrite, SentGroupCard, awaited_members, former_names, group_of_card,
-    is_group_card, stop_awaiting, uid_of_card,
+    has_own_card, is_group_card, rename_group, stop_awaiting, uid_of_card,
 };
 pub use name::{MAX_CARD_NAME_BYTES, card_name, contact_of_card};
 pub use program::{CardCondition, CardSender, Program};

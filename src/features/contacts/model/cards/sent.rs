@@ -12,8 +12,9 @@ use crate::{
     Region,
     attributes::{Attributes, CARD_UID},
     contact::read_draft,
+    decode::FileCharset,
     edits::draft_attributes,
-    identity::is_same_person,
+    identity::person::may_be_same_person,
     name_parts::{NameParts, NamePartsExt as _},
     photo::view::{PHOTO, is_photo},
     raw_property::RawProperty,
@@ -102,7 +103,7 @@ impl SentCard {
     /// Returns true if the card may describe the same person as `contact`.
     #[must_use]
     pub fn describes(&self, contact: &Entity) -> bool {
-        read_draft(contact).is_some_and(|draft| is_same_person(&draft, &self.card.draft, false))
+        read_draft(contact).is_some_and(|draft| may_be_same_person(&draft, &self.card.draft))
     }
 
     /// Removes the `UID`, because another person has it.
@@ -196,7 +197,7 @@ impl SentCard {
 /// Returns the only card in `bytes`.
 pub(super) fn only_card(bytes: &[u8]) -> Result<RawCard, InvalidField> {
     let invalid = |detail: &str| InvalidField::new("card", detail);
-    let mut cards = RawCards::new(bytes, None).map_err(|error| invalid(&error.to_string()))?;
+    let mut cards = RawCards::new(bytes, FileCharset::default());
     let card = cards.next().ok().flatten();
     let card = card.ok_or_else(|| invalid("there is no card: it needs a line BEGIN:VCARD"))?;
     if let Some(problem) = &card.problem {

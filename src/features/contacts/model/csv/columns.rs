@@ -1,17 +1,33 @@
 //! Maps the columns of a CSV file to the fields of a contact.
 
-use std::collections::BTreeMap;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use super::{days::DayOrder, export::ADDRESS_COLUMNS};
+use grapevine_api::ImportColumn;
+
+use super::{
+    days::DayOrder,
+    names::{ADDRESS_FIELDS, guess_fields, is_honorific, letters},
+    record::Record,
+};
 use crate::{address_parts::AddressParts, attributes::SCALARS, element::Kind};
 
-/// The index of the name prefix in vCard's `N`.
-const PREFIX: usize = 3;
+/// The fields of the parts of a name, in the order of vCard's `N`.
+const NAME_FIELDS: [&str; 5] = ["family", "given", "middle", "prefix", "suffix"];
+/// The common values of a column map, in the order of a menu.
+pub(super) const MENU_FIELDS: &str = "name given middle family prefix suffix nickname phone \
+    phone:cell phone:work phone:home phone:fax email email:work email:home organization \
+    department title address street extended po_box locality region postal_code country url \
+    birthday birthday:dmy birthday:mdy note groups id ignore";
 
 /// The meaning of a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
     Id,
+    /// The hashes of the values that a row of our export had.
+    Exported,
     /// A scalar field of a contact, such as the name.
     Scalar(&'static str),
     /// The birthday, and the order of day and month if it is known.
@@ -30,65 +46,220 @@ pub(crate) enum Column {
     Label(Kind, String),
 }
 
-/// The meanings of columns that the client gives. They override those that the header implies.
+impl Column {
+    /// Reads a field of a column map. Columns with the same `slot` and label belong together.
+    fn from_field(field: &str, slot: &str) -> Option<Self> {
+        let (field, label) = field.split_once(':').unwrap_or((field, ""));
+        let slot = format!("{label}#{slot}");
+        let element = |kind| Self::Element(kind, slot.clone(), Some(label.to_owned()));
+        let index_in = |fields: &[&str]| fields.iter().position(|name| *name == field);
+        if let Some(part) = index_in(&ADDRESS_FIELDS) {
+            return Some(Self::Address(slot, Some(part)));
+        }
+        Some(match (field, label) {
+            ("id", "") => Self::Id,
+            ("exported_from", "") => Self::Exported,
+            ("groups", "") => Self::Groups,
+            ("phone", _) => element(Kind::Phone),
+            ("email", _) => element(Kind::Email),
+            ("url", _) => element(Kind::Url),
+            ("address", "") => Self::Address(slot, None),
+            ("phone_label", "") => Self::Label(Kind::Phone, slot),
+            ("email_label", "") => Self::Label(Kind::Email, slot),
+            ("url_label", "") => Self::Label(Kind::Url, slot),
+            ("address_label", "") => Self::Label(Kind::Address, slot),
+            ("birthday", "") => Self::Birthday(None),
+            ("birthday", "mdy") => Self::Birthday(Some(DayOrder::MonthFirst)),
+            ("birthday", "dmy") => Self::Birthday(Some(DayOrder::DayFirst)),
+            ("birthday", "year") => Self::BirthdayPart(0),
+            ("birthday", "month") => Self::BirthdayPart(1),
+            ("birthday", "day") => Self::BirthdayPart(2),
+            (_, "") if NAME_FIELDS.contains(&field) => Self::NamePart(index_in(&NAME_FIELDS)?),
+            (_, "") => Self::Scalar(SCALARS[index_in(&SCALARS)?]),
+            _ => return None,
+        })
+    }
+
+    /// Returns the meaning of one value under `Title`: a name prefix or a job title.
+    pub(super) fn for_title(text: &str) -> Self {
+        if is_honorific(text) {
+            Self::NamePart(3)
+        } else {
+            Self::Scalar("title")
+        }
+    }
+
+    /// Returns true if a value in this column is enough for a contact.
+    pub(super) fn identifies_person(&self) -> bool {
+        match self {
+            Self::NamePart(_) | Self::Element(Kind::Phone | Kind::Email, ..) => true,
+            Self::Scalar(field) => ["name", "organization"].contains(field),
+            Self::Id
+            | Self::Exported
+            | Self::Address(..)
+            | Self::Birthday(_)
+            | Self::BirthdayPart(_)
+            | Self::Groups
+            | Self::Element(Kind::Url | Kind::Address, ..)
+            | Self::Label(..) => false,
+        }
+    }
+}
+
+/// The fields of columns that the client gives, by name or by position. They override those that
+/// the header implies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ColumnMap(BTreeMap<String, Option<Column>>);
+pub struct ColumnMap(BTreeMap<String, Option<String>>);
 
 /// The reason why a column map is invalid. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} is not valid in a column map: write Column=field;Column=field, with the fields id, name, prefix, given, middle, family, \
-     suffix, nickname, organization, department, title, birthday, birthday:dmy, birthday:mdy, address, note, groups, phone, \
-     phone:label, email, email:label, url, url:label, or - to ignore the column"
-)]
+#[error("{0:?} is not valid: write Column=field;#2=field, with fields such as: {MENU_FIELDS}")]
 pub struct InvalidMap(String);
 
 impl ColumnMap {
-    /// Reads `Column=field;Column=field`.
+    /// Reads `Column=field;#2=field`.
     pub fn read(text: &str) -> Result<Self, InvalidMap> {
         let mut map = BTreeMap::new();
         for pair in text.split(';').filter(|pair| !pair.trim().is_empty()) {
-            let wrong = || InvalidMap(pair.to_owned());
-            let (name, field) = pair.rsplit_once('=').ok_or_else(wrong)?;
-            let (field, label) = match field.trim().split_once(':') {
-                Some((field, label)) => (field, Some(label.to_owned())),
-                None => (field.trim(), None),
-            };
-            let slot = format!("map {}", map.len());
-            let column = match (field, label.as_deref()) {
-                ("-", None) => None,
-                ("phone", _) => Some(Column::Element(Kind::Phone, slot, label)),
-                ("email", _) => Some(Column::Element(Kind::Email, slot, label)),
-                ("url", _) => Some(Column::Element(Kind::Url, slot, label)),
-                ("birthday", Some("mdy")) => Some(Column::Birthday(Some(DayOrder::MonthFirst))),
-                ("birthday", Some("dmy")) => Some(Column::Birthday(Some(DayOrder::DayFirst))),
-                (field, None) => Some(own(field).ok_or_else(wrong)?),
-                (_, Some(_)) => return Err(wrong()),
-            };
-            map.insert(key(name), column);
+            let invalid = || InvalidMap(pair.to_owned());
+            let (name, field) = pair.rsplit_once('=').ok_or_else(invalid)?;
+            let field = Some(field.trim()).filter(|field| !["-", "ignore"].contains(field));
+            if field.is_some_and(|field| Column::from_field(field, "").is_none()) {
+                return Err(invalid());
+            }
+            map.insert(key(name), field.map(str::to_owned));
         }
         Ok(Self(map))
     }
 
     /// Returns the first column of the map that `header` does not have.
     pub(crate) fn missing(&self, header: &[String]) -> Option<&str> {
-        let known: Vec<String> = header.iter().map(|name| key(name)).collect();
-        let mut named = self.0.keys();
-        named.find(|name| !known.contains(name)).map(String::as_str)
+        let names = header.iter().map(|name| key(name));
+        let known: Vec<String> = names.chain((0..header.len()).map(position)).collect();
+        let mut keys = self.0.keys();
+        keys.find(|name| !known.contains(name)).map(String::as_str)
+    }
+}
+
+/// The columns under one header.
+#[derive(Clone)]
+pub(super) struct Columns {
+    pub(super) names: Vec<String>,
+    fields: Vec<Option<String>>,
+    /// `None` for an unknown or ignored column.
+    pub(super) meanings: Vec<Option<Column>>,
+    /// The part that `Name` may stand for, as in `Name,Surname`.
+    pub(super) missing_name_part: Option<usize>,
+    /// The index of `Title`, if neither the map nor another column says which kind it has.
+    pub(super) ambiguous_title: Option<usize>,
+}
+
+impl Columns {
+    /// `sample` has the first rows.
+    pub(super) fn new(names: Vec<String>, sample: &[Record], map: &ColumnMap) -> Self {
+        let mut fields = Vec::new();
+        let mut meanings = Vec::new();
+        let mut title = None;
+        let mut repeats = BTreeMap::<String, usize>::new();
+        for (index, (name, guess)) in names.iter().zip(guess_fields(&names, sample)).enumerate() {
+            let given = map
+                .0
+                .get(&position(index))
+                .or_else(|| map.0.get(&key(name)));
+            if given.is_none() && letters(name) == "title" {
+                title = Some(index);
+            }
+            let field = given.cloned().unwrap_or_else(|| guess.map(str::to_owned));
+            // `Street 2` belongs to `City 2`, and the second `Street` to the second `City`.
+            let repeat = repeats
+                .entry(format!("{}={field:?}", key(name)))
+                .or_default();
+            let mut slot: String = name.chars().filter(char::is_ascii_digit).collect();
+            slot.push_str(&"+".repeat(*repeat));
+            *repeat += 1;
+            meanings.push(
+                field
+                    .as_ref()
+                    .and_then(|field| Column::from_field(field, &slot)),
+            );
+            fields.push(field);
+        }
+        join_street_lines(&mut meanings, &names);
+        let has_part = |part| meanings.contains(&Some(Column::NamePart(part)));
+        let has_bare_name = names.iter().any(|name| letters(name) == "name");
+        let is_missing = |part: &usize| has_bare_name && !has_part(*part) && has_part(1 - part);
+        let titles = fields
+            .iter()
+            .filter(|field| matches!(field.as_deref(), Some("title" | "prefix")));
+        Self {
+            ambiguous_title: title.filter(|_| titles.count() == 1),
+            missing_name_part: (0..2).find(is_missing),
+            names,
+            fields,
+            meanings,
+        }
     }
 
-    /// Returns the meaning of each column of `header`; `None` for an unknown or ignored column.
-    pub(crate) fn columns(&self, header: &[String]) -> Vec<Option<Column>> {
-        let keys: Vec<String> = header.iter().map(|name| key(name)).collect();
-        // Outlook calls the name prefix `Title`.
-        let is_outlook = keys.iter().any(|key| key == "job title");
-        keys.iter()
-            .map(|key| match self.0.get(key) {
-                Some(given) => given.clone(),
-                None if is_outlook && key == "title" => Some(Column::NamePart(PREFIX)),
-                None => recognised(key),
+    /// Returns the columns of an appended file. A name keeps the field that it has here.
+    pub(super) fn for_header(&self, names: Vec<String>) -> Self {
+        if names == self.names {
+            return self.clone();
+        }
+        let keys = self.names.iter().map(|name| key(name));
+        let mut map = ColumnMap(keys.zip(self.fields.clone()).collect());
+        if let Some(index) = self.ambiguous_title {
+            map.0.remove(&key(&self.names[index]));
+        }
+        Self::new(names, &[], &map)
+    }
+
+    /// Returns the name of a column for a report: its position if it has none.
+    pub(super) fn name(&self, index: usize) -> Cow<'_, str> {
+        let name = self.names.get(index).filter(|name| !name.is_empty());
+        name.map_or_else(|| position(index).into(), Cow::from)
+    }
+
+    pub(super) fn describe(&self) -> Vec<ImportColumn> {
+        let columns = self.names.iter().cloned().zip(self.fields.iter().cloned());
+        columns
+            .map(|(header, field)| ImportColumn {
+                header,
+                field,
+                example: None,
             })
             .collect()
+    }
+}
+
+/// In `Address,Address 2,City`, the first two columns are the street of one address.
+fn join_street_lines(columns: &mut [Option<Column>], names: &[String]) {
+    const STREET: Option<usize> = Some(AddressParts::STREET);
+    let mut with_parts = BTreeSet::new();
+    for column in columns.iter().flatten() {
+        if let Column::Address(slot, part @ Some(_)) = column
+            && *part != STREET
+        {
+            with_parts.insert(slot.clone());
+        }
+    }
+    // Google's names, such as `Address 1 - Formatted`, are exact.
+    let is_exact = |name: &str| name.contains(" - ") && name.contains(char::is_numeric);
+    for (column, name) in columns.iter_mut().zip(names) {
+        if let Some(Column::Address(slot, STREET)) = column
+            && !is_exact(name)
+            && !with_parts.contains(slot)
+        {
+            slot.truncate(slot.rfind('#').map_or(0, |index| index + 1));
+            with_parts.insert(slot.clone());
+        }
+    }
+    for (column, name) in columns.iter_mut().zip(names) {
+        if let Some(Column::Address(slot, part @ None)) = column
+            && !is_exact(name)
+            && with_parts.contains(slot)
+        {
+            *part = STREET;
+        }
     }
 }
 
@@ -97,117 +268,6 @@ fn key(name: &str) -> String {
     name.trim().to_lowercase()
 }
 
-fn own(field: &str) -> Option<Column> {
-    Some(match field {
-        "id" => Column::Id,
-        "birthday" => Column::Birthday(None),
-        "address" => Column::Address("address".to_owned(), None),
-        "groups" => Column::Groups,
-        "family" => Column::NamePart(0),
-        "given" => Column::NamePart(1),
-        "middle" => Column::NamePart(2),
-        "prefix" => Column::NamePart(PREFIX),
-        "suffix" => Column::NamePart(4),
-        _ => Column::Scalar(SCALARS.into_iter().find(|name| *name == field)?),
-    })
-}
-
-fn recognised(key: &str) -> Option<Column> {
-    let element = |kind, label: &str| {
-        let label = Some(label).filter(|label| !label.is_empty());
-        Column::Element(kind, key.to_owned(), label.map(str::to_owned))
-    };
-    Some(match key {
-        "uid" => Column::Id,
-        "full name" | "display name" | "formatted name" => Column::Scalar("name"),
-        "name prefix" => Column::NamePart(PREFIX),
-        "first name" | "given name" => Column::NamePart(1),
-        "middle name" | "additional name" => Column::NamePart(2),
-        "last name" | "family name" | "surname" => Column::NamePart(0),
-        "name suffix" => Column::NamePart(4),
-        "company" | "company name" | "organization name" | "organization 1 - name" => {
-            Column::Scalar("organization")
-        }
-        "job title" | "organization title" | "organization 1 - title" => Column::Scalar("title"),
-        "organization department" | "organization 1 - department" => Column::Scalar("department"),
-        "notes" => Column::Scalar("note"),
-        "birth year" => Column::BirthdayPart(0),
-        "birth month" => Column::BirthdayPart(1),
-        "birth day" => Column::BirthdayPart(2),
-        "labels" | "categories" | "group membership" => Column::Groups,
-        "phone" | "primary phone" | "telephone" => element(Kind::Phone, ""),
-        "other phone" => element(Kind::Phone, "other"),
-        "business phone" | "business phone 2" | "company main phone" | "work phone" => {
-            element(Kind::Phone, "work")
-        }
-        "home phone" | "home phone 2" => element(Kind::Phone, "home"),
-        "mobile phone" | "mobile" | "mobile number" | "home mobile" | "cell phone" => {
-            element(Kind::Phone, "cell")
-        }
-        "business fax" | "work fax" => element(Kind::Phone, "work fax"),
-        "home fax" => element(Kind::Phone, "home fax"),
-        "fax" | "fax number" => element(Kind::Phone, "fax"),
-        "pager" | "pager number" => element(Kind::Phone, "pager"),
-        "car phone" => element(Kind::Phone, "car"),
-        "email" | "e-mail" | "e-mail address" | "email address" | "e-mail 2 address"
-        | "e-mail 3 address" | "primary email" | "secondary email" | "alternate email 1"
-        | "alternate email 2" => element(Kind::Email, ""),
-        "web page" | "web page 1" | "web page 2" | "website" | "business web page" | "url"
-        | "website home page" | "website blog" | "website profile" | "website other" => {
-            element(Kind::Url, "")
-        }
-        "email home" | "home email" => element(Kind::Email, "home"),
-        "email work" | "work email" => element(Kind::Email, "work"),
-        "email other" => element(Kind::Email, "other"),
-        "website work" => element(Kind::Url, "work"),
-        "personal web page" => element(Kind::Url, "home"),
-        _ => return own(key).or_else(|| numbered(key)).or_else(|| address(key)),
-    })
-}
-
-/// Recognizes names such as `Phone 1 - Value`, as Google writes them.
-fn numbered(key: &str) -> Option<Column> {
-    let (slot, what) = key.split_once(" - ")?;
-    let (list, _) = slot.rsplit_once(' ')?;
-    if list == "address" {
-        let is_column = |name: &&str| name.eq_ignore_ascii_case(what);
-        let part = match what {
-            "formatted" => None,
-            "label" | "type" => return Some(Column::Label(Kind::Address, slot.to_owned())),
-            _ => Some(ADDRESS_COLUMNS.iter().position(is_column)?),
-        };
-        return Some(Column::Address(slot.to_owned(), part));
-    }
-    let kind = match list {
-        "phone" => Kind::Phone,
-        "e-mail" | "email" => Kind::Email,
-        "website" => Kind::Url,
-        _ => return None,
-    };
-    match what {
-        "value" => Some(Column::Element(kind, slot.to_owned(), None)),
-        "label" | "type" => Some(Column::Label(kind, slot.to_owned())),
-        _ => None,
-    }
-}
-
-/// Recognizes names such as `Home Street` and `Home Address`, as Outlook and Thunderbird write
-/// them. A street may have several columns.
-fn address(key: &str) -> Option<Column> {
-    let (label, part) = key.split_once(' ')?;
-    if !["home", "business", "work", "other"].contains(&label) {
-        return None;
-    }
-    let part = match part {
-        "address po box" | "po box" => 0,
-        "street" | "street 2" | "street 3" | "address" | "address 2" => AddressParts::STREET,
-        "city" => 3,
-        "state" => 4,
-        "postal code" | "zipcode" | "zip" => 5,
-        "country" | "country/region" => 6,
-        _ => return None,
-    };
-    // Some files call the same address both `business` and `work`.
-    let label = if label == "business" { "work" } else { label };
-    Some(Column::Address(label.to_owned(), Some(part)))
+fn position(index: usize) -> String {
+    format!("#{}", index + 1)
 }

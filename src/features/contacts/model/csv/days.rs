@@ -59,6 +59,12 @@ pub(crate) fn read(text: &str, order: Option<DayOrder>) -> Result<Option<String>
     checked(&year, month, day).map(Some)
 }
 
+/// Returns true if `text` has the form of a date, with separators.
+pub(super) fn is_date(text: &str) -> bool {
+    let lengths = numbers(text).map(|numbers| numbers.map(str::len));
+    matches!(lengths, Some([4, ..=2, ..=2] | [..=2, ..=2, 2 | 4]))
+}
+
 fn checked(year: &str, month: &str, day: &str) -> Result<String, String> {
     let day = format!("{year}-{month:0>2}-{day:0>2}");
     check_birthday(&day).map(|()| day)

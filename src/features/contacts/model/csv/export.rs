@@ -1,10 +1,20 @@
 //! Writes a contact as a CSV row.
 
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use csv::{Terminator, WriterBuilder};
 use grapevine_crdt::raw::Entity;
 
 use super::formula::guarded;
-use crate::{address_parts::AddressParts, contact::read_draft, element::ElementDraft};
+use crate::{
+    address_parts::AddressParts,
+    contact::read_draft,
+    draft::ContactDraft,
+    element::{ElementDraft, Kind},
+    identity::{
+        damage::damaged_forms,
+        facts::{Facts, FieldId, values},
+    },
+};
 
 /// How many phones, e-mail addresses and web addresses have their own columns. The last columns
 /// hold all further ones.
@@ -45,11 +55,22 @@ const SCALARS: [&str; 15] = [
     "Labels",
 ];
 
-/// Returns the header line of an export.
+/// The lists with a label and a value for each element, and their names in the header.
+const LISTS: [(Kind, &str); 3] = [
+    (Kind::Phone, "Phone"),
+    (Kind::Email, "E-mail"),
+    (Kind::Url, "Website"),
+];
+/// The start of a cell with the hashes of the exported values. A spreadsheet reads it as text.
+const FACTS_PREFIX: &str = "gv1:";
+/// A longer cell is ignored. This is the limit of a cell in Excel.
+const MAX_FACTS_CHARS: usize = 32_767;
+
+/// Returns the header line of an export. Excel needs its byte order mark to read UTF-8.
 #[must_use]
 pub fn csv_header() -> Vec<u8> {
     let mut names: Vec<String> = SCALARS.map(str::to_owned).into();
-    for list in ["Phone", "E-mail", "Website"] {
+    for (_, list) in LISTS {
         for number in 1..=ELEMENTS {
             names.push(format!("{list} {number} - Label"));
             names.push(format!("{list} {number} - Value"));
@@ -60,13 +81,54 @@ pub fn csv_header() -> Vec<u8> {
             names.push(format!("Address {number} - {column}"));
         }
     }
-    line(&names)
+    names.push("Exported From".to_owned());
+    ["\u{feff}".as_bytes(), &line(&names)].concat()
+}
+
+/// Returns the columns of the element at `index` of a list; none if `field` is no list.
+pub(super) fn columns_of(field: FieldId, index: usize) -> Vec<String> {
+    for (kind, list) in LISTS.into_iter().chain([(Kind::Address, "Address")]) {
+        let (max, contents) = match kind {
+            Kind::Address => (ADDRESSES, &ADDRESS_COLUMNS[..]),
+            Kind::Phone | Kind::Email | Kind::Url => (ELEMENTS, &["Value"][..]),
+        };
+        let name = |column: &str| format!("{list} {} - {column}", max.min(index + 1));
+        if field == FieldId::content(kind) {
+            return contents.iter().copied().map(name).collect();
+        }
+        if field == FieldId::label(kind) {
+            return vec![name("Label")];
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the cell from which an import can tell what was edited in the row.
+fn exported_facts(id: &str, contact: &ContactDraft) -> String {
+    let mut facts = Facts::default();
+    for (field, index, text) in values(contact) {
+        for form in damaged_forms(&text).iter().chain([&text]) {
+            facts.insert(field, index, form);
+        }
+    }
+    // The id comes last, so that a cell that was cut does not count.
+    facts.insert(FieldId::ID, 0, id);
+    format!("{FACTS_PREFIX}{}", URL_SAFE_NO_PAD.encode(facts.as_bytes()))
+}
+
+/// Reads the cell that [`exported_facts`] made; `None` for any other text.
+pub(super) fn read_exported_facts(cell: &str) -> Option<Facts> {
+    let text = cell
+        .strip_prefix(FACTS_PREFIX)
+        .filter(|text| text.len() <= MAX_FACTS_CHARS)?;
+    Some(Facts::from_bytes(&URL_SAFE_NO_PAD.decode(text).ok()?))
 }
 
 /// Returns the contact `id` as a line of an export; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
     let contact = read_draft(entity)?;
+    let facts = exported_facts(id, &contact);
     let or_empty = |text: Option<String>| text.unwrap_or_default();
     let mut groups = Vec::from_iter(contact.groups);
     if groups.len() == 1 {
@@ -98,6 +160,7 @@ pub fn export_row(id: &str, entity: &Entity) -> Option<Vec<u8>> {
         let parts = AddressParts::from_content(&content).into_parts();
         parts.map(Option::unwrap_or_default).into()
     });
+    cells.push(facts);
     Some(line(&cells))
 }
 

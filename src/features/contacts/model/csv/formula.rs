@@ -2,12 +2,24 @@
 //!
 //! Such a cell is written with an apostrophe in front, which marks text in spreadsheets. Reading
 //! removes the apostrophe.
+//!
+//! A spreadsheet also reads `0123` as 123, and `+1-555-0100` as -654. Such a cell is written as
+//! `="0123"`, which shows only the text. It has no characters with which it could do more.
 
 use std::borrow::Cow;
 
+use crate::uid::parse_uuid;
+
+/// Excel shows a number with more digits as `1.23457E+11`.
+const MAX_PLAIN_DIGITS: usize = 11;
+/// Maximum length of a text in a formula of Excel.
+const MAX_LITERAL_CHARS: usize = 255;
+
 /// Returns the cell for `text`, with an apostrophe if a spreadsheet would run it.
 pub(crate) fn guarded(text: &str) -> Cow<'_, str> {
-    if runs(text.trim_start_matches('\'')) {
+    if is_converted(text) {
+        format!("=\"{text}\"").into()
+    } else if runs(text.trim_start_matches('\'')) {
         format!("'{text}").into()
     } else {
         text.into()
@@ -19,6 +31,31 @@ pub(crate) fn unguarded(cell: &str) -> &str {
     let text = cell.strip_prefix('\'');
     text.filter(|text| runs(text.trim_start_matches('\'')))
         .unwrap_or(cell)
+}
+
+/// Returns the text of a cell such as `="0123"`.
+pub(crate) fn literal(cell: &str) -> Option<&str> {
+    let text = cell.strip_prefix("=\"")?.strip_suffix('"')?;
+    (!text.contains('"')).then(|| text.trim())
+}
+
+/// Returns true if a spreadsheet may read `text` as a number, a date or a sum, and change it.
+fn is_converted(text: &str) -> bool {
+    let has_only = |others: &str| {
+        text.chars()
+            .all(|c| c.is_ascii_digit() || others.contains(c))
+    };
+    if has_only("") {
+        return (text.starts_with('0') || text.len() > MAX_PLAIN_DIGITS)
+            && text.len() <= MAX_LITERAL_CHARS;
+    }
+    // In some languages, a space separates thousands.
+    let stays_text = has_only(" ") && text.split(' ').skip(1).any(|group| group.len() != 3);
+    has_only(" +-./():,%eE")
+        && text.contains(|c: char| c.is_ascii_digit())
+        && text.len() <= MAX_LITERAL_CHARS
+        && !stays_text
+        && parse_uuid(text).is_none()
 }
 
 /// Whether a spreadsheet would read `text` as a formula. A phone number that begins with `+` is not
@@ -50,10 +87,26 @@ mod tests {
             assert_eq!(cell, format!("'{text}"));
             assert_eq!(unguarded(&cell), text);
         }
-        for text in ["", "Ada", "+44 20 7946-0000", "-5", "'quoted'", "a=b"] {
+        for text in ["", "Ada", "020 7946 0000", "10115", "'quoted'", "a=b"] {
             assert_eq!(guarded(text), text);
             assert_eq!(unguarded(text), text);
         }
         assert_eq!(unguarded("'=x"), "=x");
+    }
+
+    #[test]
+    fn a_text_that_looks_like_a_number_or_a_date_is_written_as_a_literal() {
+        for text in [
+            "+44 20 7946-0000",
+            "-5",
+            "01067",
+            "442079460000",
+            "1975-03-04",
+            "3/4",
+            "1E5",
+        ] {
+            assert_eq!(literal(&guarded(text)), Some(text));
+        }
+        assert_eq!(literal(&guarded("=\"1\"")), None);
     }
 }

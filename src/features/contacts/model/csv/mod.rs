@@ -1,23 +1,27 @@
 //! Imports and exports contacts as CSV (RFC 4180).
 //!
-//! [`check_csv`] checks the whole file before any row is imported, because one misplaced quote
-//! shifts everything after it. The names of the columns decide what they mean: the names of Google
-//! and Outlook are known, and those of our own export. A client can also give a column map.
+//! An import goes from lines (`line_buffer`) to cells (`record`), to rows under a header (`table`),
+//! to cards (`rows`). The names of the columns decide what they mean, unless the client gives a
+//! column map. An odd row is repaired or rejected alone.
 
-mod check;
 mod columns;
 mod days;
 mod export;
 mod formula;
+mod header;
+mod line_buffer;
+mod names;
+mod quotes;
+mod record;
+mod returned;
 mod row;
 mod rows;
+mod table;
 #[cfg(test)]
 mod tests;
 
-#[cfg(test)]
-pub(crate) use check::MAX_CSV_ROW_BYTES;
-pub use check::{CsvShape, InvalidCsv, check_csv};
 pub use columns::{ColumnMap, InvalidMap};
 pub use days::DayOrder;
 pub use export::{csv_header, export_row};
 pub use rows::RowReader;
+pub use table::InvalidCsv;

@@ -2,16 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{columns::Column, days};
+use super::{
+    columns::Column,
+    days,
+    names::{MIN_PHONE_DIGITS, letters},
+    record::LINE_BREAKS,
+};
 use crate::{
     address_parts::AddressParts,
     draft::{ContactDraft, check_scalar, fit_content, fit_label, without_star},
     element::{ElementDraft, Kind},
+    fold::{fold, words},
     identity::CardText,
     name_parts::{NameParts, NamePartsExt as _},
     rules::{
-        MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, MAX_GROUP_CHARS, MAX_LINE_CHARS, TextRule,
-        scalar_rule,
+        MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, MAX_GROUP_CHARS, MAX_LINE_CHARS, MAX_NUMBER_CHARS,
+        TextRule, scalar_rule,
     },
     vcard::{Card, CardForm, RejectedCard, RejectedProperty},
 };
@@ -41,6 +47,34 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
     text.split(SEPARATOR).map(str::trim)
 }
 
+/// Returns a value for each line. A remark such as `(home)` or `ext. 123` stays with its value.
+fn values_on_lines(kind: Kind, text: &str) -> Vec<String> {
+    let mut values = Vec::new();
+    let mut current = String::new();
+    let mut has_value = false;
+    for line in text
+        .split(LINE_BREAKS)
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+    {
+        let is_value = if kind == Kind::Phone {
+            line.contains(char::is_numeric) && !["ext", "x"].contains(&&*letters(line))
+                || line.matches(char::is_numeric).count() >= MIN_PHONE_DIGITS
+        } else {
+            line.contains(['@', '.'])
+        };
+        if is_value && has_value {
+            values.push(std::mem::take(&mut current));
+        } else if !current.is_empty() {
+            current.push(' ');
+        }
+        has_value |= is_value;
+        current.push_str(line);
+    }
+    values.push(current);
+    values
+}
+
 /// A row that is being read.
 #[derive(Default)]
 pub(crate) struct Row {
@@ -61,15 +95,19 @@ impl Row {
     pub(crate) fn take(&mut self, name: &str, column: &Column, text: &str) {
         self.used.push(name.to_owned());
         match column {
+            Column::Exported => {}
             Column::Id => self.id = Some(text.to_owned()),
             Column::Scalar(field) => self.scalar(name, field, text),
             Column::Birthday(order) => match days::read(text, *order) {
-                Ok(day) => self.draft.birthday = day,
+                Ok(Some(day)) => self.scalar(name, "birthday", &day),
+                Ok(None) => {}
                 Err(problem) => self.reject(name, problem),
             },
             Column::BirthdayPart(index) => self.birthday[*index] = Some(text.to_owned()),
             Column::NamePart(index) => {
-                self.name_parts[*index] = self.fit(name, TextRule::line(MAX_LINE_CHARS), text);
+                let before = self.name_parts[*index].take().filter(|part| part != text);
+                let text = before.map_or_else(|| text.to_owned(), |part| format!("{part} {text}"));
+                self.name_parts[*index] = self.fit(name, TextRule::line(MAX_LINE_CHARS), &text);
             }
             Column::Address(slot, part) => self.address(name, slot, *part, text),
             Column::Groups => self.groups(name, text),
@@ -90,6 +128,21 @@ impl Row {
 
     fn reject(&mut self, column: &str, problem: impl Into<String>) {
         self.used.retain(|used| used != column);
+        self.warn(column, problem);
+    }
+
+    /// Makes the name the family name (0) or the given name (1), unless it contains the other one.
+    pub(super) fn use_name_as_part(&mut self, part: usize) {
+        let name = fold(&self.draft.name);
+        let is_in_name =
+            |other: &String| words(&fold(other)).any(|word| words(&name).any(|own| own == word));
+        if !name.is_empty() && !self.name_parts[1 - part].as_ref().is_none_or(is_in_name) {
+            self.name_parts[part] = Some(std::mem::take(&mut self.draft.name));
+        }
+    }
+
+    /// Reports a problem with a value that is imported all the same.
+    pub(super) fn warn(&mut self, column: &str, problem: impl Into<String>) {
         self.rejected.push(RejectedProperty {
             property: column.to_owned(),
             problem: problem.into(),
@@ -99,10 +152,10 @@ impl Row {
     /// Returns `text` as `rule` allows it. If it has to be cut, the card reports it.
     fn fit(&mut self, column: &str, rule: TextRule, text: &str) -> Option<String> {
         if text.chars().nth(rule.max_chars).is_some() {
-            self.rejected.push(RejectedProperty {
-                property: column.to_owned(),
-                problem: format!("was cut after {} characters", rule.max_chars),
-            });
+            self.warn(
+                column,
+                format!("was cut after {} characters", rule.max_chars),
+            );
         }
         rule.fit(text)
     }
@@ -170,6 +223,8 @@ impl Row {
                 Ok(day) => self.draft.birthday = day,
                 Err(problem) => self.reject("Birth Day", problem),
             }
+        } else if self.draft.birthday.is_none() && self.birthday.iter().any(Option::is_some) {
+            self.reject("Birth Day", "needs both a month and a day");
         }
         self.draft.name_parts = NameParts::from_parts(std::mem::take(&mut self.name_parts));
         if self.draft.name.is_empty() {
@@ -204,12 +259,20 @@ impl Row {
                 } else {
                     label.as_str()
                 };
-                self.put_element(element.kind, &element.column, own, content.trim());
+                for value in values_on_lines(element.kind, content.trim()) {
+                    self.put_element(element.kind, &element.column, own, &value);
+                }
             }
         }
     }
 
     fn put_element(&mut self, kind: Kind, column: &str, label: &str, content: &str) {
+        if kind == Kind::Phone && content.chars().count() > MAX_NUMBER_CHARS {
+            self.warn(
+                column,
+                format!("was cut after {MAX_NUMBER_CHARS} characters"),
+            );
+        }
         let list = self.draft.elements_mut(kind);
         if list.len() == MAX_ELEMENTS {
             return self.reject(column, format!("has more than {MAX_ELEMENTS} items"));
@@ -235,7 +298,9 @@ impl Row {
             let label = self.label_of(&address);
             for index in 0..count {
                 let rule = TextRule::lines(MAX_ADDRESS_PART_CHARS);
-                let part = |part: &Option<String>| rule.fit(pieces(part.as_deref()?).nth(index)?);
+                let part = |part: &Option<String>| {
+                    self.fit(&address.column, rule, pieces(part.as_deref()?).nth(index)?)
+                };
                 let own = pieces(&label).count() == count;
                 let own = own.then(|| pieces(&label).nth(index)).flatten();
                 let parts = AddressParts::from_parts(address.parts.each_ref().map(part));
@@ -251,9 +316,12 @@ impl Row {
     /// names of its columns.
     fn label_of(&self, address: &Address) -> String {
         let label = self.labels.get(&(Kind::Address, address.slot.clone()));
-        let is_outlook = ["home", "work", "other"].contains(&address.slot.as_str());
-        let label = label.or(is_outlook.then_some(&address.slot));
-        label.cloned().unwrap_or_default()
+        let implied = address.slot.rsplit_once('#').map(|(label, _)| label);
+        label
+            .map(String::as_str)
+            .or(implied)
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Adds an address without parts: as the contact's `address`, or as a street if there is one

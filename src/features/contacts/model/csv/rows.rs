@@ -1,197 +1,235 @@
-//! Reads the rows of a checked CSV file.
+//! Reads a CSV file as cards.
 
-use std::io::{self, BufRead};
+use std::{borrow::Cow, io};
 
-use csv::{ByteRecord, Reader, ReaderBuilder};
-use encoding_rs::{Encoding, UTF_8};
+use encoding_rs::Encoding;
+use grapevine_api::{ImportColumn, ImportFile, ImportFileFormat};
 
 use super::{
-    check::{CsvShape, InvalidCsv, MAX_CSV_COLUMNS, invalid},
-    columns::{Column, ColumnMap},
+    columns::{Column, ColumnMap, MENU_FIELDS},
     days::DayOrder,
-    formula::unguarded,
+    formula::{literal, unguarded},
+    line_buffer::{LineBuffer, MAX_CSV_ROW_BYTES},
+    record::MAX_CSV_COLUMNS,
+    returned,
     row::Row,
+    table::{InvalidCsv, Table, TableRow},
 };
 use crate::{
-    element::Kind,
+    decode::{CharsetDetector, FileCharset, LineReader, excerpt},
     identity::CardText,
-    vcard::{Card, RejectedCard, decoder::decoded},
+    vcard::{Card, RejectedCard},
 };
+
+/// Maximum number of characters of the example of a column.
+const MAX_EXAMPLE_CHARS: usize = 80;
 
 /// Reads a CSV file of any length, row by row.
 pub struct RowReader<'a> {
-    rows: Reader<Box<dyn BufRead + Send + 'a>>,
-    header: Vec<String>,
-    columns: Vec<Option<Column>>,
-    /// The declared charset of the file, unless it is UTF-8.
-    charset: Option<&'static Encoding>,
+    table: Table<'a>,
+    charset: FileCharset,
+    survey: Survey,
+}
+
+/// The facts about a file that only all of its rows show.
+struct Survey {
+    /// The columns of the first header.
+    columns: Vec<ImportColumn>,
+    ignored_columns: Vec<String>,
+    /// The orders of day and month that birthdays have.
+    day_orders: Vec<DayOrder>,
 }
 
 impl<'a> RowReader<'a> {
-    /// Converts `reader` to UTF-8 from the declared charset, or from the one that a byte order mark
-    /// names.
-    #[must_use]
-    pub fn decoded(
-        reader: impl BufRead + Send + 'a,
-        charset: Option<&'static Encoding>,
-    ) -> Box<dyn BufRead + Send + 'a> {
-        decoded(reader, charset, |encoding| encoding != UTF_8).0
-    }
-
-    /// Reads the header. An error of `reader` is reported as an error in the file.
-    pub fn new(
-        reader: Box<dyn BufRead + Send + 'a>,
-        shape: CsvShape,
+    /// Finds the charset and the columns. `open` opens the file from its beginning each time. The
+    /// outer result fails only if a reader fails.
+    pub fn open<R: io::Read + Send + 'a>(
+        mut open: impl FnMut() -> io::Result<R>,
+        declared: Option<&'static Encoding>,
         map: &ColumnMap,
-    ) -> Result<Self, InvalidCsv> {
-        let mut rows = ReaderBuilder::new()
-            .delimiter(shape.delimiter)
-            .has_headers(false)
-            .flexible(true)
-            .from_reader(reader);
-        let mut record = ByteRecord::new();
-        for _ in 0..=usize::from(shape.has_sep_line) {
-            let read = rows.read_byte_record(&mut record);
-            read.map_err(|error| invalid((1, 1), error.to_string()))?;
+    ) -> io::Result<Result<Self, InvalidCsv>> {
+        let mut lines = LineReader::new(open()?, declared, MAX_CSV_ROW_BYTES);
+        let mut detector = CharsetDetector::default();
+        while let Some((line, _)) = lines.next()? {
+            detector.feed(&line);
         }
-        if record.len() > MAX_CSV_COLUMNS {
-            let detail = format!("the header has more than {MAX_CSV_COLUMNS} columns");
-            return Err(invalid((1, 1), detail));
-        }
-        let texts = record.iter().map(|name| core::str::from_utf8(name));
-        let header: Result<Vec<String>, _> = texts.map(|text| text.map(str::to_owned)).collect();
-        let detail = "the header is not UTF-8: declare the charset of the file";
-        let header = header.map_err(|_| invalid((1, 1), detail))?;
-        if let Some(missing) = map.missing(&header) {
-            let detail =
-                format!("the column map names {missing:?}, but the header has no such column");
-            return Err(invalid((1, 1), detail));
-        }
-        let columns = map.columns(&header);
-        if !columns.iter().flatten().any(identifies_person) {
-            let detail = "the header needs a column with a name, an organization, an e-mail address or a phone number: \
-                          rename a column, or send a column map";
-            return Err(invalid((1, 1), detail));
-        }
-        Ok(Self {
-            rows,
-            header,
-            columns,
-            charset: None,
-        })
-    }
-
-    /// Reads all rows to find the order of day and month in birthdays. Returns `None` if no row
-    /// shows it, or if the rows disagree.
-    pub fn day_order(mut self) -> io::Result<Option<DayOrder>> {
-        let is_birthday = |column: &Option<Column>| matches!(column, Some(Column::Birthday(None)));
-        let Some(index) = self.columns.iter().position(is_birthday) else {
-            return Ok(None);
+        let declared = declared.or_else(|| returned::proven_charset(detector.sample()));
+        let charset = detector.finish(declared, lines.marked_charset());
+        let mut open_table = || Table::open(LineBuffer::new(open()?, charset.clone()), map);
+        let survey = match open_table()? {
+            Ok(table) => Survey::read(table)?,
+            Err(error) => return Ok(Err(error)),
         };
-        let mut record = ByteRecord::new();
-        let mut found = None;
-        while self.rows.read_byte_record(&mut record)? {
-            let cell = record.get(index).map(core::str::from_utf8);
-            let Some(order) = cell.and_then(Result::ok).and_then(DayOrder::detect) else {
-                continue;
-            };
-            if found.is_some_and(|found| found != order) {
-                return Ok(None);
-            }
-            found = Some(order);
-        }
-        Ok(found)
+        Ok(open_table()?.map(|table| Self {
+            table,
+            charset,
+            survey,
+        }))
     }
 
-    /// Sets the declared charset of the file, and the order that [`Self::day_order`] found.
+    /// Fails if no row can become a contact, because too few columns are known.
+    pub fn check_columns(&self) -> Result<(), InvalidCsv> {
+        let mut columns = self.table.columns.meanings.iter().flatten();
+        if columns.any(Column::identifies_person) {
+            return Ok(());
+        }
+        Err(InvalidCsv::in_header(
+            "the header needs a column with a name, an organization, an e-mail address or a phone \
+             number: rename a column, or send a column map",
+        ))
+    }
+
+    /// Describes how the file is read.
     #[must_use]
-    pub fn with(mut self, charset: Option<&'static Encoding>, days: Option<DayOrder>) -> Self {
-        self.charset = charset.filter(|charset| *charset != UTF_8);
-        for column in &mut self.columns {
-            if let Some(Column::Birthday(order)) = column {
-                *order = order.or(days);
+    pub fn file(&self) -> ImportFile {
+        let mut fields: Vec<String> = MENU_FIELDS.split(' ').map(str::to_owned).collect();
+        for field in self.survey.columns.iter().flat_map(|column| &column.field) {
+            if !fields.contains(field) {
+                fields.push(field.clone());
             }
         }
-        self
+        ImportFile {
+            format: ImportFileFormat::Csv,
+            charset: self.charset.name().to_owned(),
+            charset_guessed: self.charset.is_guessed(),
+            columns: self.survey.columns.clone(),
+            fields,
+        }
     }
 
-    /// The columns whose meaning is unknown. They are not imported.
-    pub fn ignored_columns(&self) -> impl Iterator<Item = &str> {
-        let columns = self.header.iter().zip(&self.columns);
-        columns
-            .filter(|(_, column)| column.is_none())
-            .map(|(name, _)| name.as_str())
+    /// The columns that are not imported.
+    #[must_use]
+    pub fn ignored_columns(&self) -> &[String] {
+        &self.survey.ignored_columns
+    }
+
+    /// The number of titles and further headers so far.
+    #[must_use]
+    pub const fn stray_lines(&self) -> usize {
+        self.table.stray_lines
     }
 
     /// Returns the next row, or the reason why it is rejected; `None` at the end. The outer result
     /// fails only if the reader fails.
     pub fn next_card(&mut self) -> io::Result<Option<Result<Card, RejectedCard>>> {
-        let mut record = ByteRecord::new();
-        // Spreadsheets write empty rows. Skip them.
-        while record.iter().all(<[u8]>::is_empty) {
-            if !self.rows.read_byte_record(&mut record)? {
-                return Ok(None);
-            }
-        }
-        let line = record.position().map_or(0, csv::Position::line);
-        Ok(Some(self.row(line, &record)))
+        Ok(self.table.next()?.map(|row| match row {
+            Ok(row) => self.card(&row),
+            Err(problem) => Err(RejectedCard::new(problem, Vec::new())),
+        }))
     }
 
-    fn row(&self, line: u64, record: &ByteRecord) -> Result<Card, RejectedCard> {
-        let refused = |problem: String| RejectedCard::new(problem, Vec::new());
-        // Rows may be shorter than the header, because Outlook leaves out empty cells at the end.
-        let mut beyond = record.iter().skip(self.header.len());
-        if beyond.any(|cell| !cell.is_empty()) {
-            return Err(refused(format!(
-                "line {line} has {} columns, and the header has {}",
-                record.len(),
-                self.header.len()
-            )));
-        }
+    fn card(&self, record: &TableRow) -> Result<Card, RejectedCard> {
+        let columns = &self.table.columns;
         let mut row = Row::default();
         let mut cells = CardText::default();
-        for (index, (name, cell)) in self.header.iter().zip(record).enumerate() {
-            let text = core::str::from_utf8(cell).map_err(|_| {
-                let column = index + 1;
-                refused(format!(
-                    "line {line}, column {column} ({name}) is not UTF-8: declare the charset of the file"
-                ))
-            })?;
-            let text = unguarded(text.trim());
+        let mut exported = None;
+        for (index, (column, cell)) in columns.meanings.iter().zip(&record.cells).enumerate() {
+            let text = cell_text(cell);
             if text.is_empty() {
                 continue;
             }
-            self.add_cell(&mut cells, name, text);
-            if let Some(column) = &self.columns[index] {
-                row.take(name, column, text);
+            let name = &*columns.name(index);
+            let before = cells;
+            self.add_cell(&mut cells, name, unguarded(cell), record.charset);
+            if *column == Some(Column::Id) {
+                cells.mark_id(before);
+            }
+            match (column, &self.survey.day_orders[..]) {
+                (Some(Column::Birthday(None)), [order]) => {
+                    row.take(name, &Column::Birthday(Some(*order)), text);
+                }
+                _ if columns.ambiguous_title == Some(index) => {
+                    row.take(name, &Column::for_title(text), text);
+                }
+                (Some(Column::Exported), _) => exported = Some(text),
+                (Some(column), _) => row.take(name, column, text),
+                (None, _) => {}
             }
         }
-        row.finish(line, cells)
+        if let Some((index, problem)) = record.warning {
+            row.warn(&columns.name(index), problem);
+        }
+        if let Some(part) = columns.missing_name_part {
+            row.use_name_as_part(part);
+        }
+        let mut card = row
+            .finish(record.line, cells)
+            .map_err(|card| RejectedCard {
+                problem: format!("{}: {}", card.problem, excerpt(&record.cells)),
+                ..card
+            })?;
+        returned::complete(&mut card, &columns.names, &columns.meanings, exported);
+        Ok(card)
     }
 
-    /// Adds a cell to the identity of the row: as it was read, and in the declared charset of the
-    /// file.
-    fn add_cell(&self, cells: &mut CardText, name: &str, text: &str) {
+    /// Adds a cell to the identity of the row: as it was read, and as the file has it.
+    fn add_cell(
+        &self,
+        cells: &mut CardText,
+        name: &str,
+        text: &str,
+        charset: Option<&'static Encoding>,
+    ) {
         let parts = [name.as_bytes(), text.as_bytes()];
-        let written = self.charset.map(|charset| {
-            let (name, ..) = charset.encode(name);
-            (name, charset.encode(text).0)
-        });
-        let written = written.as_ref().map(|(name, text)| [&name[..], &text[..]]);
-        cells.add(&parts, written.as_ref());
+        let name = encoded(name, self.table.header_charset);
+        let text = encoded(text, charset);
+        let written = [&*name, &*text];
+        cells.add(&parts, (written != parts).then_some(&written));
     }
 }
 
-fn identifies_person(column: &Column) -> bool {
-    match column {
-        Column::NamePart(_) | Column::Element(Kind::Phone | Kind::Email, ..) => true,
-        Column::Scalar(field) => ["name", "organization"].contains(field),
-        Column::Id
-        | Column::Address(..)
-        | Column::Birthday(_)
-        | Column::BirthdayPart(_)
-        | Column::Groups
-        | Column::Element(Kind::Url | Kind::Address, ..)
-        | Column::Label(..) => false,
+impl Survey {
+    fn read(mut table: Table<'_>) -> io::Result<Self> {
+        let mut survey = Self {
+            columns: table.columns.describe(),
+            ignored_columns: Vec::new(),
+            day_orders: Vec::new(),
+        };
+        for column in &survey.columns {
+            if column.field.is_none() && !column.header.is_empty() {
+                survey.ignored_columns.push(column.header.clone());
+            }
+        }
+        while let Some(row) = table.next()? {
+            for (index, cell) in row.iter().flat_map(|row| &row.cells).enumerate() {
+                if !cell.is_empty() {
+                    survey.add_cell(&table, index, cell_text(cell));
+                }
+            }
+        }
+        Ok(survey)
     }
+
+    fn add_cell(&mut self, table: &Table<'_>, index: usize, text: &str) {
+        let columns = &table.columns;
+        let column = self.columns.get_mut(index);
+        let column = column.filter(|column| column.header == columns.names[index]);
+        if let Some(column) = column {
+            column
+                .example
+                .get_or_insert_with(|| text.chars().take(MAX_EXAMPLE_CHARS).collect());
+        }
+        match &columns.meanings[index] {
+            Some(Column::Birthday(None)) => {
+                let order = DayOrder::detect(text).filter(|order| !self.day_orders.contains(order));
+                self.day_orders.extend(order);
+            }
+            Some(_) => {}
+            None => {
+                let name = columns.name(index).into_owned();
+                let ignored = &mut self.ignored_columns;
+                if ignored.len() < MAX_CSV_COLUMNS && !ignored.contains(&name) {
+                    ignored.push(name);
+                }
+            }
+        }
+    }
+}
+
+fn cell_text(cell: &str) -> &str {
+    literal(cell).unwrap_or_else(|| unguarded(cell))
+}
+
+fn encoded<'a>(text: &'a str, charset: Option<&'static Encoding>) -> Cow<'a, [u8]> {
+    charset.map_or_else(|| text.as_bytes().into(), |charset| charset.encode(text).0)
 }

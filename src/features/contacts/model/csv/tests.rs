@@ -1,7 +1,5 @@
 //! Tests with files that real programs write, and with damaged ones.
 
-use std::io::BufReader;
-
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
@@ -12,16 +10,11 @@ use crate::{
     vcard::edit::import_alone,
 };
 
-fn wrong(text: &str) -> String {
-    let found = check_csv(text.as_bytes()).expect("memory can be read");
-    found.expect_err("the file is invalid").to_string()
-}
-
-fn read(text: &str, map: &str) -> Result<Vec<Result<Card, RejectedCard>>, InvalidCsv> {
-    let shape = check_csv(text.as_bytes()).expect("memory can be read")?;
+fn read(file: impl AsRef<[u8]>, map: &str) -> Result<Vec<Result<Card, RejectedCard>>, InvalidCsv> {
     let map = ColumnMap::read(map).expect("the map is valid");
-    let bytes = BufReader::with_capacity(7, text.as_bytes());
-    let mut reader = RowReader::new(RowReader::decoded(bytes, None), shape, &map)?;
+    let mut reader =
+        RowReader::open(|| Ok(file.as_ref()), None, &map).expect("memory can be read")?;
+    reader.check_columns()?;
     let mut rows = Vec::new();
     while let Some(row) = reader.next_card().expect("memory can be read") {
         rows.push(row);
@@ -45,25 +38,9 @@ fn stamp() -> WriteStamp<'static> {
 }
 
 #[test]
-fn an_error_names_the_line_and_column_of_a_misplaced_quote() {
-    assert_eq!(
-        wrong("Name,Notes\nAda,\"a\nb\nEve,c\n"),
-        "line 2, column 5: the quote that opens here is never closed"
-    );
-    assert!(wrong("Name\n\"Ada\" L\n").starts_with("line 2, column 5: "));
-    assert!(wrong("Name\nAd\u{e9}\"x\n").starts_with("line 2, column 4: "));
-    assert!(wrong("").contains("empty"));
-    let long = format!("Name\nAda\n{}", "x".repeat(MAX_CSV_ROW_BYTES + 1));
-    assert!(wrong(&long).starts_with("line 3, column 1: "));
-    check_csv(&b"Name\n\"a \"\"b\"\", c\"\n"[..])
-        .expect("memory can be read")
-        .expect("the file is valid");
-}
-
-#[test]
 fn rejected_rows_are_reported_with_their_line() {
     let rows = read(
-        "Name,Phone\nAda\n,\n ,\nEve,\n\"a\nb\",1\nx,1,,\ny,1,2\n",
+        "Name,Notes\nAda\n ,\n,x\nEve,\n\"a\nb\",1\nx,1,,\ny,1,2\n",
         "",
     )
     .expect("the file is valid");
@@ -71,7 +48,7 @@ fn rejected_rows_are_reported_with_their_line() {
         .iter()
         .map(|row| row.as_ref().err().map(|row| row.problem.as_str()))
         .collect();
-    let nobody = "line 4 needs a name, an organization, an e-mail address or a phone number";
+    let nobody = "line 4 needs a name, an organization, an e-mail address or a phone number: x";
     let wide = "line 9 has 3 columns, and the header has 2";
     // Empty rows are skipped. Empty cells at the end may be missing or too many.
     assert_eq!(problems, [None, Some(nobody), None, None, None, Some(wide)]);
@@ -79,22 +56,6 @@ fn rejected_rows_are_reported_with_their_line() {
     assert!(
         nobody.to_string().contains("the header needs a column"),
         "{nobody}"
-    );
-    let bad = b"Name\n\xff\n";
-    let shape = check_csv(&bad[..])
-        .expect("memory can be read")
-        .expect("the file is valid");
-    let decoded = RowReader::decoded(&bad[..], None);
-    let mut reader =
-        RowReader::new(decoded, shape, &ColumnMap::default()).expect("the header is valid");
-    let row = reader
-        .next_card()
-        .expect("memory can be read")
-        .expect("there is a row");
-    assert!(
-        row.expect_err("the row is not UTF-8")
-            .problem
-            .starts_with("line 2, column 1 (Name)")
     );
 }
 
@@ -198,15 +159,15 @@ fn a_column_map_decides_what_columns_mean() {
 }
 
 #[test]
-fn equal_rows_get_the_same_id_and_an_id_column_is_used() {
+fn equal_rows_get_the_same_id_and_only_a_random_id_is_used() {
     let id = |text: &str| one(text).identity.id;
     assert_eq!(
         id("Name,Notes\nAda,x\n"),
         id("Name,Other,Notes\n\"Ada\",,x\n")
     );
     assert_ne!(id("Name,Notes\nAda,x\n"), id("Name,Notes\nAda,y\n"));
-    assert_eq!(id("Id,Name\nada,Ada\n"), "ada");
-    assert_eq!(id("Id,Name\na b,Ada\n"), id("Id,Name\na b,Eve\n"));
+    assert_eq!(id("Id,Name\n4f7be89c1b0d,Ada\n"), "4f7be89c1b0d");
+    assert_ne!(id("Id,Name\na b,Ada\n"), id("Id,Name\na b,Eve\n"));
 }
 
 fn text() -> impl Strategy<Value = String> {
@@ -257,12 +218,22 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_can_be_read_without_a_panic(bytes in vec(any::<u8>(), 0..200)) {
-        if let Ok(Ok(shape)) = check_csv(&bytes[..]) {
-            let file = [b"Name,Phone\n", &bytes[..]].concat();
-            let decoded = RowReader::decoded(&file[..], None);
-            let mut reader = RowReader::new(decoded, shape, &ColumnMap::default());
-            while let Ok(Ok(Some(_))) = reader.as_mut().map(RowReader::next_card) {}
+    fn any_bytes_can_be_read_without_a_panic(
+        bytes in vec(any::<u8>(), 0..200),
+        text in "([\",; é\r\n\u{feff}]|Name|Phone|5550100|sep=){0,30}",
+    ) {
+        for file in [&bytes, text.as_bytes()] {
+            let _refused = read(file, "#1=name");
+            read([b"Name,Phone\n", file].concat(), "").expect("no row refuses a file");
         }
+    }
+
+    #[test]
+    fn a_row_with_any_quotes_does_not_change_its_neighbours(odd in "[\",a ]{0,12}", is_quoted: bool) {
+        let eve = if is_quoted { "\"Eve\",\"5550102\"" } else { "Eve,5550102" };
+        let file = format!("Name,Phone\nAda,5550101\n{odd}\n{eve}\n");
+        let rows = read(file, "").expect("no row refuses a file");
+        let last = rows.last().expect("there are rows").as_ref().expect("the row is valid");
+        assert_eq!((&*last.draft.name, &*last.draft.phones[0].content), ("Eve", "5550102"));
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     raw_property::RawProperty,
     rules::MAX_URL_CHARS,
     vcard::{
-        lines::{Head, split_line},
+        head::{Head, split_line},
         media_types::media_type_named,
         text::{
             BROKEN_ENCODING, TOLERANT_BASE64, begins, is_one_of, readable, split_unquoted,

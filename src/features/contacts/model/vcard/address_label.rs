@@ -3,7 +3,7 @@
 
 use super::{
     fields::{WHOLE_ADDRESS, label},
-    lines::split_line,
+    head::split_line,
     property::Property,
     text::{begins, escaped, split_unquoted, unescaped},
     version::CardVersion,

@@ -7,7 +7,7 @@
 use super::{
     address_label::{self, LABEL},
     fields::{OMIT_YEAR, day_line, read_day},
-    lines::{Head, split_line},
+    head::{Head, split_line},
     media_types::{MEDIA_TYPES, media_type_named},
     property::Property,
     text::{BROKEN_ENCODING, begins, escaped, is_one_of, readable, split_unquoted},

@@ -1,21 +1,33 @@
 //! Imports a card into its contact.
 
-use grapevine_crdt::raw::{Entity, FieldCell, FieldKey, LwwMap};
+use std::borrow::Cow;
+
+use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMap};
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
 
 use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
 use crate::{
-    attributes::{Attributes, MERGED_PREFIX, REQUEST, SOURCE},
+    attributes::{
+        ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, NAME, REQUEST, SCALARS, SOURCE,
+        stored_field,
+    },
     contact::read_draft,
-    draft::ContactDraft,
+    draft::{ContactDraft, check_scalar},
     edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
-    element::{ElementDraft, Kind},
-    identity::{ImportedCards, is_among, was_last},
-    merge::SINGLE,
+    element::{Kind, short_id},
+    identity::{
+        Evidence, ImportedCards,
+        facts::{Facts, FieldId, values},
+        person::Comparison,
+        record::ImportRecord,
+        update::Update,
+    },
+    merge::{NOTE, SINGLE, appended_note},
     photo::view::{is_photo, photos},
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     rules::InvalidField,
+    trash::before_deletion,
 };
 
 /// The contact that a card belongs to.
@@ -42,84 +54,304 @@ impl CardOwner {
         }
     }
 
-    /// Returns true if the contact `entity` already has all cards of `source`. Then importing the
-    /// last one changes nothing.
-    #[must_use]
-    pub fn has_all(&self, entity: &Entity, source: &ImportedCards) -> bool {
-        let stored = LwwMap::new(entity).get(&self.attribute());
-        stored.is_some_and(|stored| source.joined(stored).is_none())
+    fn record(&self, entity: &Entity) -> ImportRecord {
+        ImportRecord::read(entity, &self.attribute())
     }
 
-    /// Whether the text of `card` was imported into the contact `entity` before.
+    /// If `entity` was found by a serial number and a name, returns the id of the contact that was
+    /// created with them. That contact may have been merged into `entity` since.
     #[must_use]
-    pub fn knows(&self, entity: &Entity, card: &Card) -> bool {
-        let stored = LwwMap::new(entity).get(&self.attribute());
-        stored.is_some_and(|stored| is_among(stored, &card.identity))
+    pub fn original_id<'a>(&self, entity: &'a Entity) -> Option<&'a str> {
+        let bytes = stored_field(entity, &self.attribute())?.winner().bytes()?;
+        str::from_utf8(bytes)
+            .ok()
+            .filter(|id| uuid::Uuid::try_parse(id).is_ok())
+    }
+
+    /// Returns the reason why `card` belongs to the contact `entity`; `None` if it may be another
+    /// person. `in_one_file` means that the contact got another card of the same file.
+    #[must_use]
+    pub fn evidence(&self, entity: &Entity, card: &Card, in_one_file: bool) -> Option<Evidence> {
+        let record = self.record(entity);
+        let identity = &card.identity;
+        if record.has_text(identity) {
+            return Some(Evidence::SameCard);
+        }
+        let mut former = record.facts.unwrap_or_default();
+        if let Some(exported) = &identity.exported
+            && *self.merged.as_ref().unwrap_or(&self.id) == identity.id
+        {
+            former.extend(&exported.all);
+        }
+        let current = &read_draft(&last_state(entity))?;
+        Comparison {
+            current,
+            card: &card.draft,
+            identity,
+            former,
+            in_one_file,
+        }
+        .evidence()
+    }
+
+    /// Returns true if the contact is deleted, or if [`restore`] would change one of its fields.
+    #[must_use]
+    pub fn edited_since(&self, entity: &Entity, card: &Card) -> bool {
+        read_draft(entity).is_none_or(|current| {
+            let update = self.restoration(entity, &current, card, false);
+            update.apply(&current, &card.draft) != current
+        })
+    }
+
+    /// Returns the rules that set the contact back to `card`. Nothing is removed from a contact
+    /// that consists of several cards, or from a field that the file has no column for.
+    fn restoration(
+        &self,
+        entity: &Entity,
+        current: &ContactDraft,
+        card: &Card,
+        joins: bool,
+    ) -> Update {
+        let is_only_card = !joins && !has_merges(entity) && self.merged.is_none();
+        Update {
+            removable: Facts::from_draft(current)
+                .filter(|field, _| is_only_card && card.identity.covers(field)),
+            current_wins: self.merged.is_some(),
+            is_from_spreadsheet: card.identity.exported.is_some(),
+            appends_note: !is_only_card,
+            ..Update::default()
+        }
+    }
+
+    /// Returns the rules that apply only the values that the file has changed.
+    fn update(&self, entity: &Entity, record: &ImportRecord, card: &Card) -> Update {
+        let last = record.facts.clone();
+        let mut update = Update {
+            base: last.unwrap_or_else(|| removed_values(entity, &card.draft)),
+            current_wins: self.merged.is_some() || record.has_text(&card.identity),
+            ..Update::default()
+        };
+        if let Some(exported) = &card.identity.exported {
+            let last = core::mem::replace(&mut update.base, exported.all.clone());
+            if last.contains(FieldId::EXPORT, &exported.text) {
+                update.base.extend(&last);
+                update.corrections = last;
+            }
+            if !card.identity.covers(FieldId::scalar(NAME)) {
+                update
+                    .base
+                    .insert(FieldId::scalar(NAME), 0, &card.draft.name);
+            }
+            update.removable = exported.removable.clone();
+            update.is_from_spreadsheet = true;
+        }
+        if self.merged.is_none() && record.ends_with(&card.identity) {
+            update.removable.extend(&imported_values(entity));
+        }
+        update
     }
 }
 
-/// Imports `card` into the contact `holder`. `source` lists the cards of this import that belong to
+fn has_merges(entity: &Entity) -> bool {
+    LwwMap::new(entity)
+        .iter()
+        .any(|(name, _)| name.starts_with(ADDED_PREFIX))
+}
+
+/// Imports `card` into the contact `owner`. `source` lists the cards of this import that belong to
 /// the contact so far.
 ///
-/// Nothing changes in two cases:
+/// A card that the contact got before changes nothing, even if the contact was edited or deleted
+/// since. Of any other card, only the values count that differ from the last imported card:
 ///
-/// - The contact already has the card, even if somebody has edited the contact since. So a file can
-///   be imported again.
-/// - The contact already has everything that the card says.
+/// - Single values, such as the name, replace those of the contact. If the card belongs to a
+///   contact that was merged into this one, they only fill empty fields. A replaced edit stays as a
+///   conflict. If the contact consists of several cards, a note is appended.
+/// - Phones, e-mail, web and postal addresses and groups are added.
+/// - The properties that are kept for export replace those of the previous card with this `UID`.
+///   Only another photo replaces a photo.
 ///
-/// Otherwise, the import does this:
-///
-/// - Single values of the card, such as the name, replace those of the contact.
-/// - Phones, e-mail, web and postal addresses and groups of the card are added.
-/// - The properties that are kept for export replace those of the previous card. Only another photo
-///   replaces a photo.
-///
-/// If the card belongs to a contact that was merged into this one, it only adds what is missing.
-///
-/// An import never deletes what users see, with one exception. If the same text was imported before
-/// in a wrong charset, the wrong values are removed, unless somebody has edited them since.
+/// Values are removed in two cases, unless somebody has edited them since: if a row of our own
+/// export has lost them, and if the same text was read before in another charset or column map.
 pub fn import(
     entity: &Entity,
     card: &Card,
-    (holder, source): (&CardOwner, &ImportedCards),
+    (owner, source): (&CardOwner, &ImportedCards),
     stamp: WriteStamp<'_>,
 ) -> Result<ContactEdit, InvalidField> {
-    let attribute = holder.attribute();
-    let stored = LwwMap::new(entity).get(&attribute).unwrap_or_default();
-    let Some(sources) = source.joined(stored) else {
+    let state = last_state(entity);
+    let record = owner.record(&state);
+    let mut update = owner.update(&state, &record, card);
+    let current = read_draft(&state);
+    let is_old = |(field, _, text): &(FieldId, usize, String)| update.base.contains(*field, text);
+    let stays_deleted = current.is_some()
+        && !entity.is_visible()
+        && (record.has_text(&card.identity) || values(&card.draft).iter().all(is_old));
+    if record.has_last(source) || stays_deleted {
         return Ok((Vec::new(), Change::Unchanged));
-    };
-    let repaired = was_last(stored, &card.identity).then(|| without(entity, &attribute));
-    let base = repaired.as_ref().unwrap_or(entity);
-    let current = read_draft(base);
-    let joined = current.map(|current| joined(&current, &card.draft, holder.merged.is_some()));
-    let joined = joined.transpose()?;
-    let draft = joined.as_ref().unwrap_or(&card.draft);
+    }
+    if let Some(current) = &current
+        && let Some(note) = &current.note
+    {
+        let has_other_text = !update.base.contains(FieldId::scalar(NOTE), note);
+        let is_joined = has_merges(&state)
+            || (record.facts.is_some() && appended_note(current, &card.draft).is_none());
+        update.appends_note = owner.merged.is_some()
+            || source.has_others(&card.identity)
+            || (has_other_text && is_joined && !update.is_from_spreadsheet);
+    }
+    let has_base = update.is_from_spreadsheet || record.facts.is_some();
+    let (mut cells, change) = write(entity, card, (owner, source), &update, stamp)?;
+    if let Some(current) = current.filter(|_| has_base && entity.is_visible()) {
+        keep_as_conflicts(&current, &update, &mut cells);
+    }
+    Ok((cells, change))
+}
+
+/// Like [`import`], but takes back the edits and the deletion of the contact. A merge stays.
+pub fn restore(
+    entity: &Entity,
+    card: &Card,
+    (owner, source): (&CardOwner, &ImportedCards),
+    stamp: WriteStamp<'_>,
+) -> Result<ContactEdit, InvalidField> {
+    let state = last_state(entity);
+    let current = read_draft(&state).unwrap_or_default();
+    let update = owner.restoration(&state, &current, card, source.has_others(&card.identity));
+    write(entity, card, (owner, source), &update, stamp)
+}
+
+/// Returns the contact as it is, or as it was before its deletion. The result is not visible if the
+/// contact is unknown, or if the import that created it was undone.
+#[must_use]
+pub fn last_state(entity: &Entity) -> Cow<'_, Entity> {
+    if entity.is_visible() {
+        return Cow::Borrowed(entity);
+    }
+    let is_undone =
+        stored_field(entity, SOURCE).is_some_and(|field| field.winner().bytes().is_none());
+    Cow::Owned(if is_undone {
+        Entity::default()
+    } else {
+        before_deletion(entity)
+    })
+}
+
+fn write(
+    entity: &Entity,
+    card: &Card,
+    (owner, source): (&CardOwner, &ImportedCards),
+    update: &Update,
+    stamp: WriteStamp<'_>,
+) -> Result<ContactEdit, InvalidField> {
+    let state = last_state(entity);
+    let updated = read_draft(&state).map(|current| update.apply(&current, &card.draft));
+    let draft = updated.as_ref().unwrap_or(&card.draft);
+    draft.check_lengths(" with those of the card: remove some, and import again")?;
+    if update.appends_note
+        && let Some(note) = &draft.note
+    {
+        check_scalar(NOTE, note)
+            .map_err(|detail| InvalidField::new(NOTE, format!("{detail} with that of the card")))?;
+    }
     let mut target = draft_attributes(entity, draft, stamp.region);
+    let mut facts = Facts::from_draft(&card.draft);
+    let mut has_new_photo = false;
+    for photo in card.raw.iter().filter(|raw| is_photo(raw)) {
+        let hash = short_id(&[&photo.line], 0);
+        has_new_photo |= !update.base.contains(FieldId::PHOTO, &hash);
+        facts.insert(FieldId::PHOTO, 0, &hash);
+    }
     for (index, raw) in card.raw.iter().enumerate() {
-        target.extend([raw.encode_after(&card.raw[..index])]);
-    }
-    target.insert(attribute, sources);
-    if let Some(text_id) = card.identity.remembered_text() {
-        target.insert(format!("{MERGED_PREFIX}{text_id}"), Vec::new());
-    }
-    keep(entity, &mut target, &[REQUEST, SOURCE]);
-    let joins = holder.merged.is_some() || source.has_others(&card.identity);
-    if card.form == CardForm::Row {
-        keep(entity, &mut target, &[RAW_PREFIX]);
-    } else if joins {
-        merge_raw(entity, card, &mut target);
-    } else if !card.raw.iter().any(is_photo) {
-        // Users see the photo, so it stays.
-        for photo in photos(entity) {
-            keep(entity, &mut target, &[&photo]);
+        if has_new_photo || !is_photo(raw) {
+            target.extend([raw.encode_after(&card.raw[..index])]);
         }
     }
+    if let Some(exported) = &card.identity.exported {
+        facts.insert(FieldId::EXPORT, 0, &exported.text);
+    }
+    target.insert(
+        owner.attribute(),
+        owner.record(&state).encode_with(source, &facts),
+    );
+    for (alias, value) in card.identity.aliases(&owner.id) {
+        target.insert(format!("{MERGED_PREFIX}{alias}"), value.into());
+    }
+    keep(
+        &state,
+        &mut target,
+        &[REQUEST, SOURCE, MERGED_PREFIX, ADDED_PREFIX],
+    );
+    if card.form == CardForm::Row {
+        keep(&state, &mut target, &[RAW_PREFIX]);
+    } else if owner.merged.is_some()
+        || source.has_others(&card.identity)
+        || (card.identity.namesake.is_none() && !owner.record(&state).has_text(&card.identity))
+    {
+        merge_raw(&state, card, &mut target);
+    }
+    for photo in photos(&state).filter(|_| !has_new_photo) {
+        keep(&state, &mut target, &[&photo]);
+    }
     let (cells, change) = diff(entity, target, stamp);
-    if change == Change::Updated && is_same_for_users(&holder.id, entity, &cells, card) {
+    if change == Change::Updated && is_same_for_users(&owner.id, entity, &cells, card) {
         return Ok((Vec::new(), Change::Unchanged));
     }
     Ok((cells, change))
+}
+
+/// The editor of a file has not seen the later edits of the contact. If `cells` replace
+/// one of them, it stays as a conflict.
+fn keep_as_conflicts(current: &ContactDraft, update: &Update, cells: &mut [FieldCell]) {
+    for FieldCell { field, cell } in cells {
+        if let Some(name) = field.attribute()
+            && let Some(text) = current.scalar(name)
+            && cell.bytes() != Some(text.as_bytes())
+            && !(name == NOTE && update.appends_note)
+            && !update.base.contains(FieldId::scalar(name), text)
+        {
+            cell.seen = CausalContext::default();
+        }
+    }
+}
+
+/// Returns the values that the last import wrote, and that nobody has edited since.
+fn imported_values(entity: &Entity) -> Facts {
+    // A restore from the trash writes all cells under one dot, with their old times.
+    let write_of = |key: &FieldKey| {
+        entity
+            .field(key)
+            .map(|field| (field.winner().dot, field.winner().rank))
+    };
+    let import = write_of(&FieldKey::Attribute(SOURCE.to_owned()));
+    let mut imported = entity.clone();
+    imported.retain(|key, _| write_of(key) == import);
+    Facts::from_draft(&read_draft(&imported).unwrap_or_default())
+}
+
+/// Returns the values of `card` that the contact has had, as far as its cells show. They stand in
+/// for the values of the last card, which versions up to 0.3.0 did not record.
+fn removed_values(entity: &Entity, card: &ContactDraft) -> Facts {
+    if stored_field(entity, SOURCE).is_none() {
+        return Facts::default();
+    }
+    let mut former = card.clone();
+    former.name_parts = None;
+    for name in SCALARS {
+        if stored_field(entity, name).is_none_or(|field| field.winner().bytes().is_some()) {
+            former.set_scalar(name, None);
+        }
+    }
+    let has_had = |name: String| stored_field(entity, &name).is_some();
+    former
+        .groups
+        .retain(|name| has_had(format!("{GROUP_PREFIX}{name}")));
+    for kind in Kind::ALL {
+        let elements = former.elements_mut(kind);
+        elements
+            .retain(|new| has_had(kind.attribute(&short_id(&[kind.prefix(), &new.content], 0))));
+    }
+    Facts::from_draft(&former)
 }
 
 /// Keeps the export properties of other cards, as long as they and those of `card` stay within the
@@ -139,15 +371,6 @@ fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
     }
 }
 
-/// Returns `entity` without the cells of the write that wrote `attribute`.
-fn without(entity: &Entity, attribute: &str) -> Entity {
-    let dot_of = |key: &FieldKey| entity.field(key).map(|field| field.winner().dot);
-    let import = dot_of(&FieldKey::Attribute(attribute.to_owned()));
-    let mut rest = entity.clone();
-    rest.retain(|key, _| dot_of(key) != import);
-    rest
-}
-
 /// Whether `cells` change nothing that a user can see, neither in the contact nor in its export.
 fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card) -> bool {
     if let CardForm::Card(Some(version)) = card.form {
@@ -158,44 +381,6 @@ fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card
     }
     let text = |entity: &Entity| text_of(&export_card(id, entity, CardVersion::V4)?);
     text(entity) == text(&merged(entity, cells))
-}
-
-/// Combines `current` and `card`. If both have a value, `current_wins` says whether that of
-/// `current` or that of `card` stays.
-fn joined(
-    current: &ContactDraft,
-    card: &ContactDraft,
-    current_wins: bool,
-) -> Result<ContactDraft, InvalidField> {
-    let (first, second) = if current_wins {
-        (current, card)
-    } else {
-        (card, current)
-    };
-    let mut draft = first.clone();
-    draft.complete_from(second);
-    for kind in Kind::ALL {
-        *draft.elements_mut(kind) = with_new(current.elements(kind).clone(), card.elements(kind));
-    }
-    draft.check_lengths(" with those of the card: remove some, and import again")?;
-    Ok(draft)
-}
-
-/// Returns `stored` and the elements of `new` that it lacks. Elements are compared by content, so a
-/// label that a user has changed stays.
-fn with_new(mut stored: Vec<ElementDraft>, new: &[ElementDraft]) -> Vec<ElementDraft> {
-    let mut free: Vec<&ElementDraft> = stored.iter().collect();
-    let mut missing: Vec<&ElementDraft> = new.iter().collect();
-    for same_label in [true, false] {
-        missing.retain(|draft| {
-            let like = free.iter().position(|element| {
-                element.content == draft.content && (!same_label || element.label == draft.label)
-            });
-            like.map(|index| free.remove(index)).is_none()
-        });
-    }
-    stored.extend(missing.into_iter().cloned());
-    stored
 }
 
 /// Like [`import`], for a file with a single card. The card belongs to the contact with the same

@@ -1,7 +1,7 @@
 //! Reads and writes single properties of a card: labels, dates, addresses and names.
 
 use super::{
-    lines::split_line,
+    head::split_line,
     property::{NOT_LABELS, Property},
     text::split_unquoted,
     version::CardVersion,

@@ -13,24 +13,30 @@ use std::{
 use grapevine_api::RejectedProperty;
 
 use super::{
-    decoder::decoded,
-    lines::{Line, RawCards, split_line},
+    head::split_line,
+    lines::{Line, RawCards},
     property::Property,
     rejected::RejectedCard,
 };
-use crate::{draft::fit_group, uid::id_of_uid};
+use crate::{
+    decode::{FileCharset, LineReader},
+    draft::fit_group,
+    uid::id_of_uid,
+};
 
 /// Maximum number of memberships of all groups in a file.
 pub(crate) const MAX_MEMBERSHIPS: usize = 1_000_000;
 /// Apple's prefix for the names of these properties.
 const APPLE: &str = "X-ADDRESSBOOKSERVER-";
+/// Maximum number of bytes of the name of a property.
+const MAX_NAME_BYTES: usize = 256;
 const MEMBER: &str = "MEMBER";
 /// Properties of a group that are not lost, although the group does not become a contact.
 const OF_GROUPS: [&str; 7] = ["VERSION", "KIND", "FN", "N", "UID", "PRODID", "REV"];
 
 /// The groups that the people of a file belong to.
 #[derive(Clone, Debug, Default)]
-pub struct ImportedContactGroups {
+pub(crate) struct ImportedContactGroups {
     /// By the ids that are derived from their `UID`s.
     members: BTreeMap<String, Member>,
 }
@@ -44,21 +50,17 @@ struct Member {
 
 impl ImportedContactGroups {
     /// Reads the groups of a file. `open` opens the file from its beginning each time.
-    pub fn read<'a, R: BufRead + Send + 'a>(
+    pub(super) fn read<'a, R: BufRead + Send + 'a>(
         mut open: impl FnMut() -> io::Result<R>,
-        charset: Option<&str>,
+        charset: &FileCharset,
     ) -> io::Result<Self> {
         let mut groups = Self::default();
-        let (text, _) = decoded(open()?, None, |_| true);
-        if !has_members(text)? {
+        if !has_members(LineReader::new(open()?, charset.marked, MAX_NAME_BYTES))? {
             return Ok(groups);
         }
         let mut memberships = 0;
-        // An invalid charset is reported when the people are read.
         for finds_people in [false, true] {
-            let Ok(mut cards) = RawCards::new(open()?, charset) else {
-                return Ok(groups);
-            };
+            let mut cards = RawCards::new(open()?, charset.clone());
             while let Some(card) = cards.next()? {
                 if finds_people {
                     groups.find(&card.lines);
@@ -128,15 +130,8 @@ impl ImportedContactGroups {
 }
 
 /// Whether any line of the file names a member. Most files have none, and need no further reading.
-fn has_members(mut reader: impl BufRead) -> io::Result<bool> {
-    let mut line = Vec::new();
-    loop {
-        line.clear();
-        // The limit is for files without line breaks. The name is at the beginning of a line.
-        let read = io::Read::take(&mut reader, 1_024 * 1_024).read_until(b'\n', &mut line)?;
-        if read == 0 {
-            return Ok(false);
-        }
+fn has_members(mut lines: LineReader<'_>) -> io::Result<bool> {
+    while let Some((line, _)) = lines.next()? {
         let name = line.split(|byte| b":;".contains(byte)).next();
         let name = name.unwrap_or_default().trim_ascii();
         let start = name.len().saturating_sub(MEMBER.len());
@@ -144,6 +139,7 @@ fn has_members(mut reader: impl BufRead) -> io::Result<bool> {
             return Ok(true);
         }
     }
+    Ok(false)
 }
 
 /// Returns the name of a line's property, without Apple's prefix, and its value.

@@ -1,21 +1,18 @@
 //! Splits vCard files into cards of unfolded lines in UTF-8.
 //!
-//! It joins folded lines, quoted-printable soft breaks and base64 data without folding, finds where
-//! cards begin and end (a card may contain another one as its `AGENT`), and decodes charsets.
+//! It finds where cards begin and end (a card may contain another one as its `AGENT`), and decodes
+//! charsets. The lines of two people never end in one card.
 
-use std::{
-    io::{self, BufRead},
-    mem,
+use std::io;
+
+use encoding_rs::{Encoding, UTF_8};
+
+use super::{
+    head::{Head, head, split_line},
+    text::{begins, from_quoted_printable},
+    unfolder::{BEGIN, END, LineUnfolder, MAX_CARD_BYTES, is_agent, strip_begin},
 };
-
-use encoding_rs::Encoding;
-
-use super::decoder::decoded;
-
-/// Maximum number of bytes of one card.
-pub(crate) const MAX_CARD_BYTES: usize = 8 * 1_024 * 1_024;
-/// The colon after the name and the parameters must be within this many bytes.
-const MAX_HEAD_BYTES: usize = 8 * 1_024;
+use crate::decode::{CharsetDetector, FileCharset, MAX_EXCERPT_CHARS, excerpt};
 
 /// The reason why a file cannot be read at all. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,44 +55,43 @@ pub(crate) struct Line {
 
 /// Reads a file card by card. Only one card is in memory at a time.
 pub(crate) struct RawCards<'a> {
-    lines: LineUnfolder<Box<dyn BufRead + Send + 'a>>,
-    /// The declared charset of the file, if lines must still be decoded from it.
-    declared: Option<&'static Encoding>,
+    lines: LineUnfolder<'a>,
+    pub(super) charset: FileCharset,
     stray_lines: usize,
+    /// The first stray lines since the last card that may describe a person.
+    stray_person: Vec<String>,
+    has_cards: bool,
     /// The card whose lines are being read.
     open: Option<RawCard>,
     /// The number of cards that are open inside the current one.
     nested: usize,
+    /// True if the last line was an `AGENT` without a value.
+    awaits_agent: bool,
 }
 
 impl<'a> RawCards<'a> {
-    /// `charset` is the declared charset of the whole file, if there is one.
-    pub(crate) fn new(
-        reader: impl BufRead + Send + 'a,
-        charset: Option<&str>,
-    ) -> Result<Self, UnreadableFile> {
-        let declared = charset.map(read_charset).transpose()?;
-        // Lines are decoded one by one later. Only charsets that are not compatible with ASCII must
-        // be decoded first, because their line breaks cannot be found otherwise.
-        let (reader, is_decoded) =
-            decoded(reader, declared, |encoding| !encoding.is_ascii_compatible());
-        Ok(Self {
-            lines: LineUnfolder {
-                reader,
-                separator: None,
-                current: Vec::new(),
-            },
-            declared: declared.filter(|_| !is_decoded),
+    pub(crate) fn new(reader: impl io::Read + Send + 'a, charset: FileCharset) -> Self {
+        Self {
+            lines: LineUnfolder::new(reader, charset.marked),
+            charset,
             stray_lines: 0,
+            stray_person: Vec::new(),
+            has_cards: false,
             open: None,
             nested: 0,
-        })
+            awaits_agent: false,
+        }
     }
 
     /// Returns the next card; `None` at the end. Fails only if the reader fails.
     pub(crate) fn next(&mut self) -> io::Result<Option<RawCard>> {
         while let Some(line) = self.lines.next()? {
-            if let Some(card) = self.take(&line) {
+            if let Some(mut card) = self.take(&line) {
+                if card.has_two_people() {
+                    let problem =
+                        "two cards run together: put END:VCARD and BEGIN:VCARD between them";
+                    card.problem = Some(problem.to_owned());
+                }
                 return Ok(Some(card));
             }
         }
@@ -103,34 +99,56 @@ impl<'a> RawCards<'a> {
         if let Some(card) = &mut last {
             card.problem = Some("the file ends before the END:VCARD of this card".to_owned());
         }
-        Ok(last)
+        Ok(last.or_else(|| self.reject_stray_person().filter(|_| self.has_cards)))
+    }
+
+    fn add_stray_line(&mut self, line: &[u8]) {
+        self.stray_lines += 1;
+        let text = Line::decode(line, &self.charset).text;
+        let name = text
+            .split_once([':', ';'])
+            .and_then(|(name, _)| name.rsplit('.').next());
+        let name = name.unwrap_or_default().to_ascii_uppercase();
+        let bytes: usize = self.stray_person.iter().map(String::len).sum();
+        if ["FN", "N", "ORG", "TEL", "EMAIL"].contains(&&*name) && bytes < MAX_EXCERPT_CHARS {
+            self.stray_person.push(text);
+        }
+    }
+
+    fn reject_stray_person(&mut self) -> Option<RawCard> {
+        let text = excerpt(&std::mem::take(&mut self.stray_person));
+        (!text.is_empty()).then(|| RawCard {
+            problem: Some(format!("BEGIN:VCARD is missing before these lines: {text}")),
+            ..RawCard::default()
+        })
     }
 
     /// Adds a line to the current card. Returns a card if it ends here.
     fn take(&mut self, line: &[u8]) -> Option<RawCard> {
-        let begins = is_line(line, b"BEGIN:VCARD");
-        let ends = is_line(line, b"END:VCARD");
+        let is_agents = std::mem::replace(&mut self.awaits_agent, is_agent(line));
+        let begins = line == BEGIN;
+        let ends = line == END;
         let Some(card) = &mut self.open else {
-            if begins {
+            if !begins {
+                self.add_stray_line(line);
+            }
+            if strip_begin(line).is_some() {
+                self.has_cards = true;
                 self.open = Some(RawCard::default());
-            } else {
-                self.stray_lines += 1;
+            } else if !ends {
+                return None;
             }
-            return None;
+            return self.reject_stray_person();
         };
-        if let Some(head) = agent_with_card(line) {
-            if self.nested == 0 {
-                card.push(head, self.declared);
-                card.extend_agent(b"BEGIN:VCARD");
-            } else {
-                card.extend_agent(line);
-            }
-            self.nested += 1;
-        } else if begins && (self.nested > 0 || card.awaits_agent()) {
+        if begins && is_agents {
             self.nested += 1;
             card.extend_agent(line);
         } else if begins {
-            card.problem = Some("the card has no END:VCARD".to_owned());
+            self.nested = 0;
+            card.lines.push(Line {
+                problem: Some("is missing: check that the card is complete".to_owned()),
+                ..Line::new("END:VCARD".to_owned())
+            });
             return self.open.replace(RawCard::default());
         } else if self.nested > 0 {
             self.nested -= usize::from(ends);
@@ -138,7 +156,7 @@ impl<'a> RawCards<'a> {
         } else if ends {
             return self.open.take();
         } else {
-            card.push(line, self.declared);
+            card.push(line, &self.charset);
         }
         None
     }
@@ -149,185 +167,59 @@ impl<'a> RawCards<'a> {
     }
 }
 
-/// Joins the folded lines of a file.
-struct LineUnfolder<R> {
-    reader: R,
-    /// The last byte of each line break, known after the first line. Some old programs write only
-    /// `\r`.
-    separator: Option<u8>,
-    /// The line so far. The next one may continue it.
-    current: Vec<u8>,
-}
-
-impl<R: BufRead> LineUnfolder<R> {
-    fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
-        while let Some(line) = self.physical()? {
-            let ends = line.iter().rev().take_while(|byte| **byte == b'\r');
-            let physical = &line[..line.len() - ends.count()];
-            if has_soft_break(&self.current) && !is_boundary(physical) {
-                self.current.pop();
-                extend(&mut self.current, physical);
-            } else if let Some((b' ' | b'\t', rest)) = physical.split_first() {
-                extend(&mut self.current, rest);
-            } else if continues_base64(&self.current, physical) {
-                extend(&mut self.current, physical);
-            } else {
-                let complete = mem::replace(&mut self.current, physical.to_vec());
-                if !complete.is_empty() {
-                    return Ok(Some(complete));
-                }
-            }
-        }
-        let last = mem::take(&mut self.current);
-        Ok((!last.is_empty()).then_some(last))
-    }
-
-    /// Returns the next line without its line break. A line that is too long for a card is cut, but
-    /// stays too long.
-    fn physical(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
-        let mut any = false;
-        loop {
-            let buffer = self.reader.fill_buf()?;
-            if buffer.is_empty() {
-                return Ok(any.then_some(line));
-            }
-            any = true;
-            let ends = |byte: &u8| match self.separator {
-                Some(separator) => *byte == separator,
-                None => matches!(byte, b'\n' | b'\r'),
-            };
-            let Some(end) = buffer.iter().position(ends) else {
-                let bytes = buffer.len();
-                extend(&mut line, buffer);
-                self.reader.consume(bytes);
-                continue;
-            };
-            extend(&mut line, &buffer[..end]);
-            let found = buffer[end];
-            self.reader.consume(end + 1);
-            if self.separator.is_none() {
-                self.separator = Some(self.separator_after(found)?);
-            }
-            return Ok(Some(line));
+/// Reads all of a file to find its charset.
+pub(super) fn detect_charset(
+    reader: impl io::Read + Send,
+    declared: Option<&'static Encoding>,
+) -> io::Result<FileCharset> {
+    let mut lines = LineUnfolder::new(reader, declared);
+    let mut detector = CharsetDetector::default();
+    while let Some(line) = lines.next()? {
+        if let Some(value) = undeclared_value(&line) {
+            detector.feed(&value);
+        } else if !line.is_ascii() && own_charset(&line).is_none() {
+            detector.feed(&line);
         }
     }
-
-    /// Returns the line separator of the file, if the first line ends with `byte`. It is `\n`, even
-    /// if there are one or more `\r` before it.
-    fn separator_after(&mut self, byte: u8) -> io::Result<u8> {
-        if byte == b'\n' {
-            return Ok(byte);
-        }
-        loop {
-            match self.reader.fill_buf()?.first() {
-                Some(b'\r') => self.reader.consume(1),
-                Some(b'\n') => {
-                    self.reader.consume(1);
-                    return Ok(b'\n');
-                }
-                Some(_) | None => return Ok(byte),
-            }
-        }
-    }
+    Ok(detector.finish(declared, lines.reader.marked_charset()))
 }
 
-/// Adds `bytes` to a line, up to one byte more than a card may have.
-fn extend(line: &mut Vec<u8>, bytes: &[u8]) {
-    let free = (MAX_CARD_BYTES + 1).saturating_sub(line.len());
-    line.extend_from_slice(&bytes[..bytes.len().min(free)]);
+fn own_charset(line: &[u8]) -> Option<&'static Encoding> {
+    let charset = Head::read(head(line)?).charset?;
+    Encoding::for_label(charset.as_bytes()).filter(|charset| charset.is_ascii_compatible())
 }
 
-/// Whether the line is quoted-printable and ends with a soft line break.
-fn has_soft_break(line: &[u8]) -> bool {
-    line.ends_with(b"=") && head(line).is_some_and(|head| Head::read(head).quoted_printable)
-}
-
-fn continues_base64(line: &[u8], next: &[u8]) -> bool {
-    let digits = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
-    !next.is_empty()
-        && next.iter().all(digits)
-        && head(line).is_some_and(|head| Head::read(head).base64)
-}
-
-/// Returns true if the line begins or ends a card.
-pub(crate) fn is_boundary(line: &[u8]) -> bool {
-    is_line(line, b"BEGIN:VCARD") || is_line(line, b"END:VCARD")
-}
-
-/// Returns the part up to the colon of an `AGENT` whose card begins on the same line.
-fn agent_with_card(line: &[u8]) -> Option<&[u8]> {
-    let name = line.split(|byte| b":;".contains(byte)).next()?;
-    let name = name.rsplit(|byte| *byte == b'.').next()?;
-    if !name.eq_ignore_ascii_case(b"AGENT") {
+/// Returns the bytes of a quoted-printable value that is not UTF-8 and names no charset.
+fn undeclared_value(line: &[u8]) -> Option<Vec<u8>> {
+    let head = head(line)?;
+    let value = Some(&line[head.len() + 1..]).filter(|value| value.contains(&b'='))?;
+    let head = Head::read(head);
+    if !head.quoted_printable || head.charset.is_some() {
         return None;
     }
-    let (head, value) = line.split_at(head(line)?.len() + 1);
-    is_line(value, b"BEGIN:VCARD").then_some(head)
-}
-
-fn is_line(line: &[u8], what: &[u8]) -> bool {
-    line.trim_ascii().eq_ignore_ascii_case(what)
-}
-
-/// Returns the part before the colon; `None` if there is no colon.
-pub(crate) fn head(line: &[u8]) -> Option<&[u8]> {
-    let mut quoted = false;
-    let end = line.iter().take(MAX_HEAD_BYTES).position(|byte| {
-        quoted ^= *byte == b'"';
-        *byte == b':' && !quoted
-    })?;
-    Some(&line[..end])
-}
-
-/// Splits a line into its [`head`] and its value.
-pub(crate) fn split_line(line: &str) -> Option<(&str, &str)> {
-    let end = head(line.as_bytes())?.len();
-    Some((&line[..end], &line[end + 1..]))
-}
-
-/// The parameters of a line that describe the encoding of its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Head {
-    pub(crate) quoted_printable: bool,
-    pub(crate) base64: bool,
-    pub(crate) charset: Option<String>,
-}
-
-impl Head {
-    pub(crate) fn read(head: &[u8]) -> Self {
-        let mut read = Self::default();
-        for parameter in head.split(|byte| *byte == b';').skip(1) {
-            let text = String::from_utf8_lossy(parameter)
-                .trim()
-                .to_ascii_uppercase();
-            match text.as_str() {
-                "QUOTED-PRINTABLE" | "ENCODING=QUOTED-PRINTABLE" => read.quoted_printable = true,
-                "BASE64" | "ENCODING=BASE64" | "ENCODING=B" => read.base64 = true,
-                _ => {}
-            }
-            if let Some(charset) = text.strip_prefix("CHARSET=") {
-                read.charset = Some(charset.trim_matches('"').to_owned());
-            }
-        }
-        read
-    }
+    let bytes = from_quoted_printable(str::from_utf8(value).ok()?.trim_end_matches('='))?;
+    str::from_utf8(&bytes).is_err().then_some(bytes)
 }
 
 impl RawCard {
-    fn push(&mut self, line: &[u8], declared: Option<&'static Encoding>) {
+    fn push(&mut self, line: &[u8], charset: &FileCharset) {
         if self.fits(line) {
-            self.lines.push(Line::decode(line, declared));
+            self.lines.push(Line::decode(line, charset));
         }
     }
 
-    /// Whether the last line is an `AGENT` without a value. Then the next lines are a card that
-    /// belongs to it (vCard 2.1, section 2.4.3).
-    fn awaits_agent(&self) -> bool {
-        self.lines.last().is_some_and(|line| {
-            let name = line.text.split([';', ':']).next().unwrap_or_default();
-            name.eq_ignore_ascii_case("AGENT") && line.text.trim_end().ends_with(':')
-        })
+    /// Returns true if there is a name both before and after the damaged start of another card.
+    fn has_two_people(&self) -> bool {
+        let is_start = |line: &Line| {
+            begins(&line.text, "VERSION:") || strip_begin(line.text.as_bytes()).is_some()
+        };
+        let is_repeated = |names: &[&str; 2]| {
+            let is_name = |line: &Line| names.iter().any(|name| begins(&line.text, name));
+            let parts = self.lines.split_inclusive(is_start);
+            parts.filter(|part| part.iter().any(is_name)).count() > 1
+        };
+        let starts = self.lines.iter().filter(|line| is_start(line));
+        starts.count() > 1 && [["FN:", "FN;"], ["N:", "N;"]].iter().any(is_repeated)
     }
 
     fn extend_agent(&mut self, line: &[u8]) {
@@ -360,30 +252,32 @@ impl Line {
         }
     }
 
-    /// Decodes a line: as UTF-8 if it is valid, else from the charset that the line declares, else
-    /// from that of the file. Other charsets are not guessed.
-    fn decode(bytes: &[u8], declared: Option<&'static Encoding>) -> Self {
-        let own = || {
-            let charset = Head::read(head(bytes)?).charset?;
-            Encoding::for_label(charset.as_bytes()).filter(|charset| charset.is_ascii_compatible())
-        };
-        let encoding = match core::str::from_utf8(bytes) {
-            // If the file declares another charset, a line with other characters than ASCII is
-            // decoded from it, even if it is valid UTF-8.
-            Ok(text) if text.is_ascii() || declared.is_none() => {
-                return Self::new(text.to_owned());
-            }
-            Ok(_) | Err(_) => own().or(declared),
-        };
-        let (text, failed) = encoding.map_or_else(
-            || (String::from_utf8_lossy(bytes), true),
-            |encoding| encoding.decode_without_bom_handling(bytes),
-        );
+    /// Decodes a line. Unless it is UTF-8, its own charset counts before that of the file.
+    fn decode(bytes: &[u8], file: &FileCharset) -> Self {
+        let charset = file.for_line(bytes);
+        if charset == UTF_8
+            && let Ok(text) = str::from_utf8(bytes)
+        {
+            return Self::with_charset(text, file).unwrap_or_else(|| Self::new(text.to_owned()));
+        }
+        let charset = own_charset(bytes).unwrap_or(charset);
+        let (text, failed) = charset.decode_without_bom_handling(bytes);
         Self {
             text: text.into_owned(),
             bytes: Some(bytes.to_vec()),
-            problem: failed.then(|| "the line is not UTF-8: declare its charset".to_owned()),
+            problem: failed.then(|| format!("the line is not valid {}", charset.name())),
         }
+    }
+
+    /// Adds the charset of the file to a quoted-printable line, which is decoded later.
+    fn with_charset(line: &str, file: &FileCharset) -> Option<Self> {
+        let charset = file.for_line(&undeclared_value(line.as_bytes())?);
+        let (head, value) = split_line(line).filter(|_| charset != UTF_8)?;
+        Some(Self {
+            text: format!("{head};CHARSET={}:{value}", charset.name()),
+            bytes: Some(line.into()),
+            problem: None,
+        })
     }
 }
 
@@ -392,10 +286,12 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8], charset: Option<&str>) -> Vec<RawCard> {
-        let mut at_once = RawCards::new(bytes, charset).expect("the charset is known");
+        let declared = charset.map(|name| read_charset(name).expect("the charset is known"));
+        let charset = detect_charset(bytes, declared).expect("memory can be read");
+        let mut at_once = RawCards::new(bytes, charset.clone());
         // The result must not depend on how many bytes are read at once.
         let trickle = io::BufReader::with_capacity(3, bytes);
-        let mut pieces = RawCards::new(trickle, charset).expect("the charset is known");
+        let mut pieces = RawCards::new(trickle, charset);
         let mut cards = Vec::new();
         while let Some(card) = at_once.next().expect("memory can be read") {
             assert_eq!(
@@ -450,8 +346,8 @@ mod tests {
     fn lines_are_decoded_from_their_declared_charset() {
         let latin = card(b"FN;CHARSET=ISO-8859-1:Andr\xe9\r\n");
         assert_eq!(lines(&latin), ["FN;CHARSET=ISO-8859-1:Andr\u{e9}"]);
-        let silent = read(&card(b"FN:Andr\xe9\r\n"), None);
-        assert!(silent[0].lines[0].problem.is_some());
+        let wrong = read(&card(b"FN:Andr\xe9\r\n"), Some("utf-8"));
+        assert!(wrong[0].lines[0].problem.is_some());
         let file = read(&card(b"FN:Andr\xe9\r\n"), Some("windows-1252"));
         assert_eq!(file[0].lines[0].text, "FN:Andr\u{e9}");
     }
@@ -466,7 +362,7 @@ mod tests {
     #[test]
     fn a_card_without_an_end_is_reported() {
         let cards = read(b"BEGIN:VCARD\nFN:A\nBEGIN:VCARD\nFN:B\n", None);
-        assert!(cards.iter().all(|card| card.problem.is_some()));
+        assert!(cards[0].lines[1].problem.is_some() && cards[1].problem.is_some());
         assert_eq!(cards.len(), 2);
     }
 
@@ -480,12 +376,8 @@ mod tests {
     fn a_very_long_line_uses_a_limited_amount_of_memory() {
         let huge = card(&[&b"NOTE:"[..], &vec![b'x'; 3 * MAX_CARD_BYTES], b"\r\n"].concat());
         let file = [&huge[..], &card(b"FN:B\r\n")].concat();
-        let mut lines = LineUnfolder {
-            reader: &file[..],
-            separator: None,
-            current: Vec::new(),
-        };
-        while let Some(line) = lines.physical().expect("memory can be read") {
+        let mut lines = LineUnfolder::new(&file[..], None);
+        while let Some(line) = lines.next().expect("memory can be read") {
             assert!(line.len() <= MAX_CARD_BYTES + 1);
         }
         let cards = read(&file, None);

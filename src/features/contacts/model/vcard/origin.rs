@@ -3,7 +3,7 @@
 
 use super::{
     convert::line_in,
-    lines::split_line,
+    head::split_line,
     property::NOT_LABELS,
     text::{is_one_of, split_unquoted},
     version::CardVersion,

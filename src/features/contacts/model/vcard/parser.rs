@@ -192,23 +192,22 @@ impl CardParser {
     fn name(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let text = property.first()?;
         self.draft.name = scalar_rule("name").fit(&text)?;
-        let complete = self.draft.name == text && self.has_only_text(property);
+        let complete = self.draft.name == text && property.plain;
         Some(FieldMapping::new("name", complete))
     }
 
     fn name_parts(&mut self, property: &Property<'_>) -> Option<FieldMapping> {
         let parts = name_parts(property)?;
-        let complete = property.plain && self.is_written_as(property, &parts.parts());
+        let complete = property.plain && Self::is_written_as(property, &parts.parts());
         self.draft.name_parts = Some(parts);
         Some(FieldMapping::new(NameParts::FIELD, complete))
     }
 
     /// Whether an export would write these parts exactly as the value of the property.
-    fn is_written_as(&self, property: &Property<'_>, parts: &[Option<&str>]) -> bool {
+    fn is_written_as(property: &Property<'_>, parts: &[Option<&str>]) -> bool {
         let written = structured(parts);
         let original = property.value.trim_end_matches(';');
-        let escapes = self.version == "2.1" && original.contains('\\');
-        !escapes && original == written.trim_end_matches(';')
+        original == written.trim_end_matches(';')
     }
 
     /// Reads a scalar. If a card has it in several lines, the contact has one text that joins them.
@@ -216,7 +215,7 @@ impl CardParser {
         let texts = property.components();
         let text = texts.iter().find(|text| !text.is_empty())?;
         let fitted = scalar_rule(field).fit(text)?;
-        let complete = fitted == *text && texts.len() == 1 && self.has_only_text(property);
+        let complete = fitted == *text && texts.len() == 1 && property.plain;
         if self.draft.join_scalar(field, fitted)? {
             self.joined.insert(field);
         }
@@ -232,7 +231,7 @@ impl CardParser {
         let name = scalar_rule(ORGANIZATION).fit(name);
         let department = scalar_rule(DEPARTMENT).fit(&units.join(UNIT_SEPARATOR));
         let written = organization_parts(name.as_deref(), department.as_deref());
-        let complete = written == texts && self.has_only_text(property);
+        let complete = written == texts && property.plain;
         let is_further = self.draft.organization.is_some() || self.draft.department.is_some();
         let mut is_taken = false;
         for (field, text) in [(ORGANIZATION, name), (DEPARTMENT, department)] {
@@ -265,7 +264,7 @@ impl CardParser {
         if self.draft.address.is_some() || street.is_none() {
             return None;
         }
-        let complete = self.is_written_as(property, &[None, None, street.as_deref()]);
+        let complete = Self::is_written_as(property, &[None, None, street.as_deref()]);
         self.draft.address = street;
         Some(FieldMapping::new("address", complete))
     }
@@ -275,7 +274,7 @@ impl CardParser {
         let parts = fit_parts(property, |_, text| rule.fit(text))?;
         let parts = AddressParts::from_parts(parts)?;
         let is_complete_label = self.push(Kind::Address, parts.content(), property)?;
-        let complete = is_complete_label && self.is_written_as(property, &parts.parts());
+        let complete = is_complete_label && Self::is_written_as(property, &parts.parts());
         Some(FieldMapping::new(Kind::Address.list(), complete))
     }
 
@@ -288,8 +287,7 @@ impl CardParser {
         let text = property.first()?;
         let bare = text.get(scheme.len()..).filter(|_| begins(&text, scheme));
         let content = fit_content(kind, bare.unwrap_or(&text))?;
-        let is_complete =
-            content == text && !(self.version == "2.1" && property.line.contains('\\'));
+        let is_complete = content == text;
         let complete = self.push(kind, content, property)? && is_complete;
         Some(FieldMapping::new(kind.list(), complete))
     }
@@ -321,16 +319,9 @@ impl CardParser {
         if names.is_empty() || groups.len() + new > MAX_ELEMENTS {
             return None;
         }
-        let complete = names == components && self.has_only_text(property);
+        let complete = names == components && property.plain;
         self.draft.groups.extend(names);
         Some(FieldMapping::new("groups", complete))
-    }
-
-    /// Whether the line has no information besides the text of the property.
-    fn has_only_text(&self, property: &Property<'_>) -> bool {
-        // vCard 2.1 has no escaping, so a backslash is an ordinary character there. It is read
-        // as an escape all the same, so the line must be kept.
-        property.plain && !(self.version == "2.1" && property.line.contains('\\'))
     }
 
     fn keep(&mut self, index: usize, property: String, line: &Line, field: Option<&str>) {

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 
 use super::{
-    lines::{Head, split_line},
+    head::{Head, split_line},
     text::{
         TOLERANT_BASE64, from_quoted_printable, readable, split_escaped, split_unquoted, unescaped,
         unescaped_with_returns,

@@ -1,5 +1,6 @@
 // What the views of data and topics have in common: a list that is filtered by its first letters, and beside it the chosen
 // item or a new one.
+import { ConflictCount } from "../counts.js";
 import { DATA, mayOpen } from "../data.js";
 import { List, useRows } from "../list.js";
 import { t } from "../texts.js";
@@ -45,7 +46,7 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
       ${name !== "topics" && html`<${Kinds} chosen=${name} />`}
       ${
         Conflicts &&
-        html`<p class="tasks"><a href=${link(name, "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.maps.allConflicts}</a></p>`
+        html`<p class="tasks"><a href=${link(name, "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.maps.allConflicts}<${ConflictCount} collection="maps" /></a></p>`
       }
       ${rows && html`<${Failure} error=${rows.error} />`}
       ${isEmpty && html`<${Empty} title=${texts.empty} help=${texts.emptyHelp} />`}
@@ -72,7 +73,8 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
 function Kinds({ chosen }) {
   return html`<nav class="tasks" aria-label=${t.nav.data}>
     ${DATA.filter(mayOpen).map(
-      (kind) => html`<a href=${link(kind)} aria-current=${kind === chosen ? "page" : undefined}>${t.nav[kind]}</a>`,
+      (kind) =>
+        html`<a href=${link(kind)} aria-current=${kind === chosen ? "page" : undefined}>${t.nav[kind]}${kind === "maps" && kind !== chosen && html`<${ConflictCount} collection="maps" />`}</a>`,
     )}
   </nav>`;
 }

@@ -6,14 +6,22 @@ import { addressLines } from "./contact_details.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Conflict} Conflict */
 
+/** Returns the first page that has conflicts. In a large address book, earlier pages can be empty. */
+async function firstConflicts() {
+  let page = await grapevine.contacts.conflicts();
+  while (page.next && page.items.length === 0) page = await grapevine.contacts.conflicts(undefined, { cursor: page.next });
+  return page;
+}
+
 /** The conflicts of all contacts. */
 export default function Conflicts() {
-  const { data, error, reload } = useData(() => grapevine.contacts.conflicts(undefined, { limit: 100 }), []);
+  const { data, error, reload } = useData(firstConflicts, []);
   const isEmpty = data?.items.length === 0;
   return html`<h2>${t.conflicts.title}</h2>
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.conflicts.empty} help=${t.conflicts.emptyHelp} />` : html`<p class="muted">${t.conflicts.help}</p>`}
-    ${data?.items.map((conflict) => html`<${OfContact} key=${conflict.key + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}`;
+    ${data?.items.map((conflict) => html`<${OfContact} key=${conflict.key + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}
+    ${data?.next && html`<p class="muted">${t.maps.moreConflicts}</p>`}`;
 }
 
 /** The conflicts of one contact. @param {{ id: string, changed: () => void }} properties */

@@ -1,100 +1,103 @@
-// The import of contacts from a file.
-import { grapevine } from "../data.js";
-import { formatNumber, t } from "../texts.js";
-import { Failure, go, html, useLatest } from "../ui.js";
+// The import of contacts from a file: first a preview, then the import and its report.
+import { texts } from "../texts/import.js";
+import { t } from "../texts.js";
+import { Failure, html } from "../ui.js";
+import { useEffect, useRef } from "../vendor/hooks.js";
+import { openFiles, openSources, preview, startImport, TYPES, useJob } from "./import_job.js";
+import { Charset, Columns, Restore } from "./import_options.js";
+import { Outcome, People } from "./import_report.js";
+import { dismissUndo, LastUndo, RecentImports } from "./import_undo.js";
 
-/** @typedef {import("../../../../../clients/javascript/src/client.js").CardReport} CardReport */
-/** @typedef {import("../../../../../clients/javascript/src/client.js").ImportCounts} ImportCounts */
-
-const TYPES = { vcf: "text/vcard", vcard: "text/vcard", csv: "text/csv" };
-/** How many problems the report lists. */
-const MAX_LISTED = 200;
-
-/** @typedef {{ name?: string, read: number, problems: CardReport[], counts?: ImportCounts, error?: unknown }} Job */
-
-/** The import goes on while the person looks at other parts of the page. @type {Job} */
-let job = { read: 0, problems: [] };
-const changed = new EventTarget();
-
-/** @param {Partial<Job>} changes */
-function set(changes) {
-  job = { ...job, ...changes };
-  changed.dispatchEvent(new Event("change"));
-}
-
-/** @param {File} file */
-export async function start(file) {
-  go("contacts", "import");
-  const type = TYPES[/** @type {keyof typeof TYPES} */ (file.name.toLowerCase().split(".").pop())];
-  if (!type) return set({ name: undefined, counts: undefined, error: t.import.unknownType });
-  set({ name: file.name, read: 0, problems: [], counts: undefined, error: undefined });
-  let reportedMs = 0;
-  const onCard = (/** @type {CardReport} */ card) => {
-    job.read++;
-    const isProblem = card.status === "rejected" || card.rejected?.length;
-    if (isProblem && job.problems.length < MAX_LISTED) job.problems.push(card);
-    if (Date.now() - reportedMs < 100) return;
-    reportedMs = Date.now();
-    set({});
-  };
-  try {
-    set({ counts: await grapevine.contacts.import(file, { type, onCard }) });
-  } catch (error) {
-    set({ error });
-  }
-}
+/** @import { Job } from "./import_job.js" */
 
 export default function Import() {
-  const { name, read, counts, error, problems } = useLatest(changed, "change", () => job);
-  const isRunning = name && !counts && !error;
-  const choose = (/** @type {any} */ event) => {
-    const [file] = event.target.files;
-    event.target.value = "";
-    if (file) start(file);
-  };
-  return html`<h2>${t.import.title}</h2>
-    <p class="muted">${t.import.help}</p>
-    <${Failure} error=${error} />
-    ${
-      isRunning &&
-      html`<div class="card" role="status">
-        <p>${read ? t.import.running(read) : t.import.sending(name)}</p>
-        <progress></progress>
-      </div>`
-    }
-    ${counts && html`<${Report} counts=${counts} problems=${problems} />`}
-    ${
-      !isRunning &&
-      html`<label class=${`button ${counts ? "" : "main"}`}>
-        ${counts ? t.import.again : t.import.choose}
-        <input type="file" accept=".vcf,.vcard,.csv" class="visually-hidden" onChange=${choose} />
-      </label>`
-    }`;
+  const job = useJob();
+  const Step = job ? STEPS[job.phase] : Start;
+  const heading = useRef(/** @type {HTMLElement | null} */ (null));
+  // The button that led to this step is gone, and may have been far down.
+  useEffect(() => job && heading.current?.focus(), [Step, job?.source]);
+  return html`<h2 ref=${heading} tabindex="-1">${texts.title}</h2>
+    <${LastUndo} />
+    <${Step} job=${job} />`;
 }
 
-/** @param {{ counts: ImportCounts, problems: CardReport[] }} properties */
-function Report({ counts, problems }) {
-  const visibleCounts = /** @type {const} */ (["created", "updated", "unchanged", "groups", "rejected"]).filter(
-    (name) => counts[name] || name === "created",
-  );
-  return html`<section class="card report">
-    <h3>${t.import.done}</h3>
-    <ul class="counts">
-      ${visibleCounts.map((name) => html`<li><strong>${formatNumber(counts[name])}</strong> ${t.import[name]}</li>`)}
-    </ul>
-    ${counts.ignored_columns && html`<p class="muted">${t.import.columns}: ${counts.ignored_columns.join(", ")}</p>`}
+const STEPS = { checking: Preview, preview: Preview, failed: Preview, importing: Progress, done: Done };
+
+function Start() {
+  return html`<p class="muted">${texts.help}</p>
+    <${FileButton} text=${texts.choose} isMain />
+    <${RecentImports} />
+    <${RepeatHelp} />`;
+}
+
+function RepeatHelp() {
+  return html`<h3>${texts.repeat}</h3>
+    <p class="muted">${texts.repeatHelp}</p>
+    <p class="muted">${texts.independentHelp}</p>`;
+}
+
+/** @param {{ text: string, isMain?: boolean }} properties */
+function FileButton({ text, isMain }) {
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const choose = (/** @type {any} */ { target }) => {
+    dismissUndo();
+    openFiles([...target.files]);
+    target.value = "";
+  };
+  return html`<button type="button" class=${isMain ? "main" : ""} onClick=${() => input.current?.click()}>${text}</button>
+    <input ref=${input} type="file" hidden multiple accept=${[...TYPES.keys()].join()} onChange=${choose} />`;
+}
+
+/** @param {{ job: Job }} properties */
+function Preview({ job }) {
+  const { source, queue, options, phase, report, error, progress } = job;
+  const hasResult = report && !error;
+  const changes = report ? report.counts.created + report.counts.updated : 0;
+  const submit = () => {
+    dismissUndo();
+    startImport();
+  };
+  return html`<p class="note-text"><strong>${source.name}</strong> ${!error && html`<span class="muted">· ${texts.preview}</span>`}</p>
+    ${queue.length > 0 && html`<p class="muted">${texts.queued(queue.length)}</p>`}
+    ${source.type && (report || error || options.charset) && html`<${Charset} report=${report} options=${options} />`}
+    ${report && html`<${Columns} file=${report.counts.file} options=${options} />`}
+    ${hasResult && html`<${Outcome} title=${texts.plan} report=${report} isPreview />`}
+    ${(options.restore || Boolean(report?.counts.unchanged || report?.counts.updated)) && html`<${Restore} options=${options} />`}
+    ${hasResult && html`<${People} people=${report.people} /><${RepeatHelp} />`}
+    <div class="stack sticky">
+      <${Failure} error=${error} />
+      <div class="actions">
+        ${
+          error
+            ? source.type && html`<button type="button" class="main" onClick=${() => preview({})}>${texts.retry}</button>`
+            : html`<button type="button" class="main" disabled=${phase !== "preview" || !changes} onClick=${submit}>
+              ${phase === "checking" ? texts.checking(progress) : changes ? texts.submit(changes) : texts.nothing}
+            </button>`
+        }
+        ${queue.length > 0 && html`<button type="button" onClick=${() => openSources(queue)}>${texts.skip}</button>`}
+        <button type="button" onClick=${() => openSources([])}>${t.common.cancel}</button>
+      </div>
+    </div>`;
+}
+
+/** @param {{ job: Required<Job> }} properties */
+function Progress({ job: { source, progress, report } }) {
+  const { created, updated, unchanged, groups, rejected } = report.counts;
+  const total = created + updated + unchanged + groups + rejected;
+  return html`<div class="card">
+    <p class="note-text" role="status">${progress ? texts.running(progress, total) : texts.sending(source.name)}</p>
+    <progress aria-label=${texts.title} max=${total} value=${progress || undefined}></progress>
+    <p class="muted">${texts.keepOpen}</p>
+  </div>`;
+}
+
+/** @param {{ job: Required<Job> }} properties */
+function Done({ job: { report, queue } }) {
+  return html`<${Outcome} title=${report.counts.rejected || report.counts.rejected_values ? texts.doneInPart : texts.done} report=${report} />
     ${
-      problems.length > 0 &&
-      html`<h4>${t.import.problems}</h4>
-        <ul class="problems">
-          ${problems.map(
-            ({ index, name, problem, rejected = [] }) =>
-              html`<li>
-                <strong>${name ?? t.import.card(index + 1)}</strong>
-                ${[problem, ...rejected.map((value) => `${value.property}: ${value.problem}`)].filter(Boolean).join("; ")}
-              </li>`,
-          )}
-        </ul>`
+      queue.length > 0
+        ? html`<button type="button" class="main note-text" onClick=${() => openSources(queue)}>${texts.next(queue[0].name)}</button>`
+        : html`<${FileButton} text=${texts.again} />`
     }
-  </section>`;
+    <${RecentImports} />`;
 }

@@ -9,8 +9,8 @@ import { Details, occupation } from "./contact_details.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Contact} Contact */
 
-/** The fields of which a contact has one value. */
-const SINGLE = /** @type {const} */ (["name", "nickname", "organization", "department", "title", "birthday", "address", "note"]);
+/** The fields of which a contact has one value. A merge keeps all notes. */
+const SINGLE = /** @type {const} */ (["name", "nickname", "organization", "department", "title", "birthday", "address"]);
 
 /** @param {{ route: string[] }} properties The route has the ids of the contacts. */
 export default function Merge({ route: [, ...ids] }) {

@@ -1,11 +1,11 @@
 // The actions on several contacts at once.
 import { uuid } from "../../../../../clients/javascript/src/util.js";
+import { useSummary } from "../counts.js";
 import { copy, edit, grapevine, isUnreachable, listContacts, mayWrite, saveFile } from "../data.js";
 import { t } from "../texts.js";
 import { ask, describe, go, html, IconButton, notify } from "../ui.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { MAX_SELECTED } from "../views/contacts.js";
-import { useSummary } from "../views/contacts_menu.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Contact} Contact */
 

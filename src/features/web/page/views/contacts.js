@@ -1,4 +1,5 @@
 // The address book: the list with its search, and beside it the contact or tool that was chosen.
+import { ConflictCount, useSummary } from "../counts.js";
 import { listContacts, mayWrite } from "../data.js";
 import { lazy } from "../lazy.js";
 import { List, useRows } from "../list.js";
@@ -6,13 +7,13 @@ import { t } from "../texts.js";
 import { Empty, Failure, go, html, Icon, link, NewLink } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
 import { Avatar } from "./avatar.js";
-import { ContactsMenu, useGroup, useSummary } from "./contacts_menu.js";
+import { ContactsMenu, useGroup } from "./contacts_menu.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Contact} Contact */
 
 /** The views that take the place of a contact. A contact has the address `contacts/id/ID`. */
 const TOOLS = {
-  ...(mayWrite && { import: lazy("import") }),
+  ...(mayWrite && { import: lazy("import"), rename: lazy("rename_group") }),
   export: lazy("export"),
   conflicts: lazy("conflicts"),
   menu: ContactsMenu,
@@ -53,8 +54,8 @@ export function Contacts({ route }) {
     <h1 class="visually-hidden">${t.nav.contacts}</h1>
     <section class="side" aria-label=${t.nav.contacts} onKeyDown=${(/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close()}>
       <header class="bar">
-        <a class="button square menu-link" href=${link("contacts", "menu")} aria-label=${t.contacts.menu} title=${t.contacts.menu}>
-          <${Icon} name="menu" />
+        <a class="button square menu-link" href=${link("contacts", "menu")} title=${t.contacts.menu}>
+          <${Icon} name="menu" /><span class="visually-hidden">${t.contacts.menu}</span><${ConflictCount} collection="contacts" />
         </a>
         <input
           type="search"
@@ -65,6 +66,13 @@ export function Contacts({ route }) {
         />
         <${NewLink} view="contacts" label=${t.contacts.add} />
       </header>
+      ${
+        group &&
+        html`<div class="group-head">
+          <strong class="row-name">${group}</strong>
+          ${mayWrite && html`<a href=${link("contacts", "rename", group)}>${t.contacts.rename}</a>`}
+        </div>`
+      }
       <div class="list-head">
         ${
           selection
@@ -106,7 +114,7 @@ function Count({ rows, q, group }) {
   const total = group ? summary?.groups.find(({ name }) => name === group)?.contacts : summary?.contacts;
   const isCounted = !rows?.isDone && !q && total !== undefined && !summary?.more;
   const size = rows && (isCounted ? t.contacts.count(total) : t.contacts[rows.isDone ? "count" : "atLeast"](rows.length));
-  return html`<p class="grow list-count">${group && html`<strong>${group}</strong> · `}${size}</p>
+  return html`<p class="grow list-count">${size}</p>
     ${group && html`<a href=${link("contacts")}>${t.contacts.showAll}</a>`}`;
 }
 
@@ -124,11 +132,13 @@ function NoRows({ isSearch }) {
 
 /** @param {Contact} contact */
 function Row(contact) {
-  const { name, organization, title, conflicts } = contact;
+  const { name, organization, title, phones, conflicts } = contact;
+  const phone = phones.find(({ label }) => !/fax/i.test(label ?? "")) ?? phones[0];
+  const work = [title, organization].filter(Boolean).join(" · ");
   return html`<span class="row-check" data-check><${Avatar} contact=${contact} /><span class="tick"><${Icon} name="check" /></span></span>
     <span class="row-text">
       <span class="row-name">${name}</span>
-      <span class="row-more">${[title, organization].filter(Boolean).join(" · ")}</span>
+      <span class="row-more">${phone && html`<span class="row-phone" dir="ltr">${phone.number}</span>`}${phone && work && " · "}${work}</span>
     </span>
     ${conflicts > 0 && html`<span class="badge">${t.contacts.conflicts}</span>`}`;
 }

@@ -20,8 +20,8 @@ export function DropTarget() {
       if (!hasFile(event)) return;
       event.preventDefault();
       setOver(false);
-      const [file] = event.dataTransfer?.files ?? [];
-      if (file) import("../lazy_views/import.js").then(({ start }) => start(file));
+      const files = [...(event.dataTransfer?.files ?? [])];
+      import("../lazy_views/import_job.js").then(({ openFiles }) => openFiles(files));
     };
     addEventListener("dragover", over);
     addEventListener("dragleave", leave);

@@ -92,7 +92,8 @@ pageTest("the list has a count and groups, and finds by town, title and departme
   await untilListed(page, ["Al", "Ida Holm"]);
   await page.getByRole("option", { name: "Ida Holm" }).click();
   await page.getByRole("heading", { name: "Ida Holm" }).waitFor();
-  await page.getByText("Buyers · 2 contacts").waitFor();
+  await page.locator(".group-head").getByText("Buyers").waitFor();
+  await page.getByText("2 contacts", { exact: true }).waitFor();
   await page.getByRole("link", { name: "Show all" }).click();
   await until(() => page.evaluate(async () => Boolean(await caches.match("/"))), "the page is cached");
   for (const isOffline of [false, true]) {

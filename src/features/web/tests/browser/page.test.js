@@ -194,13 +194,14 @@ test("a dropped file is imported, with a report", async () => {
   );
   await page.dispatchEvent("body", "dragover", { dataTransfer: data });
   await page.getByText("Drop the file").waitFor();
-  // On a slow device, the import ends before the page listens to it.
+  // On a slow device, the preview ends before the page listens to it.
   await page.evaluate(() => {
     const start = setTimeout;
     const later = (/** @type {() => void} */ act, ms = 0) => start(act, ms + 300);
     Object.assign(globalThis, { setTimeout: later, requestAnimationFrame: later });
   });
   await page.dispatchEvent("body", "drop", { dataTransfer: data });
+  await page.getByRole("button", { name: "Import 2 contacts" }).click();
   await page.getByText("The import is complete").waitFor();
   assert.match((await page.locator(".counts").textContent()) ?? "", /2 new.*1 not imported/s);
   await page.getByRole("option").filter({ hasText: "Alan Turing" }).waitFor();

@@ -1,0 +1,228 @@
+//! Reads the rows of a CSV file as cells under their header. An odd row affects no other row.
+
+use std::{collections::VecDeque, io};
+
+use encoding_rs::Encoding;
+
+use super::{
+    columns::{ColumnMap, Columns},
+    header::{
+        FileStart, appended_header, declared_delimiter, has_person, is_header, is_marked_header,
+        unknown_header,
+    },
+    line_buffer::{LineBuffer, MAX_CSV_ROW_BYTES, Span},
+    quotes::{Lines, classify, is_person},
+    record::{MAX_CSV_COLUMNS, Record},
+};
+use crate::decode::BOM;
+
+/// The reason why a CSV file cannot be read at all. No state changed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}, column {column}: {problem}")]
+pub struct InvalidCsv {
+    /// The line, counted from 1.
+    pub line: u64,
+    /// The character in the line, counted from 1.
+    pub column: u64,
+    /// The error at this position.
+    pub problem: String,
+}
+
+impl InvalidCsv {
+    pub(super) fn in_header(problem: impl Into<String>) -> Self {
+        Self {
+            line: 1,
+            column: 1,
+            problem: problem.into(),
+        }
+    }
+}
+
+/// A row that fits its header.
+pub(super) struct TableRow {
+    pub(super) line: u64,
+    pub(super) cells: Vec<String>,
+    /// The charset, unless it is UTF-8.
+    pub(super) charset: Option<&'static Encoding>,
+    /// The index of a cell that a person should check, and the reason.
+    pub(super) warning: Option<(usize, &'static str)>,
+}
+
+pub(super) struct Table<'a> {
+    lines: LineBuffer<'a>,
+    start: FileStart,
+    first_columns: Columns,
+    /// The columns under the latest header.
+    pub(super) columns: Columns,
+    /// The charset of the latest header, unless it is UTF-8.
+    pub(super) header_charset: Option<&'static Encoding>,
+    delimiter: char,
+    /// The problems of skipped rows that were not returned yet.
+    rejected: VecDeque<String>,
+    /// The number of titles and further headers so far.
+    pub(super) stray_lines: usize,
+    /// Each line before this one is a row of its own, because it lies between two stray quotes.
+    single_lines_until: u64,
+    /// The line of an unclosed quote, if no row has followed it yet.
+    unclosed_line: Option<u64>,
+}
+
+impl<'a> Table<'a> {
+    /// Reads the header. The outer result fails only if the reader fails.
+    pub(super) fn open(
+        mut lines: LineBuffer<'a>,
+        map: &ColumnMap,
+    ) -> io::Result<Result<Self, InvalidCsv>> {
+        lines.fill()?;
+        let invalid = |problem: &str| Ok(Err(InvalidCsv::in_header(problem)));
+        let Some(start) = FileStart::read(lines.text()) else {
+            return invalid("the file is empty: it needs at least a header");
+        };
+        let names = &start.header.cells;
+        if names.len() > MAX_CSV_COLUMNS {
+            return invalid(&format!(
+                "the header has more than {MAX_CSV_COLUMNS} columns"
+            ));
+        }
+        if let Some(name) = map.missing(names) {
+            return invalid(&format!(
+                "the column map names {name:?}, but the header has no such column"
+            ));
+        }
+        let columns = Columns::new(names.clone(), &start.sample, map);
+        Ok(Ok(Self {
+            header_charset: lines.consume(start.bytes).charset,
+            lines,
+            first_columns: columns.clone(),
+            columns,
+            delimiter: start.header.delimiter,
+            stray_lines: start.titles.len(),
+            rejected: start.rejected.clone().into(),
+            start,
+            single_lines_until: 0,
+            unclosed_line: None,
+        }))
+    }
+
+    /// Returns the next row, or the reason why it is rejected; `None` at the end.
+    pub(super) fn next(&mut self) -> io::Result<Option<Result<TableRow, String>>> {
+        while self.rejected.is_empty() && self.lines.fill()? {
+            let line = self.lines.line_number;
+            let (record, warning) = self.next_record();
+            if self.skip_header(&record) {
+                continue;
+            }
+            let span = self.lines.consume(record.bytes);
+            if record.filled_cells() == 0 && !span.is_too_long {
+                continue;
+            }
+            return Ok(Some(self.check(line, &record, span).map(|()| TableRow {
+                line,
+                cells: record.cells,
+                charset: span.charset,
+                warning,
+            })));
+        }
+        Ok(self.rejected.pop_front().map(Err))
+    }
+
+    /// Returns the next record with its [`TableRow::warning`], but does not consume it.
+    fn next_record(&mut self) -> (Record, Option<(usize, &'static str)>) {
+        let line = self.lines.first_line();
+        if line.starts_with(BOM) && !line.contains(self.delimiter) && self.columns.names.len() > 1 {
+            // An appended file without a header may have another delimiter too.
+            let row = Record::sniff(line);
+            if row.cells.len() == self.columns.names.len() {
+                self.delimiter = row.delimiter;
+            }
+        }
+        let is_single = self.lines.line_number < self.single_lines_until;
+        let text = if is_single { line } else { self.lines.text() };
+        let mut record = Record::parse(text, self.delimiter);
+        let mut warning = None;
+        if record.bytes > line.len() {
+            let text = &text[..record.bytes];
+            match classify(&record, text, &self.columns.meanings) {
+                Lines::OneRow => {}
+                Lines::Doubtful(index) => {
+                    warning = Some((index, "has lines that look like rows: check its quotes"));
+                }
+                Lines::SeveralRows => {
+                    let line_breaks = text.matches('\n').count().max(text.matches('\r').count());
+                    self.single_lines_until = self.lines.line_number + line_breaks as u64;
+                    record = Record::parse(line, self.delimiter);
+                }
+            }
+        }
+        let is_too_wide = record.width() > self.columns.names.len();
+        let text = &text[..record.bytes];
+        if let Some(offset) = appended_header(text, &self.start.header_text, is_too_wide) {
+            record = Record::parse(&text[..offset], self.delimiter);
+        }
+        let problem = "has a quote that is never closed: check the values of this row";
+        let unclosed = record.unclosed_cell.map(|index| (index, problem));
+        (record, unclosed.or(warning))
+    }
+
+    /// Consumes `record` and returns true if it is the title or the header of an appended file.
+    fn skip_header(&mut self, record: &Record) -> bool {
+        let is_title = self.start.titles.contains(&record.cells);
+        if !is_title && (record.filled_cells() == 0 || has_person(record)) {
+            return false;
+        }
+        let text = &self.lines.text()[..record.bytes];
+        let fits = record.cells.len() == self.columns.names.len().max(2);
+        let header = if fits {
+            record.clone()
+        } else {
+            Record::sniff(text)
+        };
+        let is_repeated = header.cells == self.start.header.cells;
+        if is_title || declared_delimiter(text).is_some() {
+            self.lines.consume(record.bytes);
+        } else if is_repeated || is_header(&header) || is_marked_header(text) {
+            self.rejected
+                .extend(unknown_header(&header).filter(|_| !is_repeated));
+            self.header_charset = self.lines.consume(record.bytes).charset;
+            self.delimiter = header.delimiter;
+            self.columns = self.first_columns.for_header(header.cells);
+        } else {
+            return false;
+        }
+        self.stray_lines += 1;
+        true
+    }
+
+    fn check(&mut self, line: u64, record: &Record, span: Span) -> Result<(), String> {
+        let columns = self.columns.names.len();
+        let is_row = || record.cells.len() >= columns || is_person(record, &self.columns.meanings);
+        if let Some(start) = self.unclosed_line.filter(|_| !is_row()) {
+            return Err(format!(
+                "line {line} seems to continue the unclosed quote in line {start}"
+            ));
+        }
+        self.unclosed_line = record.unclosed_cell.map(|_| line);
+        if span.is_too_long {
+            return Err(format!(
+                "line {line} has more than {MAX_CSV_ROW_BYTES} bytes"
+            ));
+        }
+        // Rows may be shorter than the header, because Outlook leaves out empty cells at the end.
+        if record.width() > columns {
+            let cells = record.cells.len();
+            return Err(format!(
+                "line {line} has {cells} columns, and the header has {columns}"
+            ));
+        }
+        let is_invalid = |cell: &String| span.has_invalid_bytes && cell.contains('\u{fffd}');
+        if let Some(index) = record.cells.iter().position(is_invalid) {
+            return Err(format!(
+                "line {line}, column {} ({}) is not valid {}: correct it, or choose another charset",
+                index + 1,
+                self.columns.name(index),
+                span.charset.map_or("UTF-8", Encoding::name),
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,174 @@
+//! Short hashes of the values of a card. They tell later which values a file has changed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    attributes::SCALARS,
+    draft::ContactDraft,
+    element::{ElementDraft, Kind},
+    fold::composed,
+    name_parts::NamePartsExt as _,
+};
+
+const FACT_BYTES: usize = 6;
+
+/// A field of a contact. Its number is stored in contacts and in exported files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct FieldId(u8);
+
+#[allow(clippy::cast_possible_truncation, reason = "the indexes are below 16")]
+impl FieldId {
+    pub(crate) const GROUP: Self = Self(0x40);
+    pub(crate) const PHOTO: Self = Self(0x41);
+    /// The id of the contact that a row was exported from.
+    pub(crate) const ID: Self = Self(0x42);
+    /// The export that a row comes from.
+    pub(crate) const EXPORT: Self = Self(0x43);
+
+    pub(crate) fn scalar(name: &str) -> Self {
+        Self(SCALARS.iter().take_while(|field| **field != name).count() as u8)
+    }
+
+    /// A part of the name, by its index in vCard's `N`.
+    pub(crate) const fn name_part(index: usize) -> Self {
+        Self(0x10 + index as u8)
+    }
+
+    /// The content of an element.
+    pub(crate) const fn content(kind: Kind) -> Self {
+        Self(0x20 + kind as u8)
+    }
+
+    /// The label of an element, together with its content: see [`labeled`].
+    pub(crate) const fn label(kind: Kind) -> Self {
+        Self(0x30 + kind as u8)
+    }
+}
+
+/// A set of values. Each is a field, an index in the list of this field, and a hash of four bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Facts(Vec<[u8; FACT_BYTES]>);
+
+impl Facts {
+    pub(crate) fn from_draft(draft: &ContactDraft) -> Self {
+        let mut facts = Self::default();
+        for (field, index, text) in values(draft) {
+            facts.insert(field, index, &text);
+        }
+        facts
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
+        Self(bytes.as_chunks().0.to_vec())
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        self.0.as_flattened()
+    }
+
+    pub(crate) fn insert(&mut self, field: FieldId, index: usize, text: &str) {
+        let mut fact = [field.0, u8::try_from(index).unwrap_or(u8::MAX), 0, 0, 0, 0];
+        fact[2..].copy_from_slice(&hash(text));
+        self.0.push(fact);
+    }
+
+    pub(crate) fn extend(&mut self, other: &Self) {
+        self.0.extend(&other.0);
+    }
+
+    pub(crate) fn contains(&self, field: FieldId, text: &str) -> bool {
+        let hash = hash(text);
+        let mut facts = self.0.iter();
+        facts.any(|fact| fact[0] == field.0 && fact.ends_with(&hash))
+    }
+
+    /// Returns true if any field has the value `text`.
+    pub(crate) fn has_text(&self, text: &str) -> bool {
+        let hash = hash(text);
+        self.0.iter().any(|fact| fact.ends_with(&hash))
+    }
+
+    pub(crate) fn has_field(&self, field: FieldId) -> bool {
+        self.0.iter().any(|fact| fact[0] == field.0)
+    }
+
+    /// Returns the values for whose field and index `keep` is true.
+    pub(crate) fn filter(&self, keep: impl Fn(FieldId, usize) -> bool) -> Self {
+        let facts = self.0.iter().copied();
+        Self(
+            facts
+                .filter(|fact| keep(FieldId(fact[0]), fact[1].into()))
+                .collect(),
+        )
+    }
+}
+
+/// The values that a row of our CSV had when it was exported.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExportedFacts {
+    /// The cell that holds them. Copies of one export have the same text.
+    pub(crate) text: String,
+    pub(crate) all: Facts,
+    /// Those whose columns are still in the file. Deleting a column removes no values.
+    pub(crate) removable: Facts,
+}
+
+/// Returns the values of `draft`, each with its field and its index in the list of that field.
+pub(crate) fn values(draft: &ContactDraft) -> Vec<(FieldId, usize, String)> {
+    let scalars = SCALARS.map(|name| (FieldId::scalar(name), draft.scalar(name)));
+    let parts = name_parts(draft).into_iter().enumerate();
+    let parts = parts.map(|(index, text)| (FieldId::name_part(index), text));
+    let groups = draft
+        .groups
+        .iter()
+        .map(|name| (FieldId::GROUP, Some(name.as_str())));
+    let mut values: Vec<_> = scalars
+        .into_iter()
+        .chain(parts)
+        .chain(groups)
+        .filter_map(|(field, text)| Some((field, 0, text?.to_owned())))
+        .collect();
+    for kind in Kind::ALL {
+        for (index, element) in draft.elements(kind).iter().enumerate() {
+            values.push((FieldId::content(kind), index, element.content.clone()));
+            values.push((
+                FieldId::label(kind),
+                index,
+                labeled(element, &element.content),
+            ));
+        }
+    }
+    values
+}
+
+pub(crate) fn name_parts(draft: &ContactDraft) -> [Option<&str>; 5] {
+    match &draft.name_parts {
+        Some(parts) => parts.parts(),
+        None => [None; 5],
+    }
+}
+
+/// Returns the label of `element` and `content` as one text, joined like the parts of an address.
+pub(crate) fn labeled(element: &ElementDraft, content: &str) -> String {
+    format!(
+        "{}\u{1f}{content}",
+        element.label.as_deref().unwrap_or_default()
+    )
+}
+
+/// Normalizes a text, so that the composition of characters and the line breaks do not matter.
+pub(crate) fn normal(text: &str) -> String {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    composed(words.join(" "))
+}
+
+/// Like [`normal`], for each part of an address. An import drops the spaces around a cell.
+pub(crate) fn normal_parts(text: &str) -> String {
+    let parts: Vec<String> = text.split('\u{1f}').map(normal).collect();
+    parts.join("\u{1f}")
+}
+
+fn hash(text: &str) -> [u8; 4] {
+    let hash = blake3::hash(normal_parts(text).as_bytes());
+    *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
+}
