@@ -46,6 +46,7 @@ STEPS = [
     ("GET /v1/contacts", "", None, '"Grace"'),
     ("DELETE /v1/contacts/{id}", "", None, ""),
     ("GET /v1/conflicts", "", None, '"items":[]'),
+    ("GET /v1/conflicts/count", "", None, '"contacts":0'),
     ("GET /v1/watch", "collection=counters&since={position}", None, '"value":5'),
 ]
 
