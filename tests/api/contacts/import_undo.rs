@@ -137,9 +137,9 @@ async fn an_undo_keeps_and_lists_later_edits() {
     expect(server.delete(&path(&report, 5)).await, 204).await;
     let bob = book(&server).await.remove(1);
     let undone = undo(&server, &report).await;
-    let kept = [&bob, &ada]
-        .map(|kept| json!({"id": kept["id"], "name": kept["name"], "fields": ["title"]}));
-    assert_eq!(undone["kept"], json!(kept));
+    let expected = [&bob, &ada]
+        .map(|contact| json!({"id": contact["id"], "name": contact["name"], "fields": ["title"]}));
+    assert_eq!(undone["kept"], json!(expected));
     ada["title"] = json!("Pilot");
     assert_eq!(book(&server).await, [ada, bob]);
     assert_eq!(import(&server, "", &cards).await["created"], 1);

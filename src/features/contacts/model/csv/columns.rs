@@ -9,7 +9,7 @@ use grapevine_api::ImportColumn;
 
 use super::{
     days::DayOrder,
-    names::{ADDRESS_FIELDS, guess_fields, is_honorific, letters},
+    names::{guess_fields, is_honorific, letters},
     record::Record,
 };
 use crate::{address_parts::AddressParts, attributes::SCALARS, element::Kind};
@@ -53,7 +53,7 @@ impl Column {
         let slot = format!("{label}#{slot}");
         let element = |kind| Self::Element(kind, slot.clone(), Some(label.to_owned()));
         let index_in = |fields: &[&str]| fields.iter().position(|name| *name == field);
-        if let Some(part) = index_in(&ADDRESS_FIELDS) {
+        if let Some(part) = index_in(&AddressParts::PARTS) {
             return Some(Self::Address(slot, Some(part)));
         }
         Some(match (field, label) {

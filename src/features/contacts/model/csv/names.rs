@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use super::{days, record::Record};
+use crate::address_parts::AddressParts;
 
 /// On each line a field, as in a column map, and names of its columns.
 const SYNONYMS: &str = "\
@@ -60,16 +61,6 @@ const LABELS: [(&str, &str); 9] = [
     ("", "primary secondary main alternate alternative alt"),
     ("", "mailing address contact customer client employee staff"),
 ];
-/// The fields of the parts of an address, in the order of vCard's `ADR`.
-pub(super) const ADDRESS_FIELDS: [&str; 7] = [
-    "po_box",
-    "extended",
-    "street",
-    "locality",
-    "region",
-    "postal_code",
-    "country",
-];
 /// Fewer digits are more likely a row number or a postal code than a phone number.
 pub(super) const MIN_PHONE_DIGITS: usize = 6;
 
@@ -104,7 +95,7 @@ fn with_label(field: &str, label: &str) -> Option<String> {
         _ if label.is_empty() || field.starts_with("phone:") => Some(field.to_owned()),
         "address" => Some(format!("street:{label}")),
         "phone" | "email" | "url" => Some(format!("{field}:{label}")),
-        _ => ADDRESS_FIELDS
+        _ => AddressParts::PARTS
             .contains(&field)
             .then(|| format!("{field}:{label}")),
     }

@@ -157,7 +157,7 @@ fn extend(line: &mut Vec<u8>, bytes: &[u8]) {
     line.extend_from_slice(&bytes[..bytes.len().min(free)]);
 }
 
-/// Whether the line is quoted-printable and ends with a soft line break.
+/// Returns true if the line is quoted-printable and ends with a soft line break.
 fn has_soft_break(line: &[u8]) -> bool {
     line.ends_with(b"=") && head(line).is_some_and(|head| Head::read(head).quoted_printable)
 }
