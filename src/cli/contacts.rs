@@ -110,7 +110,7 @@ pub(super) enum Action {
     /// Save, replace or delete the photo of a contact
     #[command(subcommand)]
     Photo(PhotoOf),
-    /// Import contacts from a vCard or CSV file; importing the same file again changes nothing
+    /// Import contacts from a vCard or CSV file; a node skips the cards that it already knows
     ///
     /// Exit code 1 means that some cards or values were rejected.
     #[command(

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::raw_bytes;
 
-/// One incarnation of a node: the 16 bytes of a UUID v7, created at the first write after each
-/// start.
+/// One incarnation of a node: the 16 bytes of a UUID v7, created at its first write. It can outlive
+/// a clean restart.
 ///
 /// Only the process that created it ever writes under it.
 ///

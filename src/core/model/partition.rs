@@ -8,7 +8,7 @@ use grapevine_crdt::raw::{CausalContext, ReplicaId, Seq, VersionVector};
 use super::{EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout};
 use crate::hash::short_hash;
 
-/// Maximum number of replicas in a vector from a peer or a bundle. Each start of a node adds one.
+/// Maximum number of replicas in a vector from a peer or a bundle. Each incarnation adds one.
 pub const MAX_VECTOR_ENTRIES: usize = 1_000_000;
 
 /// Entities whose rows a disk has damaged, each with the writes that were in its row.

@@ -51,7 +51,7 @@ pub(super) struct GenerationSum {
     pub(super) last_creator: Option<String>,
 }
 
-/// The sum of some slots. Each start of a node that counts adds a slot, so there can be thousands.
+/// The sum of some slots. Each incarnation that counts adds a slot, so there can be thousands.
 #[derive(Debug)]
 pub(super) struct SlotSum {
     /// It has the owner of the first slot, and one run with the greatest generation and time.
