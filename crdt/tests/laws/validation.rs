@@ -18,8 +18,9 @@ fn encoded(value: impl serde::Serialize) -> Vec<u8> {
     encode_to_vec(value, standard()).expect("memory suffices")
 }
 
+/// Decodes with a limit, as the nodes do. Without one, bincode allocates any length that it reads.
 fn decoded<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    decode_from_slice(bytes, standard())
+    decode_from_slice(bytes, standard().with_limit::<{ 1 << 20 }>())
         .ok()
         .map(|(value, _)| value)
 }
@@ -48,6 +49,12 @@ proptest! {
             let _ = grapevine_crdt::raw::PnCounter::new(&entity, 0).value();
         }
     }
+}
+
+#[test]
+fn a_name_that_claims_more_bytes_than_exist_is_refused() {
+    let variant_and_length = (0_u8, 5_353_108_699_571_290_364_u64);
+    assert_eq!(decoded::<FieldKey>(&encoded(variant_and_length)), None);
 }
 
 #[test]
