@@ -7,7 +7,7 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, criterion_group, criterion_main};
 use grapevine_crdt::raw::{
-    Dot, Entity, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector,
+    Dot, Entity, LwwMapView, PnCounterView, ReplicaId, Seq, Timestamp, VersionVector,
 };
 
 fn replica(number: u128) -> ReplicaId {
@@ -20,7 +20,7 @@ fn edited(mut entity: Entity, writer: u128, fields: u64) -> Entity {
         let dot = Dot::new(replica(writer), Seq::new(number));
         let time = Timestamp::from_unix_ms(1_700_000_000_000 + number);
         let name = format!("field-{number}");
-        for cell in LwwMap::new(&entity).set(&name, b"some twenty bytes of text", dot, time) {
+        for cell in LwwMapView::new(&entity).set(&name, b"some twenty bytes of text", dot, time) {
             entity.merge_cell(cell);
         }
     }
@@ -32,7 +32,7 @@ fn counted(replicas: u128) -> Entity {
     let mut entity = Entity::default();
     for number in 1..=replicas {
         let dot = Dot::new(replica(number), Seq::new(1));
-        let cells = PnCounter::new(&entity, 0)
+        let cells = PnCounterView::new(&entity, 0)
             .add(7, None, dot, Timestamp::ZERO)
             .expect("the count is small");
         entity.merge_under(None, cells);
@@ -82,7 +82,7 @@ fn counters(criterion: &mut Criterion) {
                 || (ours.clone(), theirs.clone()),
                 |(mut ours, theirs)| {
                     ours.merge(&theirs);
-                    PnCounter::new(&ours, 0).value()
+                    PnCounterView::new(&ours, 0).value()
                 },
                 BatchSize::SmallInput,
             );

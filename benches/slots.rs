@@ -6,7 +6,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf, sync::Arc, time::Instant};
 
-use grapevine_crdt::raw::{Dot, Entity, OrMap, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, OrMapView, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
     Claim, Collection, EntityCells, EntityId, Frontier, Op, Schema,
     map::{Map, MapEdit},
@@ -37,7 +37,7 @@ async fn age(store: &Store, id: &EntityId, starts: u64) -> Result<()> {
         let (first, _) = MapEdit::new(&entity, dot(0), time(0), 0).add(&field(0), 1)?;
         entity.merge_under(None, first.clone());
         cells.extend(first);
-        let map = OrMap::new(&entity);
+        let map = OrMapView::new(&entity);
         for number in 1..FIELDS {
             cells.extend(
                 map.write(dot(number), time(number), 0)

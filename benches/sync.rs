@@ -9,7 +9,7 @@ use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::raw::{FieldCell, LwwMap, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{FieldCell, LwwMapView, ReplicaId, Timestamp};
 use grapevine_model::{
     Collection, EntityId, Op, PartitionId, PartitionState, PartitionSummary, Root,
 };
@@ -82,7 +82,7 @@ impl NodeData {
 
 fn name(edit: &Edit<'_>, number: usize) -> Vec<FieldCell> {
     let name = format!("Somebody with the number {number}");
-    LwwMap::new(edit.entity).set("name", name.as_bytes(), edit.dot, edit.time)
+    LwwMapView::new(edit.entity).set("name", name.as_bytes(), edit.dot, edit.time)
 }
 
 struct Node {

@@ -17,7 +17,7 @@ use grapevine_config::NodeConfig;
 use grapevine_contacts::{
     CardFile, Contact, ContactDraft, WriteStamp, edits, read_contact, vcard::edit,
 };
-use grapevine_crdt::raw::PnCounter;
+use grapevine_crdt::raw::PnCounterView;
 use grapevine_model::{Collection, Direction, EntityId};
 use grapevine_node::Node;
 use grapevine_store::{Edit, Listing};
@@ -140,7 +140,7 @@ async fn count(node: &Node, direction: Direction, by: u64) -> Result<(), Failure
     let id = EntityId::new(Collection::Counters, "cargo")?;
     node.store()
         .write(id, move |edit| {
-            PnCounter::new(edit.entity, edit.time.unix_ms())
+            PnCounterView::new(edit.entity, edit.time.unix_ms())
                 .add(direction.signed(by), None, edit.dot, edit.time)
                 .map(|cells| (cells, ()))
         })
@@ -177,7 +177,7 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
 fn counter(node: &Node) -> Result<i128, Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     let entity = node.store().snapshot().entity(&id)?.unwrap_or_default();
-    Ok(PnCounter::new(&entity, node.service().now_ms()).value())
+    Ok(PnCounterView::new(&entity, node.service().now_ms()).value())
 }
 
 /// Returns all data of a node as bytes.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Replica,
-    raw::OrMap,
+    raw::OrMapView,
     state::{FIELD, NOW_MS, State},
     traits::forward_to_field,
 };
@@ -37,7 +37,7 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
     pub fn insert(&mut self, replica: &mut Replica, key: K, value: V) {
         self.0
             .write(replica, key, Some(value), |entity, dot, time| {
-                let map = OrMap::new(entity);
+                let map = OrMapView::new(entity);
                 map.write(dot, time, NOW_MS).set(FIELD, Vec::new()).finish()
             });
     }
@@ -51,7 +51,10 @@ impl<K: Ord + Clone, V> LwwMap<K, V> {
             return false;
         };
         self.0.write(replica, key, None, |entity, dot, time| {
-            OrMap::new(entity).write(dot, time, NOW_MS).clear().finish()
+            OrMapView::new(entity)
+                .write(dot, time, NOW_MS)
+                .clear()
+                .finish()
         });
         true
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Replica,
-    raw::{Deadline, OrMap},
+    raw::{Deadline, OrMapView},
     state::{NOW_MS, State},
     traits::forward_to_field,
 };
@@ -46,7 +46,7 @@ impl<T> LwwRegister<T> {
     fn write(&mut self, replica: &mut Replica, value: Option<T>) {
         let content = value.is_some().then(|| (Vec::new(), Deadline::Never));
         self.0.write(replica, (), value, |entity, dot, time| {
-            let map = OrMap::new(entity);
+            let map = OrMapView::new(entity);
             let mut write = map.write(dot, time, NOW_MS);
             write.set_register(content);
             write.finish()

@@ -38,7 +38,7 @@ impl PnCounter {
     pub fn add(&mut self, replica: &mut Replica, by: i128) -> Result<(), OverflowError> {
         let mut result = Err(OverflowError);
         self.0.write(replica, (), None, |entity, dot, time| {
-            let cells = raw::PnCounter::new(entity, NOW_MS).add(by, None, dot, time);
+            let cells = raw::PnCounterView::new(entity, NOW_MS).add(by, None, dot, time);
             cells.inspect(|_| result = Ok(())).unwrap_or_default()
         });
         result
@@ -47,14 +47,14 @@ impl PnCounter {
     /// Sets this copy to 0.
     pub fn reset(&mut self, replica: &mut Replica) {
         self.0.write(replica, (), None, |entity, dot, time| {
-            raw::PnCounter::new(entity, NOW_MS).reset(dot, time)
+            raw::PnCounterView::new(entity, NOW_MS).reset(dot, time)
         });
     }
 
     /// Returns the sum of the counts that no reset has cancelled.
     #[must_use]
     pub fn value(&self) -> i128 {
-        raw::PnCounter::new(&self.0.entity(&()), NOW_MS).value()
+        raw::PnCounterView::new(&self.0.entity(&()), NOW_MS).value()
     }
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use crate::{
     Crdt, Replica, Version,
-    raw::{Dot, Entity, FieldCell, OrMap, Timestamp, VersionVector},
+    raw::{Dot, Entity, FieldCell, OrMapView, Timestamp, VersionVector},
 };
 
 /// The name of the only field of each entity.
@@ -72,7 +72,7 @@ impl<K: Ord, V> State<K, V> {
         let Some(Entry { entity, values }) = self.entries.get(key) else {
             return Vec::new();
         };
-        let map = OrMap::new(entity);
+        let map = OrMapView::new(entity);
         map.values(FIELD, NOW_MS)
             .filter_map(|value| values.get(&value.cell.dot))
             .collect()

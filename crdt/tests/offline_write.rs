@@ -2,8 +2,8 @@
 //! latest time allowed. An edit that arrives twice takes effect once.
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, FieldKey, FieldOutcome, LwwMap, OfflineWrite, Rank, ReplicaId, Seq,
-    Timestamp, Value,
+    CausalContext, Dot, Entity, FieldKey, FieldOutcome, LwwMapView, OfflineWrite, Rank, ReplicaId,
+    Seq, Timestamp, Value,
 };
 use proptest::prelude::*;
 
@@ -33,7 +33,7 @@ fn entity(writes: &[(u8, u64, bool)]) -> Entity {
         let base = if *alone { &nothing } else { &entity };
         let value = format!("{number}-{ms}");
         let time = Timestamp::from_u64(Timestamp::from_unix_ms(*ms).as_u64() + dot.seq.get());
-        for cell in LwwMap::new(base).set("title", value.as_bytes(), dot, time) {
+        for cell in LwwMapView::new(base).set("title", value.as_bytes(), dot, time) {
             entity.merge_cell(cell);
         }
     }
@@ -97,7 +97,7 @@ proptest! {
         }
         let mut after = entity.clone();
         after.merge_cell(cell);
-        let is_visible = LwwMap::new(&after).get("title") == Some(&b"mine"[..]);
+        let is_visible = LwwMapView::new(&after).get("title") == Some(&b"mine"[..]);
         prop_assert_eq!(is_visible, beaten_by.is_none());
         // Neither the edit nor anything that its writer had not seen is lost.
         let after = after.field(&field()).expect("the edit was just merged");
@@ -144,7 +144,7 @@ proptest! {
             if let FieldOutcome::Written(cell) = other {
                 once.merge_cell(cell);
             }
-            prop_assert_eq!(LwwMap::new(&once).get("title"), Some(&b"mine"[..]));
+            prop_assert_eq!(LwwMapView::new(&once).get("title"), Some(&b"mine"[..]));
         }
     }
 }

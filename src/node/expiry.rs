@@ -22,7 +22,7 @@ use std::{
 };
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::raw::{Dot, FieldCell, OrMap, PnCounter, VersionVector};
+use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, PnCounterView, VersionVector};
 use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::SetCleanUp;
 use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
@@ -288,7 +288,7 @@ impl Expiry {
             let mut done = BTreeSet::new();
             let remember_ms = self.remember_deletions_ms;
             let written = self.write(rows, move |row, edit| {
-                let map = OrMap::new(edit.entity);
+                let map = OrMapView::new(edit.entity);
                 let is_useless = || match SetKey::from_id(&row.id) {
                     Some(set) => {
                         let clean_up = SetCleanUp::new(set, edit.vector.clone(), before_ms);
@@ -329,7 +329,7 @@ impl Expiry {
                 is_excess && is_ours(row)
             });
             let removed = self.write(rows, |row, edit| {
-                OrMap::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
+                OrMapView::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
             });
             let removed = removed.await?.len();
             let early_removals = &self.metrics.early_removals;
@@ -395,9 +395,14 @@ fn clean_up_entity(
 ) -> Vec<FieldCell> {
     if row.id.collection() == Collection::Counters {
         let forgotten_ms = before_ms.saturating_sub(remember_ms);
-        PnCounter::new(edit.entity, before_ms).clean_up(stable, forgotten_ms, edit.dot, edit.time)
+        PnCounterView::new(edit.entity, before_ms).clean_up(
+            stable,
+            forgotten_ms,
+            edit.dot,
+            edit.time,
+        )
     } else {
-        OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+        OrMapView::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
     }
 }
 

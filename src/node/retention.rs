@@ -17,7 +17,7 @@ use std::{
 
 use futures_util::future::try_join_all;
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::raw::{LwwMap, Timestamp};
+use grapevine_crdt::raw::{LwwMapView, Timestamp};
 use grapevine_model::{
     Collection, EntityId, ExpiryRow, MessageDraft, MessageId, PartitionId, PostRecord, Retention,
     Topic, TopicEntity, read_topic_key,
@@ -274,7 +274,7 @@ async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
         for id in ids {
             removals.push(write(store, id.clone(), |edit| {
                 let is_visible = edit.entity.is_visible();
-                let cells = is_visible.then(|| LwwMap::new(edit.entity).remove(edit.dot));
+                let cells = is_visible.then(|| LwwMapView::new(edit.entity).remove(edit.dot));
                 cells.unwrap_or_default()
             }));
         }

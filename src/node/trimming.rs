@@ -190,7 +190,7 @@ impl TrimWorker {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::raw::{CausalContext, LwwMap, ReplicaId};
+    use grapevine_crdt::raw::{CausalContext, LwwMapView, ReplicaId};
     use grapevine_model::{Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, Schema};
     use grapevine_store::StoreOptions;
     use grapevine_util::clock::SystemClock;
@@ -205,7 +205,7 @@ mod tests {
     fn edit(number: u8) -> Vec<FieldCell> {
         let dot = Dot::new(replica(number), Seq::new(1));
         let time = Timestamp::from_unix_ms(SystemClock.unix_ms() - u64::from(number));
-        LwwMap::new(&Entity::default()).set("note", &[number], dot, time)
+        LwwMapView::new(&Entity::default()).set("note", &[number], dot, time)
     }
 
     async fn torn(store: &Store, key: &str) -> EntityId {
@@ -256,7 +256,7 @@ mod tests {
         // A write of this node's own gives this incarnation its replica id.
         let other = EntityId::new(Collection::Contacts, "own").expect("a valid key");
         let own = store.write(other, |edit| {
-            let cells = LwwMap::new(edit.entity).set("name", b"Own", edit.dot, edit.time);
+            let cells = LwwMapView::new(edit.entity).set("name", b"Own", edit.dot, edit.time);
             Ok::<_, std::convert::Infallible>((cells, ()))
         });
         own.await.expect("the contact is written");

@@ -1,4 +1,4 @@
-use grapevine_crdt::raw::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, PnCounterView, ReplicaId, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 
@@ -319,7 +319,7 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
         let id = EntityId::new(Collection::Counters, "sum").expect("a valid key");
         let dot = Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(1));
         let empty = Entity::default();
-        let cells = PnCounter::new(&empty, 0).add(u64::MAX.into(), None, dot, Timestamp::ZERO);
+        let cells = PnCounterView::new(&empty, 0).add(u64::MAX.into(), None, dot, Timestamp::ZERO);
         let cells = cells.expect("an empty slot has room");
         server.arrives(id, cells, Timestamp::default()).await;
     }

@@ -1,7 +1,7 @@
 //! Topics: messages are posted, listed in one order and removed, and a topic keeps a limited number
 //! of them.
 
-use grapevine_crdt::raw::{FieldKey, LwwMap};
+use grapevine_crdt::raw::{FieldKey, LwwMapView};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -337,7 +337,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         .expect("the rows can be read");
     let record = found.expect("there is a record");
     let removed = store.write(record.clone(), |edit| {
-        Ok::<_, std::convert::Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()))
+        Ok::<_, std::convert::Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
     });
     removed.await.expect("the removal is written");
     // Without a record both messages would be listed. With a record, only the message that it

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Instant};
 
 use exchange::{Side, Traffic, exchange_until_equal};
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::raw::{FieldCell, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{FieldCell, LwwMapView, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState};
 use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch};
 use grapevine_util::clock::SystemClock;
@@ -48,7 +48,7 @@ fn id(number: u32) -> EntityId {
 }
 
 fn name(edit: &Edit<'_>) -> Vec<FieldCell> {
-    LwwMap::new(edit.entity).set("name", b"Somebody", edit.dot, edit.time)
+    LwwMapView::new(edit.entity).set("name", b"Somebody", edit.dot, edit.time)
 }
 
 /// The resident memory of this process in MiB, or 0 if the system does not report it.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use grapevine_config::NodeConfig;
-use grapevine_crdt::raw::LwwMap;
+use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::{Node, NodeError};
 use grapevine_secret::{Secret, Secrets};
@@ -287,7 +287,7 @@ async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_remove
     let id = EntityId::new(Collection::Contacts, "ada").expect("a valid key");
     let write = async |node: &Node, name: String| {
         let edit = move |edit: Edit<'_>| {
-            let map = LwwMap::new(edit.entity);
+            let map = LwwMapView::new(edit.entity);
             let cells = map.set(&name, &vec![7; BYTES], edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         };
@@ -312,7 +312,7 @@ async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_remove
         .expect_err("the contact would grow");
     assert!(refused.to_string().contains("contacts/ada"), "{refused}");
     let remove =
-        |edit: Edit<'_>| Ok::<_, Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()));
+        |edit: Edit<'_>| Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()));
     let removed = eve.store().write(id.clone(), remove).await;
     removed.expect("the contact becomes smaller");
     all_equal(&[&dan, &eve]).await;

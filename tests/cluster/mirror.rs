@@ -39,7 +39,7 @@ async fn expire(cluster: &ManualCluster, key: &str) {
     let removal = cluster.nodes[0]
         .store
         .write(id(Collection::Kv, key), move |edit| {
-            let cells = grapevine_crdt::raw::OrMap::new(edit.entity)
+            let cells = grapevine_crdt::raw::OrMapView::new(edit.entity)
                 .remove_expired(now_ms, edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         });

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use grapevine_contacts::{Settlement, conflicts};
 use grapevine_crdt::raw::{
-    CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, LwwMap, PnCounter, Rank,
-    Seq, Timestamp, Value,
+    CausalContext, Cell, CounterError, Dot, Fence, FieldCell, FieldKey, LwwMapView, PnCounterView,
+    Rank, Seq, Timestamp, Value,
 };
 use grapevine_model::{
     Checkpoint, Collection, Direction, EntityId, Horizon, Layout, MAX_CONFLICT_AGE_MS,
@@ -153,8 +153,8 @@ impl Change {
         fault: Option<Fault>,
     ) -> Result<Vec<FieldCell>, CounterError> {
         let clears = fault != Some(Fault::MakesWithoutClearing) && !edit.entity.is_visible();
-        let map = LwwMap::new(edit.entity);
-        let counter = PnCounter::new(edit.entity, 0);
+        let map = LwwMapView::new(edit.entity);
+        let counter = PnCounterView::new(edit.entity, 0);
         let add = |(direction, by): (Direction, u64)| {
             counter.add(direction.signed(by), None, edit.dot, edit.time)
         };
@@ -295,7 +295,7 @@ fn claim_to_have_seen(cells: &mut [FieldCell]) {
 
 /// Sets one attribute and deletes all others.
 fn rewrite(edit: &Edit<'_>, name: &str, value: u32) -> Vec<FieldCell> {
-    let map = LwwMap::new(edit.entity);
+    let map = LwwMapView::new(edit.entity);
     let mut cells = map.set(name, &value.to_be_bytes(), edit.dot, edit.time);
     for (key, _) in edit.entity.fields() {
         if let FieldKey::Attribute(other) = key

@@ -1,7 +1,7 @@
 //! Directed schedules: dangerous situations that random runs may miss, played message by message.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, FieldCell, FieldKey, PnCounter, Rank, ReplicaId, Seq, Timestamp,
+    CausalContext, Cell, Dot, FieldCell, FieldKey, PnCounterView, Rank, ReplicaId, Seq, Timestamp,
     Value,
 };
 use grapevine_model::{Claim, Collection, EntityCells, EntityId, Op, PartitionId};
@@ -166,7 +166,7 @@ impl World {
 
     pub(crate) fn value(&self, number: usize, id: &EntityId) -> i128 {
         let entity = read_entity(&self.nodes[number].rows, id).expect("rows can be read");
-        entity.map_or(0, |entity| PnCounter::new(&entity, 0).value())
+        entity.map_or(0, |entity| PnCounterView::new(&entity, 0).value())
     }
 
     pub(crate) fn covered(&self, number: usize, partition: PartitionId, incarnation: usize) -> u64 {

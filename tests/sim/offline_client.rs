@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Rank, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, KeyRanges, MergeContext, Moment,
     OfflineEdit, Origin, Since,
@@ -78,7 +78,7 @@ impl Read {
         let dots = cells.flat_map(|cell| cell.seen.iter().chain([cell.dot]));
         Self {
             version: EntityVersion::from_entity(entity),
-            time: OrMap::new(entity).updated(0),
+            time: OrMapView::new(entity).updated(0),
             seen: dots.map(|dot| (dot.replica, dot.seq)).collect(),
         }
     }

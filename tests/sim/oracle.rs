@@ -7,7 +7,7 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounter, Seq, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounterView, Seq, Timestamp, Value};
 use grapevine_model::{Collection, EntityId, PartitionId};
 
 use crate::{
@@ -252,7 +252,7 @@ impl World {
                 None,
                 records::correction(&node.rows, &node.state, id, stamp),
             );
-            let counter = PnCounter::new(&entity, 0);
+            let counter = PnCounterView::new(&entity, 0);
             let is = CounterState {
                 value: counter.value(),
                 visible: counter.exists(),

@@ -1,6 +1,6 @@
 //! Edits of numbers, maps and sets, made by the functions that the service uses.
 
-use grapevine_crdt::raw::{Fence, FieldCell, OrMap};
+use grapevine_crdt::raw::{Fence, FieldCell, OrMapView};
 use grapevine_model::{
     Collection, EntityId, kv,
     map::{FieldValue, MapEdit, Patch},
@@ -155,14 +155,14 @@ impl ValueChange {
             Self::Delete => kv::delete(entity, dot, time),
             Self::Expire(after_ms) => {
                 let expires_ms = Some(now_ms + after_ms);
-                OrMap::new(entity)
+                OrMapView::new(entity)
                     .write(dot, time, now_ms)
                     .expire(expires_ms.into())
                     .finish()
             }
             // The nodes must converge even if a clean-up does not wait for the other members.
             Self::Sweep | Self::SweepMap => {
-                OrMap::new(entity).clean_up(edit.vector, now_ms, dot, time)
+                OrMapView::new(entity).clean_up(edit.vector, now_ms, dot, time)
             }
             Self::SetField(field, value) => {
                 let value = Some(FieldValue::Json(value.into()));

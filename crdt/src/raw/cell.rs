@@ -60,7 +60,7 @@ pub enum Value {
     Counted,
     /// The count of a request. The rank is the sum of the replica's slot afterwards.
     Request(KeyedCount),
-    /// A value, a slot or other state of an [`OrMap`](crate::raw::OrMap).
+    /// A value, a slot or other state of an [`OrMapView`](crate::raw::OrMapView).
     Part(Part),
 }
 

@@ -22,14 +22,14 @@ use crate::raw::{
 /// The fields of one entity. A clone shares them until one of the two changes.
 ///
 /// ```
-/// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp, VersionVector};
+/// use grapevine_crdt::raw::{Dot, Entity, LwwMapView, ReplicaId, Seq, Timestamp, VersionVector};
 ///
 /// let replica = ReplicaId::from_bytes([1; 16]);
 /// let mut here = Entity::default();
 /// for seq in 1..=2 {
 ///     let dot = Dot::new(replica, Seq::new(seq));
 ///     let name = format!("field {seq}");
-///     for cell in LwwMap::new(&here).set(&name, b"", dot, Timestamp::from_unix_ms(seq)) {
+///     for cell in LwwMapView::new(&here).set(&name, b"", dot, Timestamp::from_unix_ms(seq)) {
 ///         here.merge_cell(cell);
 ///     }
 /// }
@@ -89,12 +89,12 @@ impl Entity {
     /// not be merged.
     ///
     /// ```
-    /// use grapevine_crdt::raw::{Dot, Entity, Fence, LwwMap, ReplicaId, Seq, Timestamp};
+    /// use grapevine_crdt::raw::{Dot, Entity, Fence, LwwMapView, ReplicaId, Seq, Timestamp};
     ///
     /// let fence = |token| Some(Fence::new("report", token));
     /// let mut entity = Entity::default();
     /// let dot = Dot::new(ReplicaId::from_bytes([7; 16]), Seq::new(1));
-    /// let cells = LwwMap::new(&entity).set("state", b"done", dot, Timestamp::MAX);
+    /// let cells = LwwMapView::new(&entity).set("state", b"done", dot, Timestamp::MAX);
     /// entity.merge_under(fence(17).as_ref(), cells);
     /// assert!(!entity.merge_fence(fence(16).as_ref()));
     /// assert!(!entity.is_empty());

@@ -18,10 +18,10 @@ impl FieldCell {
     /// and must be refused: it could merge differently on different replicas.
     ///
     /// ```
-    /// use grapevine_crdt::raw::{Dot, Entity, LwwMap, Malformed, ReplicaId, Seq};
+    /// use grapevine_crdt::raw::{Dot, Entity, LwwMapView, Malformed, ReplicaId, Seq};
     ///
     /// let (a, b) = (ReplicaId::from_bytes([1; 16]), ReplicaId::from_bytes([2; 16]));
-    /// let mut removal = LwwMap::new(&Entity::default()).remove(Dot::new(a, Seq::new(1)));
+    /// let mut removal = LwwMapView::new(&Entity::default()).remove(Dot::new(a, Seq::new(1)));
     /// assert_eq!(removal[0].check(), Ok(()));
     /// removal[0].cell.dot.replica = b;
     /// assert_eq!(removal[0].check(), Err(Malformed::ForeignSlot));

@@ -12,30 +12,30 @@ use crate::raw::{
 /// A view of an entity as a map from names to bytes.
 ///
 /// ```
-/// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
+/// use grapevine_crdt::raw::{Dot, Entity, LwwMapView, ReplicaId, Seq, Timestamp};
 ///
 /// let (a, b) = (ReplicaId::from_bytes([1; 16]), ReplicaId::from_bytes([2; 16]));
 /// let at = Timestamp::from_unix_ms;
 /// let mut here = Entity::default();
 /// let mut there = Entity::default();
 /// // Two people edit offline, neither having seen the other.
-/// for cell in LwwMap::new(&here).set("title", b"Captain", Dot::new(a, Seq::new(1)), at(10)) {
+/// for cell in LwwMapView::new(&here).set("title", b"Captain", Dot::new(a, Seq::new(1)), at(10)) {
 ///     here.merge_cell(cell);
 /// }
-/// for cell in LwwMap::new(&there).set("title", b"Admiral", Dot::new(b, Seq::new(1)), at(20)) {
+/// for cell in LwwMapView::new(&there).set("title", b"Admiral", Dot::new(b, Seq::new(1)), at(20)) {
 ///     there.merge_cell(cell);
 /// }
 /// here.merge(&there);
-/// let map = LwwMap::new(&here);
+/// let map = LwwMapView::new(&here);
 /// assert_eq!(map.get("title"), Some(&b"Admiral"[..]));
 /// assert_eq!(map.conflicts("title")[0].bytes(), Some(&b"Captain"[..]));
 /// ```
 #[derive(Clone, Copy, Debug)]
-pub struct LwwMap<'a> {
+pub struct LwwMapView<'a> {
     entity: &'a Entity,
 }
 
-impl<'a> LwwMap<'a> {
+impl<'a> LwwMapView<'a> {
     /// Creates a view of `entity`.
     #[must_use]
     pub const fn new(entity: &'a Entity) -> Self {
@@ -174,14 +174,14 @@ mod tests {
     #[test]
     fn a_later_clearing_also_covers_what_an_earlier_one_covered() {
         let at = Timestamp::from_unix_ms;
-        let old = LwwMap::new(&Entity::default()).set("old", b"1", dot(2, 1), at(1));
+        let old = LwwMapView::new(&Entity::default()).set("old", b"1", dot(2, 1), at(1));
         let mut here = Entity::default();
         for (collected, seq) in [(dot(2, 1), 1), (dot(3, 1), 3)] {
             let frontier = [(collected.replica, collected.seq)].into_iter().collect();
-            let mut cells = LwwMap::new(&here).set("new", b"2", dot(1, seq), at(seq));
-            cells.extend(LwwMap::new(&here).clear(&frontier, dot(1, seq)));
+            let mut cells = LwwMapView::new(&here).set("new", b"2", dot(1, seq), at(seq));
+            cells.extend(LwwMapView::new(&here).clear(&frontier, dot(1, seq)));
             merge(&mut here, cells);
-            let removal = LwwMap::new(&here).remove(dot(1, seq + 1));
+            let removal = LwwMapView::new(&here).remove(dot(1, seq + 1));
             merge(&mut here, removal);
         }
         let mut there = Entity::default();

@@ -5,8 +5,8 @@
 //!
 //! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
 //! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
-//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMap`] (contacts), [`OrMap`]
-//! (key-values, maps) and [`PnCounter`] (counters; a G-counter is one that is never decremented). A
+//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMapView`] (contacts), [`OrMapView`]
+//! (key-values, maps) and [`PnCounterView`] (counters; a G-counter is one that is never decremented). A
 //! [`VersionVector`] says which writes a replica has received. [`Entity::delta`] returns exactly
 //! the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
 //!
@@ -57,16 +57,17 @@ pub use field::MAX_WRITER_BYTES;
 pub use field::{Field, FieldKey, MergeRule};
 pub use field_cell::FieldCell;
 pub use hlc::{ClockError, HybridClock, Timestamp};
-pub use lww_map::LwwMap;
+pub use lww_map::LwwMapView;
 pub use malformed::Malformed;
 pub use observation::Observation;
 pub use offline_write::{FieldOutcome, OfflineWrite};
 pub use or_map::{
-    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMap, OrMapWrite, Part, Path,
+    Deadline, Entry, GenerationId, LazyOrMap, LiveField, OrMapView, OrMapWrite, Part, Path,
     SharedLifetimes,
 };
 pub use pn_counter::{
-    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounter, TallyCount,
+    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounterView,
+    TallyCount,
 };
 pub use request_key::{Direction, KeyedCount, RequestKey};
 pub use shared_fields::LARGE_ENTITY_FIELDS;

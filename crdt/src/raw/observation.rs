@@ -21,11 +21,11 @@ pub struct Observation {
     pub(crate) context: BTreeMap<Origin, Seq>,
     /// The client's own edits. They do not stand for earlier writes of their replicas.
     pub(crate) dots: BTreeSet<(Origin, Seq)>,
-    /// The state of each slot of an [`crate::raw::OrMap`].
+    /// The state of each slot of an [`crate::raw::OrMapView`].
     pub(crate) counts: BTreeSet<(Origin, Count)>,
-    /// The generation that a write to an [`crate::raw::OrMap`] would have joined.
+    /// The generation that a write to an [`crate::raw::OrMapView`] would have joined.
     pub(crate) generation: Option<Generation>,
-    /// The time of the latest value or increment of an [`crate::raw::OrMap`].
+    /// The time of the latest value or increment of an [`crate::raw::OrMapView`].
     pub(crate) time: Timestamp,
 }
 

@@ -1,7 +1,7 @@
 //! The expiry index skips an entity that needs no clean-up, so that shortcut must miss nothing.
 
 use grapevine_crdt::raw::{
-    Deadline, Dot, Entity, FieldCell, OrMap, PnCounter, Timestamp, VersionVector,
+    Deadline, Dot, Entity, FieldCell, OrMapView, PnCounterView, Timestamp, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -14,9 +14,9 @@ fn check(entity: &Entity) {
     if entity.may_need_clean_up() {
         return;
     }
-    assert!(OrMap::new(entity).clean_up_times().is_empty());
+    assert!(OrMapView::new(entity).clean_up_times().is_empty());
     if !entity.is_legacy_counter() {
-        let counter = PnCounter::new(entity, 0);
+        let counter = PnCounterView::new(entity, 0);
         assert!(counter.clean_up_times().is_empty());
         assert_eq!(counter.deleted_tallies().next(), None);
     }
@@ -26,8 +26,8 @@ fn check(entity: &Entity) {
 fn write(entity: &Entity, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
     let time = Timestamp::from_unix_ms(now_ms);
     let deadline = Deadline::At(now_ms + 3);
-    let map = OrMap::new(entity);
-    let counter = PnCounter::new(entity, now_ms);
+    let map = OrMapView::new(entity);
+    let counter = PnCounterView::new(entity, now_ms);
     let mut write = map.write(dot, time, now_ms);
     match kind {
         0 => write.set("name", vec![1]).finish(),

@@ -3,7 +3,7 @@
 
 use grapevine_crdt::raw::{
     Acceptance, CounterError, Deadline, Dot, Entity, FieldCell, MAX_DELETED_TALLIES, MAX_TALLIES,
-    PnCounter, Timestamp, VersionVector,
+    PnCounterView, Timestamp, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -21,7 +21,7 @@ proptest! {
     fn the_value_is_what_was_counted_less_what_resets_had_had(steps in counter_steps()) {
         World::run(&steps, |world, replica| {
             if world.has_resets_of_resets(replica) {
-                let value = PnCounter::new(&replica.entities[COUNTER], 0).value();
+                let value = PnCounterView::new(&replica.entities[COUNTER], 0).value();
                 assert_eq!(value, world.count(replica));
             }
         });
@@ -32,7 +32,7 @@ proptest! {
         let mut world = World::run(&steps, |_, _| ());
         world.settle();
         for replica in &world.replicas {
-            let value = PnCounter::new(&replica.entities[COUNTER], 0).value();
+            let value = PnCounterView::new(&replica.entities[COUNTER], 0).value();
             prop_assert_eq!(value, world.count(replica));
             let first = &world.replicas[0].entities[COUNTER];
             prop_assert!(replica.entities[COUNTER].digested().eq(first.digested()));
@@ -89,7 +89,7 @@ fn a_conversion_brings_a_count_along_that_has_not_arrived_yet() {
     let mut world = World::run(&steps, |_, _| ());
     for _ in 0..2 {
         let replica = &world.replicas[1];
-        let value = PnCounter::new(&replica.entities[COUNTER], 0).value();
+        let value = PnCounterView::new(&replica.entities[COUNTER], 0).value();
         assert_eq!((value, world.count(replica)), (2, 2));
         world.settle();
     }
@@ -111,8 +111,8 @@ impl Node {
         }
     }
 
-    fn counter(&self) -> PnCounter<'_> {
-        PnCounter::new(&self.entity, self.writes)
+    fn counter(&self) -> PnCounterView<'_> {
+        PnCounterView::new(&self.entity, self.writes)
     }
 
     fn value(&self) -> i128 {
@@ -129,7 +129,7 @@ impl Node {
     /// Returns true if anything was written.
     fn try_write(
         &mut self,
-        cells: impl FnOnce(&PnCounter<'_>, Dot, Timestamp) -> Result<Vec<FieldCell>, CounterError>,
+        cells: impl FnOnce(&PnCounterView<'_>, Dot, Timestamp) -> Result<Vec<FieldCell>, CounterError>,
     ) -> Result<bool, CounterError> {
         self.writes += 1;
         let (dot, time) = self.stamp();
@@ -139,7 +139,7 @@ impl Node {
 
     fn write(
         &mut self,
-        cells: impl FnOnce(&PnCounter<'_>, Dot, Timestamp) -> Vec<FieldCell>,
+        cells: impl FnOnce(&PnCounterView<'_>, Dot, Timestamp) -> Vec<FieldCell>,
     ) -> bool {
         self.try_write(|counter, dot, time| Ok(cells(counter, dot, time))) == Ok(true)
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, FieldKey, LwwMap, Seq, Timestamp, VersionVector,
+    Dot, Entity, FieldCell, FieldKey, LwwMapView, Seq, Timestamp, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -143,12 +143,12 @@ fn a_removal_is_kept_while_a_cell_that_it_covers_is_held() {
     let at = Timestamp::from_unix_ms;
     let mut entity = Entity::default();
     let set = |entity: &mut Entity, name: &str, dot| {
-        for cell in LwwMap::new(&entity.clone()).set(name, b"v", dot, at(dot.seq.get())) {
+        for cell in LwwMapView::new(&entity.clone()).set(name, b"v", dot, at(dot.seq.get())) {
             entity.merge_cell(cell);
         }
     };
     set(&mut entity, "name", dot(1, 1));
-    let removal = LwwMap::new(&entity).remove(dot(2, 1));
+    let removal = LwwMapView::new(&entity).remove(dot(2, 1));
     set(&mut entity, "note", dot(3, 1));
     for cell in removal {
         entity.merge_cell(cell);
@@ -177,9 +177,9 @@ fn a_tombstone_that_hides_a_value_is_kept() {
     let at = Timestamp::from_unix_ms;
     let mut entity = Entity::default();
     let map = |entity: &Entity| entity.clone();
-    let lost = LwwMap::new(&Entity::default()).set("name", b"v", dot(1, 1), at(1));
-    let unset = LwwMap::new(&map(&entity)).unset("name", dot(2, 1), at(2));
-    let other = LwwMap::new(&map(&entity)).set("note", b"v", dot(3, 1), at(3));
+    let lost = LwwMapView::new(&Entity::default()).set("name", b"v", dot(1, 1), at(1));
+    let unset = LwwMapView::new(&map(&entity)).unset("name", dot(2, 1), at(2));
+    let other = LwwMapView::new(&map(&entity)).set("note", b"v", dot(3, 1), at(3));
     for cell in [lost, unset, other].concat() {
         entity.merge_cell(cell);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, Timestamp};
 use proptest::prelude::*;
 
 use crate::{
@@ -48,7 +48,7 @@ proptest! {
     fn the_map_view_agrees_with_the_fields(steps in contact_steps()) {
         World::run(&steps, |_, replica| {
             for entity in CONTACTS.map(|entity| &replica.entities[entity]) {
-                let map = LwwMap::new(entity);
+                let map = LwwMapView::new(entity);
                 let visible = NAMES.iter().filter_map(|name| Some((*name, map.get(name)?)));
                 assert!(map.iter().eq(visible));
                 assert!(entity.is_visible() || map.iter().next().is_none());
@@ -72,16 +72,16 @@ fn an_edit_that_has_seen_both_values_resolves_the_conflict() {
     let at = Timestamp::from_unix_ms;
     let mut here = Entity::default();
     let mut there = Entity::default();
-    let cells = LwwMap::new(&here).set("name", b"Ada", dot(1, 1), at(1));
+    let cells = LwwMapView::new(&here).set("name", b"Ada", dot(1, 1), at(1));
     take(&mut here, cells);
-    let cells = LwwMap::new(&there).set("name", b"Eva", dot(2, 1), at(2));
+    let cells = LwwMapView::new(&there).set("name", b"Eva", dot(2, 1), at(2));
     take(&mut there, cells);
     here.merge(&there);
-    let cells = LwwMap::new(&here).set("name", b"Ada Eva", dot(1, 2), at(3));
+    let cells = LwwMapView::new(&here).set("name", b"Ada Eva", dot(1, 2), at(3));
     take(&mut here, cells);
     there.merge(&here);
-    assert_eq!(LwwMap::new(&there).get("name"), Some(&b"Ada Eva"[..]));
-    assert!(LwwMap::new(&there).conflicts("name").is_empty());
+    assert_eq!(LwwMapView::new(&there).get("name"), Some(&b"Ada Eva"[..]));
+    assert!(LwwMapView::new(&there).conflicts("name").is_empty());
 }
 
 /// An edit that was written with a slow clock must not lose to a write that it had seen.
@@ -89,12 +89,15 @@ fn an_edit_that_has_seen_both_values_resolves_the_conflict() {
 fn an_edit_replaces_a_write_that_it_had_seen_even_with_a_lower_rank() {
     let at = Timestamp::from_unix_ms;
     let mut entity = Entity::default();
-    let cells = LwwMap::new(&entity).set("name", b"fast clock", dot(1, 1), at(9));
+    let cells = LwwMapView::new(&entity).set("name", b"fast clock", dot(1, 1), at(9));
     take(&mut entity, cells);
-    let cells = LwwMap::new(&entity).set("name", b"slow clock", dot(2, 1), at(1));
+    let cells = LwwMapView::new(&entity).set("name", b"slow clock", dot(2, 1), at(1));
     take(&mut entity, cells);
-    assert_eq!(LwwMap::new(&entity).get("name"), Some(&b"slow clock"[..]));
-    assert!(LwwMap::new(&entity).conflicts("name").is_empty());
+    assert_eq!(
+        LwwMapView::new(&entity).get("name"),
+        Some(&b"slow clock"[..])
+    );
+    assert!(LwwMapView::new(&entity).conflicts("name").is_empty());
 }
 
 #[test]
@@ -102,14 +105,14 @@ fn an_unseen_edit_is_shown_once_the_winner_is_replaced_by_a_lower_rank() {
     let at = Timestamp::from_unix_ms;
     let mut here = Entity::default();
     let mut there = Entity::default();
-    let cells = LwwMap::new(&here).set("name", b"greatest", dot(1, 1), at(9));
+    let cells = LwwMapView::new(&here).set("name", b"greatest", dot(1, 1), at(9));
     take(&mut here, cells);
-    let cells = LwwMap::new(&there).set("name", b"unseen", dot(2, 1), at(5));
+    let cells = LwwMapView::new(&there).set("name", b"unseen", dot(2, 1), at(5));
     take(&mut there, cells);
-    let settled = LwwMap::new(&here).set("name", b"slow clock", dot(3, 1), at(1));
+    let settled = LwwMapView::new(&here).set("name", b"slow clock", dot(3, 1), at(1));
     here.merge(&there);
     take(&mut here, settled);
-    let map = LwwMap::new(&here);
+    let map = LwwMapView::new(&here);
     assert_eq!(map.get("name"), Some(&b"unseen"[..]));
     assert_eq!(map.conflicts("name").len(), 1);
     assert_eq!(map.conflicts("name")[0].bytes(), Some(&b"slow clock"[..]));
@@ -119,15 +122,15 @@ fn an_unseen_edit_is_shown_once_the_winner_is_replaced_by_a_lower_rank() {
 fn an_edit_that_a_deletion_had_not_seen_is_kept_as_a_conflict() {
     let at = Timestamp::from_unix_ms;
     let mut here = Entity::default();
-    let cells = LwwMap::new(&here).set("note", b"old", dot(1, 1), at(1));
+    let cells = LwwMapView::new(&here).set("note", b"old", dot(1, 1), at(1));
     take(&mut here, cells);
     let mut there = here.clone();
-    let cells = LwwMap::new(&here).set("note", b"new", dot(1, 2), at(2));
+    let cells = LwwMapView::new(&here).set("note", b"new", dot(1, 2), at(2));
     take(&mut here, cells);
-    let cells = LwwMap::new(&there).unset("note", dot(2, 1), at(3));
+    let cells = LwwMapView::new(&there).unset("note", dot(2, 1), at(3));
     take(&mut there, cells);
     here.merge(&there);
-    let map = LwwMap::new(&here);
+    let map = LwwMapView::new(&here);
     assert_eq!(map.get("note"), None);
     assert_eq!(map.conflicts("note")[0].bytes(), Some(&b"new"[..]));
 }

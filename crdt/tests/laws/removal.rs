@@ -1,7 +1,7 @@
 //! A removal must hide what its writer held and nothing else. An edit that the writer had not seen
 //! revives the whole entity, and the entity says so.
 
-use grapevine_crdt::raw::{CausalContext, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp};
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, FieldCell, FieldKey, LwwMapView, Timestamp};
 use proptest::prelude::*;
 
 use crate::{
@@ -76,8 +76,8 @@ proptest! {
     }
 }
 
-fn take(entity: &mut Entity, deed: impl Fn(LwwMap<'_>) -> Vec<FieldCell>) {
-    for cell in deed(LwwMap::new(entity)) {
+fn take(entity: &mut Entity, deed: impl Fn(LwwMapView<'_>) -> Vec<FieldCell>) {
+    for cell in deed(LwwMapView::new(entity)) {
         entity.merge_cell(cell);
     }
 }
@@ -102,12 +102,12 @@ fn removed() -> (Entity, Entity) {
 fn an_unseen_edit_of_one_field_brings_all_fields_back() {
     let (mut before, after) = removed();
     assert!(!after.is_visible());
-    assert_eq!(LwwMap::new(&after).get("name"), None);
+    assert_eq!(LwwMapView::new(&after).get("name"), None);
     set(&mut before, "note", dot(3, 1), 3);
     before.merge(&after);
     assert!(before.is_visible());
     assert!(before.is_revived());
-    assert_eq!(LwwMap::new(&before).get("name"), Some(&b"name"[..]));
+    assert_eq!(LwwMapView::new(&before).get("name"), Some(&b"name"[..]));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_put_on_a_removed_id_shows_only_its_own_fields() {
     put(&mut after, "name", &["note"], dot(2, 2), 3);
     assert!(after.is_visible());
     assert!(!after.is_revived(), "its writer knew of the removal");
-    assert_eq!(LwwMap::new(&after).iter().count(), 1);
+    assert_eq!(LwwMapView::new(&after).iter().count(), 1);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn an_edit_unseen_by_a_put_on_a_removed_id_is_a_conflict() {
     after.merge(&before);
     assert!(after.is_visible());
     assert!(!after.is_revived());
-    let map = LwwMap::new(&after);
+    let map = LwwMapView::new(&after);
     assert_eq!(map.get("note"), None);
     assert_eq!(map.conflicts("note").len(), 1);
 }
@@ -162,7 +162,7 @@ fn deleting_every_field_hides_the_entity_and_revives_nothing() {
         cells
     });
     assert!(!before.is_visible());
-    assert!(LwwMap::new(&before).iter().next().is_none());
+    assert!(LwwMapView::new(&before).iter().next().is_none());
     before.merge(&after);
     assert!(!before.is_visible());
     assert!(before.digested().next().is_none());
@@ -190,7 +190,7 @@ fn a_removal_does_not_cover_writes_that_only_others_had_seen() {
     set(&mut far, "name", dot(4, 2), 2);
     let mut relay = far.clone();
     let time = Timestamp::from_unix_ms(3);
-    let pushed = LwwMap::new(&relay).set("name", b"relay", dot(5, 1), time);
+    let pushed = LwwMapView::new(&relay).set("name", b"relay", dot(5, 1), time);
     take(&mut relay, |_| pushed.clone());
     // Only the relay's push reached the remover.
     let mut remover = Entity::default();
@@ -219,7 +219,7 @@ fn a_removal_covers_everything_that_earlier_removals_covered() {
             cell: removal.clone(),
         }]
     });
-    let alone = LwwMap::new(&second).remove(dot(7, 1));
+    let alone = LwwMapView::new(&second).remove(dot(7, 1));
     take(&mut late, |_| alone.clone());
     assert!(!late.is_visible());
     assert_eq!(late.removed(), after.removed());

@@ -46,7 +46,7 @@ proptest! {
         if let Some(mut entity) = decoded::<Entity>(&bytes) {
             entity.merge(&other);
             let _ = (entity.is_visible(), entity.is_revived(), entity.removal());
-            let _ = grapevine_crdt::raw::PnCounter::new(&entity, 0).value();
+            let _ = grapevine_crdt::raw::PnCounterView::new(&entity, 0).value();
         }
     }
 }

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMap,
-    PnCounter, Rank, ReplicaId, Seq, Value, VersionVector,
+    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMapView,
+    PnCounterView, Rank, ReplicaId, Seq, Value, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -352,8 +352,8 @@ impl Replica {
     ) -> Vec<FieldCell> {
         let time = self.clock.tick(now_ms).expect("far from the end of time");
         let entity = &self.entities[deed.entity()];
-        let map = LwwMap::new(entity);
-        let counter = PnCounter::new(entity, 0);
+        let map = LwwMapView::new(entity);
+        let counter = PnCounterView::new(entity, 0);
         let add = |direction: Direction, by| {
             if self.is_upgraded {
                 counter

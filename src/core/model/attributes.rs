@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, Timestamp, Value};
 
 /// The prefix of the tombstones that record when a contact was deleted. They are not edits.
 pub const DELETION_PREFIX: &str = "deleted/";
@@ -32,7 +32,7 @@ pub struct Difference {
 /// Returns the attributes that `entity` shows.
 #[must_use]
 pub fn visible_attributes(entity: &Entity) -> Attributes {
-    let visible = LwwMap::new(entity).iter();
+    let visible = LwwMapView::new(entity).iter();
     visible
         .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
         .collect()
@@ -51,7 +51,7 @@ pub fn merged(entity: &Entity, cells: &[FieldCell]) -> Entity {
 /// Returns the cells of the write `dot` at `time` after which `entity` shows only `target`.
 #[must_use]
 pub fn difference(entity: &Entity, target: &Attributes, dot: Dot, time: Timestamp) -> Difference {
-    let map = LwwMap::new(entity);
+    let map = LwwMapView::new(entity);
     let is_visible = entity.is_visible();
     let removed = entity.removed();
     let mut set = Vec::new();

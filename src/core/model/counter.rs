@@ -1,6 +1,6 @@
-//! Counters: the names of external writers, and offline edits. [`PnCounter`] has the rest.
+//! Counters: the names of external writers, and offline edits. [`PnCounterView`] has the rest.
 
-use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounter};
+use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounterView};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
@@ -46,7 +46,7 @@ impl OfflineOperation for OfflineCount {
         _offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
     ) -> (Vec<FieldCell>, EditOutcome) {
-        let counter = PnCounter::new(context.entity, context.time.unix_ms());
+        let counter = PnCounterView::new(context.entity, context.time.unix_ms());
         match counter.add(self.0, None, context.dot, context.time) {
             Ok(cells) => (cells, EditOutcome::Applied(Vec::new())),
             Err(error) => (Vec::new(), EditOutcome::Rejected(error.to_string())),

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, LazyOrMap, PnCounter, SharedLifetimes};
+use grapevine_crdt::raw::{Entity, LazyOrMap, PnCounterView, SharedLifetimes};
 
 use super::{Collection, EntityId, IndexRules, MessageDraft, offline_edit::has_stale_duplicates};
 
@@ -67,7 +67,7 @@ pub(super) const COUNTER_RULES: IndexRules = IndexRules {
         if !entity.may_need_clean_up() && !entity.is_legacy_counter() {
             return BTreeSet::new();
         }
-        let counter = PnCounter::new(entity, 0);
+        let counter = PnCounterView::new(entity, 0);
         let row = |tag, due_ms| encode(tag, due_ms, 0, Collection::Counters.into(), key);
         let deleted_ms = counter.deleted_tallies().map(|(_, at_ms)| at_ms).min();
         let delayed = deleted_ms.map(|at_ms| row(DELAYED_TAG, at_ms));

@@ -1,4 +1,4 @@
-//! Key-values: a content type and bytes, in the register of an [`OrMap`].
+//! Key-values: a content type and bytes, in the register of an [`OrMapView`].
 //!
 //! The register has the length of the content type (one byte), the content type, and the bytes of
 //! the value. This layout is written by hand, so that a read borrows and a write copies once.
@@ -7,7 +7,7 @@ mod offline;
 
 use std::borrow::Cow;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMap, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::number::{added, read_number};
@@ -26,7 +26,7 @@ pub const DEFAULT_CONTENT_TYPE: &str = "application/octet-stream";
 
 /// The content type of a number that has only increments.
 const NUMBER_CONTENT_TYPE: &str = "text/plain";
-/// The name of the only field of the [`OrMap`].
+/// The name of the only field of the [`OrMapView`].
 const FIELD: &str = "";
 
 /// The reason why a value is refused. No state changed.
@@ -63,10 +63,10 @@ impl<'a> KeyValue<'a> {
     /// deleted, or has expired.
     #[must_use]
     pub fn read(entity: &'a Entity, now_ms: u64) -> Option<Self> {
-        Self::from_map(&OrMap::new(entity), now_ms)
+        Self::from_map(&OrMapView::new(entity), now_ms)
     }
 
-    fn from_map(map: &OrMap<'a>, now_ms: u64) -> Option<Self> {
+    fn from_map(map: &OrMapView<'a>, now_ms: u64) -> Option<Self> {
         let field = map.get(FIELD, now_ms)?;
         let (content_type, bytes) = field
             .bytes
@@ -164,7 +164,7 @@ fn set_register(
     dot: Dot,
     time: Timestamp,
 ) -> Vec<FieldCell> {
-    let map = OrMap::new(entity);
+    let map = OrMapView::new(entity);
     let mut write = map.write(dot, time, time.unix_ms());
     write.set_register(value.map(|value| (value.bytes, value.expires_ms.into())));
     write.finish()
@@ -179,7 +179,7 @@ pub fn add(
     dot: Dot,
     time: Timestamp,
 ) -> Result<(Vec<FieldCell>, i64), AddError> {
-    let map = OrMap::new(entity);
+    let map = OrMapView::new(entity);
     let before =
         KeyValue::from_map(&map, now_ms).map_or(Some(0), |value| read_number(&value.bytes));
     let after = added(before.ok_or(AddError::NotANumber)?, by)?;
@@ -202,7 +202,7 @@ mod tests {
             let entity = Entity::default();
             let entity = merged(&entity, &put(&entity, value, dot(1), Timestamp::ZERO));
             prop_assert_eq!(KeyValue::read(&entity, now).is_some(), now < expires);
-            let removal = OrMap::new(&entity).remove_expired(now, dot(2), Timestamp::MAX);
+            let removal = OrMapView::new(&entity).remove_expired(now, dot(2), Timestamp::MAX);
             prop_assert_eq!(removal.is_empty(), now < expires);
         }
     }

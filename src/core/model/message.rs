@@ -167,7 +167,7 @@ impl PostRecord {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::raw::{LwwMap, ReplicaId, Seq};
+    use grapevine_crdt::raw::{LwwMapView, ReplicaId, Seq};
     use proptest::prelude::*;
 
     use super::*;
@@ -216,7 +216,7 @@ mod tests {
         entity.merge_cell(cell);
         assert_eq!(MessageDraft::read(&entity), Some(draft));
         assert_eq!(crate::rfc3339(id.time()), "1970-01-01T00:00:01.000Z");
-        for cell in LwwMap::new(&entity).remove(dot(2)) {
+        for cell in LwwMapView::new(&entity).remove(dot(2)) {
             entity.merge_cell(cell);
         }
         assert_eq!(MessageDraft::read(&entity), None);

@@ -20,7 +20,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMap,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Observation, OfflineWrite, OrMapView,
     OrMapWrite, Rank, Timestamp, Value as CellValue, VersionVector,
 };
 use serde::{Deserialize, Serialize};
@@ -318,7 +318,7 @@ impl OfflineEdit {
         context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
-        let map = OrMap::new(context.entity);
+        let map = OrMapView::new(context.entity);
         let observation = self.observation(context.own);
         let is_behind = self.version.lacking(context.vector) > 0;
         let write = map.write(context.dot, context.time, context.time.unix_ms());

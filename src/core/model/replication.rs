@@ -373,8 +373,8 @@ mod tests {
         let epoch = AccessTokenEpoch::begin(&empty, 1, dot, now);
         assert_eq!(EntityCells::check_cells(&id, None, &epoch, now), Ok(()));
         let entity = crate::merged(&empty, &epoch);
-        let removal =
-            grapevine_crdt::raw::LwwMap::new(&entity).remove(Dot::new(dot.replica, Seq::new(2)));
+        let removal = grapevine_crdt::raw::LwwMapView::new(&entity)
+            .remove(Dot::new(dot.replica, Seq::new(2)));
         let refused = EntityCells::check_cells(&id, None, &removal, now);
         assert_eq!(refused, Err(Invalid::Token(id)));
     }

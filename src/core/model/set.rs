@@ -16,7 +16,7 @@ mod offline;
 mod state;
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMap, Rank, Timestamp,
+    Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMapView, Rank, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -219,7 +219,7 @@ fn stored(set: &SetKey, member: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn remove(entity: &Entity, dot: Dot) -> Vec<FieldCell> {
     if entity.is_visible() {
-        LwwMap::new(entity).unset(MEMBER, dot, Timestamp::ZERO)
+        LwwMapView::new(entity).unset(MEMBER, dot, Timestamp::ZERO)
     } else {
         Vec::new()
     }

@@ -1,7 +1,7 @@
 //! Reads: what a client can see of the data that this node holds at one moment.
 
 use grapevine_api::{Counter, Tally};
-use grapevine_crdt::raw::{Entity, PnCounter};
+use grapevine_crdt::raw::{Entity, PnCounterView};
 use grapevine_model::{Collection, EntityId, kv::KeyValue};
 use grapevine_store::break_if;
 
@@ -98,7 +98,7 @@ impl Reader {
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
         let entity = self.entity(id)?;
-        let counter = PnCounter::new(&entity, self.now_ms);
+        let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(Counter {
             key: id.key().to_owned(),
             value: counter.value(),
@@ -121,14 +121,14 @@ impl Reader {
             return Ok(None);
         }
         let entity = with_corrections((&**snapshot, snapshot.state()), id, &entity)?;
-        let counter = PnCounter::new(&entity, self.now_ms);
+        let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(Some(to_api::counter(id.key(), &counter)))
     }
 
     /// Lists counters.
     pub async fn counters(self, request: PageRequest) -> Result<Page, ServiceError> {
         self.list(Collection::Counters, request, move |reader, id, entity| {
-            let counter = PnCounter::new(entity, reader.now_ms);
+            let counter = PnCounterView::new(entity, reader.now_ms);
             let counter = counter
                 .exists()
                 .then(|| to_api::counter(id.key(), &counter));
@@ -140,14 +140,14 @@ impl Reader {
     /// Returns the external counts of a counter, in the order of their writers.
     pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        let counter = PnCounter::new(&entity, self.now_ms);
+        let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(counter.tallies().map(to_api::tally).collect())
     }
 
     /// Returns the external count of a writer, if it has sent one.
     pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
         let entity = self.entity(id)?;
-        let counter = PnCounter::new(&entity, self.now_ms);
+        let counter = PnCounterView::new(&entity, self.now_ms);
         Ok(counter.tally(writer).map(to_api::tally))
     }
 }

@@ -1,13 +1,13 @@
 //! Converts values of the data model into the types of the API.
 
 use grapevine_api::{Counter, Message, Tally, TopicSettings, WinningEdit};
-use grapevine_crdt::raw::{PnCounter, TallyCount, Timestamp};
+use grapevine_crdt::raw::{PnCounterView, TallyCount, Timestamp};
 use grapevine_model::{self as model, MessageDraft, MessageId, Retention, Topic, rfc3339};
 use serde::Serialize;
 
 use crate::ServiceError;
 
-pub(crate) fn counter(name: &str, counter: &PnCounter<'_>) -> Counter {
+pub(crate) fn counter(name: &str, counter: &PnCounterView<'_>) -> Counter {
     Counter {
         key: name.to_owned(),
         value: counter.value(),

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_cluster::MemberList;
-use grapevine_crdt::raw::{OrMap, Origin, Timestamp};
+use grapevine_crdt::raw::{OrMapView, Origin, Timestamp};
 use grapevine_model::ExpiryRow;
 use grapevine_store::{Snapshot, Store, StoreError};
 
@@ -50,7 +50,7 @@ impl EvictedMembers {
         let Ok(Some(entity)) = snapshot.entity(&row.id) else {
             return true;
         };
-        OrMap::new(&entity)
+        OrMapView::new(&entity)
             .concerns_absent_replica(self.since, |origin| self.writers.contains(&origin))
     }
 }

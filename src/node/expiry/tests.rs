@@ -168,7 +168,7 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     let later = 1_001;
     let mut fixture = Fixture::new(u64::MAX).await;
     let add = |edit: &Edit<'_>| {
-        OrMap::new(edit.entity)
+        OrMapView::new(edit.entity)
             .write(edit.dot, edit.time, 0)
             .add("", 100)
             .finish()
@@ -181,12 +181,15 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     );
     on_ship.merge_under(
         None,
-        OrMap::new(&on_ship).write(dot, time, 0).add("", 7).finish(),
+        OrMapView::new(&on_ship)
+            .write(dot, time, 0)
+            .add("", 7)
+            .finish(),
     );
     fixture.evict_writer().await;
     // The deletion is long past on every clock.
     let delete = |edit: &Edit<'_>| {
-        OrMap::new(edit.entity)
+        OrMapView::new(edit.entity)
             .write(edit.dot, Timestamp::from_unix_ms(1), 0)
             .clear()
             .finish()
@@ -204,7 +207,7 @@ async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() 
     assert!(!fixture.write(later, |_| Vec::new()).await.is_visible());
     on_ship.merge(&fixture.write(number, |_| Vec::new()).await);
     assert_eq!(
-        OrMap::new(&on_ship).get("", 0).map(|value| value.sum),
+        OrMapView::new(&on_ship).get("", 0).map(|value| value.sum),
         Some(7)
     );
 
@@ -277,7 +280,7 @@ async fn a_deleted_counter_is_cleaned_up_and_its_external_counts_when_deletions_
     let id = EntityId::new(Collection::Counters, "day").expect("a valid key");
     for step in 0..3 {
         let written = crate::worker::write(&fixture.expiry.store, id.clone(), move |edit| {
-            let counter = PnCounter::new(edit.entity, 0);
+            let counter = PnCounterView::new(edit.entity, 0);
             let time = Timestamp::from_unix_ms(1);
             let cells = match step {
                 0 => counter.add(1, None, edit.dot, time),

@@ -4,7 +4,7 @@
 use std::{path::Path, sync::Arc};
 
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::raw::{Dot, Entity, PnCounter, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, PnCounterView, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Claim, Collection, Cut, EntityCells, EntityId, Frontier, Op,
     PartitionId, StoredWrites, kv,
@@ -55,7 +55,7 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
             EntityId::new(Collection::Kv, format!("old-{number}"))?,
             value,
         ));
-        counts.extend(PnCounter::new(&empty, 0).add(1, None, dot(3), time)?);
+        counts.extend(PnCounterView::new(&empty, 0).add(1, None, dot(3), time)?);
         vector.advance(replica, Seq::new(3));
         if starts - number <= STARTS_WITH_CHECKPOINTS {
             writes.update(&Cut::from_vectors(

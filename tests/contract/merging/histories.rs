@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::raw::{LwwMap, OrMap, ReplicaId};
+use grapevine_crdt::raw::{LwwMapView, OrMapView, ReplicaId};
 use grapevine_model::{Claim, MessageDraft, Op, RejoinCause, Topic};
 use proptest::{collection::vec, prelude::*, sample::select};
 
@@ -215,7 +215,7 @@ pub(super) fn check_random_history(data_type: DataType, steps: &[Step]) {
         return;
     }
     let entity = cluster.nodes[0].entity("");
-    if data_type == DataType::Map && !OrMap::new(&entity).names(cluster.now_ms).is_empty() {
+    if data_type == DataType::Map && !OrMapView::new(&entity).names(cluster.now_ms).is_empty() {
         // A delete would leave the conflicts of an absent map.
         cluster.run(&[run(0, Set(P))]);
     }
@@ -399,7 +399,7 @@ fn a_collected_message_does_not_change_the_order_of_the_edits_of_evicted_nodes()
             Ok::<_, Infallible>(if is_post {
                 vec![draft.post(edit.dot, edit.time)]
             } else {
-                LwwMap::new(edit.entity).remove(edit.dot)
+                LwwMapView::new(edit.entity).remove(edit.dot)
             })
         });
         assert!(written.is_ok());

@@ -11,7 +11,7 @@ use std::{
 use grapevine_contacts::{
     ContactCommand, ContactDraft, SCHEMA, conflicts::conflicts, read_contact,
 };
-use grapevine_crdt::raw::{Entity, OrMap, PnCounter, Rank, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Entity, OrMapView, PnCounterView, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
     Claim, Collection, EntityId, IdempotencyKey, Op, RejoinBuilder, RejoinCause, kv::KeyValue,
     set::SetKey,
@@ -249,9 +249,9 @@ impl Node {
         }
         let written = self.batch.write(&self.id(""), replica, before_ms, |edit| {
             Ok::<_, Infallible>(if self.data_type == DataType::Counter {
-                PnCounter::new(edit.entity, before_ms).clean_up(stable, 0, edit.dot, edit.time)
+                PnCounterView::new(edit.entity, before_ms).clean_up(stable, 0, edit.dot, edit.time)
             } else {
-                OrMap::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+                OrMapView::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
             })
         });
         matches!(written.expect("the row is valid"), Ok(Some(_)))
@@ -318,7 +318,8 @@ impl Node {
                 visible.deadline = state.expires_ms();
             }
             DataType::Counter => {
-                let counter = Some(PnCounter::new(&entity, now_ms)).filter(PnCounter::exists)?;
+                let counter =
+                    Some(PnCounterView::new(&entity, now_ms)).filter(PnCounterView::exists)?;
                 visible.deadline = counter.expires_ms();
                 visible
                     .values

@@ -3,7 +3,7 @@
 //! collected as a whole, except for one cell that keeps its fence. No shown cell of a visible
 //! entity is collected. Of a counter, only records of requests are collected, and its value stays.
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounter};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounterView};
 use grapevine_model::{Claim, Collection, EntityId, PartitionId};
 use grapevine_store::read_entity;
 
@@ -51,7 +51,7 @@ fn check_entity(
     }
     let keeps_fence = after.fence().is_some() && after.cells().count() == 1;
     let is_counter = id.collection() == Collection::Counters;
-    let value = |entity| PnCounter::new(entity, 0).value();
+    let value = |entity| PnCounterView::new(entity, 0).value();
     if is_counter && value(before) != value(after) {
         return Err(format!(
             "{gone:?} were collected, and the value changed from {} to {}",

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Entry, Generation, OrMap, OrMapWrite, Slot,
+    Entry, Generation, OrMapView, OrMapWrite, Slot,
     keys::{content, mask_key},
     part::Content,
 };
 use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
-impl OrMap<'_> {
+impl OrMapView<'_> {
     /// Returns the times from which there is something to clean up (milliseconds since 1970), each
     /// with the size in bytes of the values that expire then.
     #[must_use]
@@ -113,7 +113,7 @@ impl OrMap<'_> {
 
         let mut after = self.entity.clone();
         after.merge_under(self.entity.fence(), cells.iter().cloned());
-        let after = OrMap::new(&after);
+        let after = OrMapView::new(&after);
         let mut write = after.write(dot, time, before_ms);
         for path in after.outdated_masks() {
             write.write_mask(path, &[]);

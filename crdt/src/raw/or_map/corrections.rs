@@ -1,4 +1,4 @@
-//! The repeated counts in the slots of a counter: see [`PnCounter::correct`](crate::raw::PnCounter::correct).
+//! The repeated counts in the slots of a counter: see [`PnCounterView::correct`](crate::raw::PnCounterView::correct).
 
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@
 //! 0.3.0 have none. There, an edit masks the old value, and leaves its cell. The clean-up removes
 //! these cells, except the last one.
 
-use super::{Deadline, Entry, OrMap};
+use super::{Deadline, Entry, OrMapView};
 
-impl<'a> OrMap<'a> {
+impl<'a> OrMapView<'a> {
     /// Returns true if the map has a visible field.
     #[must_use]
     pub fn exists(&self, now_ms: u64) -> bool {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Deadline, Generation, OrMap,
+    Deadline, Generation, OrMapView,
     keys::{KeyRange, MAP_CREATION_PREFIX, content, value_key},
     summary::{Chunk, MapSummary},
     view::OmittedValues,
@@ -30,7 +30,7 @@ impl MapSummary {
             .map(value_key)
             .collect();
         let mut skipped = Vec::new();
-        let mut selection = OrMap::selection(entity);
+        let mut selection = OrMapView::selection(entity);
         selection.add(root, &mut |chunk| {
             let has_nested = || {
                 let keys = &chunk.first().0..=&chunk.last().0;
@@ -44,9 +44,9 @@ impl MapSummary {
             skipped.extend(data);
             data.is_some()
         });
-        let mut map = OrMap::from_selection(entity, selection);
+        let mut map = OrMapView::from_selection(entity, selection);
         if !map.cancellations.is_empty() {
-            map = OrMap::new(entity);
+            map = OrMapView::new(entity);
             skipped.clear();
         }
         for sum in skipped.iter().flat_map(|data| &data.generations) {
@@ -68,7 +68,7 @@ impl MapSummary {
     }
 }
 
-/// An [`OrMap`] at one time, which is built only as far as a request needs it.
+/// An [`OrMapView`] at one time, which is built only as far as a request needs it.
 ///
 /// Law: [`Self::partial`] gives the same values and the same cells as [`Self::whole`].
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ pub struct LazyOrMap<'a> {
     now_ms: u64,
     /// The latest generation, if the map is large and exists.
     latest: Option<Generation>,
-    whole: OnceCell<OrMap<'a>>,
+    whole: OnceCell<OrMapView<'a>>,
 }
 
 impl<'a> LazyOrMap<'a> {
@@ -96,16 +96,16 @@ impl<'a> LazyOrMap<'a> {
         }
     }
 
-    /// Returns [`OrMap::clean_up_times`] of `entity`.
+    /// Returns [`OrMapView::clean_up_times`] of `entity`.
     #[must_use]
     pub fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
         match MapSummary::of_large(entity) {
             Some(summary) => summary.clean_up_times.clone(),
-            None => OrMap::new(entity).clean_up_times(),
+            None => OrMapView::new(entity).clean_up_times(),
         }
     }
 
-    /// Returns [`OrMap::deadline`].
+    /// Returns [`OrMapView::deadline`].
     #[must_use]
     pub fn deadline(&self) -> Option<Deadline> {
         let latest = self.latest.map(|generation| generation.deadline);
@@ -113,13 +113,13 @@ impl<'a> LazyOrMap<'a> {
     }
 
     /// Returns the view of all fields.
-    pub fn whole(&self) -> &OrMap<'a> {
-        self.whole.get_or_init(|| OrMap::new(self.entity))
+    pub fn whole(&self) -> &OrMapView<'a> {
+        self.whole.get_or_init(|| OrMapView::new(self.entity))
     }
 
     /// Returns a view that may lack all fields but `names`. Use it only to get these fields, and to
     /// set, remove or add to them in a write that is not offline.
-    pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMap<'a>> {
+    pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMapView<'a>> {
         // The first write to an absent key cancels all its fields.
         let (Some(latest), None, Some(root)) =
             (self.latest, self.whole.get(), self.entity.fields.root())
@@ -128,7 +128,7 @@ impl<'a> LazyOrMap<'a> {
         };
         let entity = self.entity;
         let names = BTreeSet::from_iter(names);
-        let mut selection = OrMap::selection(entity);
+        let mut selection = OrMapView::selection(entity);
         let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX.to_owned());
         selection.fields.extend(
             creations.filter(|(_, field)| field.cells().any(|cell| content(cell).is_some())),
@@ -143,8 +143,8 @@ impl<'a> LazyOrMap<'a> {
         for name in names {
             selection.add_range(root, &KeyRange::slots(name));
         }
-        selection.fields.extend(OrMap::metadata_fields(entity));
-        let mut map = OrMap::from_selection(entity, selection);
+        selection.fields.extend(OrMapView::metadata_fields(entity));
+        let mut map = OrMapView::from_selection(entity, selection);
         // The summary has shown that the map exists.
         map.omitted.push(OmittedValues {
             generation: latest,
@@ -168,7 +168,7 @@ mod tests {
     const NAMES: [&str; 4] = ["", "1", "10", "new"];
 
     /// Makes one kind of write to the field `name`.
-    fn write(map: &OrMap<'_>, kind: u8, name: &str, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
+    fn write(map: &OrMapView<'_>, kind: u8, name: &str, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
         let mut write = map.write(dot, Timestamp::from_unix_ms(now_ms), now_ms);
         match kind {
             0 => write.edit().set(Path::from(name).join("a"), vec![kind]),
@@ -186,7 +186,7 @@ mod tests {
     fn count_in_starts(entity: &mut Entity, names: &[&str], starts: u128) {
         for start in 1..=starts {
             let replica = ReplicaId::from_bytes((start * 0x9e37_79b9_7f4b).to_be_bytes());
-            let map = OrMap::new(entity);
+            let map = OrMapView::new(entity);
             let mut write = map.write(
                 Dot::new(replica, Seq::new(1)),
                 Timestamp::from_unix_ms(1),
@@ -205,7 +205,7 @@ mod tests {
         let mut entity = Entity::default();
         count_in_starts(&mut entity, &NAMES, 100);
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
-        let cells = OrMap::new(&entity)
+        let cells = OrMapView::new(&entity)
             .write(dot, Timestamp::from_unix_ms(2), 2)
             .create_map()
             .finish();
@@ -230,7 +230,7 @@ mod tests {
             let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([u8::from(replica == 1); 16]), Seq::new(seq));
             let empty = Entity::default();
             let mut first = Entity::default();
-            let map = OrMap::new(&empty);
+            let map = OrMapView::new(&empty);
             let mut filling = map.write(dot(0, 1), Timestamp::from_unix_ms(1), 1);
             for number in 0..LARGE_ENTITY_FIELDS {
                 filling.set(&*number.to_string(), Vec::new());
@@ -242,11 +242,11 @@ mod tests {
                 let entity = entities[replica].clone();
                 let name = NAMES[name];
                 let lazy = LazyOrMap::new(&entity, now_ms);
-                let whole = OrMap::from_fields(&entity, entity.fields());
+                let whole = OrMapView::from_fields(&entity, entity.fields());
                 let root = entity.fields.root().expect("the map has fields");
                 prop_assert_eq!(entity.further_slots_bytes(), further_slots_bytes(root));
                 let partial = lazy.partial([name]);
-                let get = |map: &OrMap<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
+                let get = |map: &OrMapView<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());

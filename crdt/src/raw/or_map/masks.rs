@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Content, Entry, OrMap, OrMapWrite, Path,
+    Content, Entry, OrMapView, OrMapWrite, Path,
     keys::{content, is_nested_cancellation, mask_key},
     part::{TaggedValue, ValueId},
     path,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::raw::{Cell, Entity, FieldKey, Observation, Value};
 
-impl<'a> OrMap<'a> {
+impl<'a> OrMapView<'a> {
     /// Returns the members of the value of `entry` that are cancelled. Each is a list of names that
     /// begins inside that value.
     pub fn masked_members(&self, entry: &Entry<'a>) -> impl Iterator<Item = Vec<&str>> {

@@ -21,7 +21,7 @@
 //! Invariants:
 //!
 //! - The visible state depends only on the time and on the cells that are not tombstones. So
-//!   garbage collection never changes it. Only a write removes data: see [`OrMap::clean_up`].
+//!   garbage collection never changes it. Only a write removes data: see [`OrMapView::clean_up`].
 //! - No field is named after a generation. So a key does not grow with its generations.
 //! - Generations and counts have their identity in the value, not in the dot of the cell. So a
 //!   rejoin can write the cell again under another dot.
@@ -63,5 +63,5 @@ pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Slot;
 pub(crate) use summary::{Chunk, ChunkSummary, MapSummary};
 pub(crate) use view::StoredSlot;
-pub use view::{LiveField, OrMap};
+pub use view::{LiveField, OrMapView};
 pub use write::OrMapWrite;

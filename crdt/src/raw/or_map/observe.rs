@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raw::{CausalContext, Dot, Entity, OrMap, Origin, Seq, observation::Observation};
+use crate::raw::{CausalContext, Dot, Entity, OrMapView, Origin, Seq, observation::Observation};
 
 /// Maximum number of slots whose counts an observation has. Of a further slot, an edit cancels
 /// nothing that its replica has added to since.
@@ -19,7 +19,7 @@ impl Observation {
                 *seq = dot.seq.max(*seq);
             }
         }
-        let map = OrMap::new(entity);
+        let map = OrMapView::new(entity);
         Self {
             context,
             dots: BTreeSet::new(),
@@ -36,7 +36,7 @@ impl Observation {
     #[must_use]
     pub fn covers_all(&self, entity: &Entity) -> bool {
         entity.digested().all(|(_, cell)| self.covers(cell.dot))
-            && OrMap::new(entity)
+            && OrMapView::new(entity)
                 .counts()
                 .all(|count| self.counts.contains(&count))
     }

@@ -10,7 +10,7 @@ use crate::raw::{Dot, Observation, Origin, Seq, raw_bytes};
 /// The approximate size of an entry of a slot or a cancellation.
 const ENTRY_BYTES: usize = 48;
 
-/// The value of a cell of an [`OrMap`](super::OrMap).
+/// The value of a cell of an [`OrMapView`](super::OrMapView).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Part(pub(crate) Content);
 

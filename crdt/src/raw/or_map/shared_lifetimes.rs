@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Deadline, Generation, GenerationId, OrMap,
+    Deadline, Generation, GenerationId, OrMapView,
     keys::{content, lifetimes_key},
     lifetimes::Lifetimes,
     part::Content,
@@ -101,7 +101,7 @@ impl SharedLifetimes {
         self.deadline(generation) > Deadline::At(now_ms)
     }
 
-    /// Returns true if nobody can renew a generation any more. [`OrMap::clean_up`] explains
+    /// Returns true if nobody can renew a generation any more. [`OrMapView::clean_up`] explains
     /// `stable` and `before_ms`.
     #[must_use]
     pub fn has_ended(&self, id: GenerationId, stable: &VersionVector, before_ms: u64) -> bool {
@@ -195,7 +195,7 @@ impl SharedLifetimes {
         if self.has(&flag(VACATED)) || !self.has(&flag(UNUSED)) {
             return self.write(None, Some(UNUSED), (dot, time));
         }
-        let map = OrMap::new(&self.entity);
+        let map = OrMapView::new(&self.entity);
         let mut write = map.write(dot, time, 0);
         write.replace(lifetimes_key(), Value::Tombstone);
         write.replace(flag(UNUSED), Value::Tombstone);
@@ -209,7 +209,7 @@ impl SharedLifetimes {
         raised: Option<&str>,
         (dot, time): (Dot, Timestamp),
     ) -> Vec<FieldCell> {
-        let map = OrMap::new(&self.entity);
+        let map = OrMapView::new(&self.entity);
         let mut write = map.write(dot, time, 0);
         if let Some(lifetimes) = lifetimes {
             let value = Content::Lifetimes(Box::new(lifetimes)).into();

@@ -201,7 +201,7 @@ mod tests {
     use proptest::prelude::*;
 
     use crate::raw::{
-        Deadline, Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp, VersionVector,
+        Deadline, Dot, Entity, FieldCell, OrMapView, ReplicaId, Seq, Timestamp, VersionVector,
     };
 
     const STARTS: u64 = 300;
@@ -218,7 +218,7 @@ mod tests {
         let mut entity = Entity::default();
         for start in 0..STARTS {
             let is_isolated = start >= isolated_from;
-            let map = OrMap::new(if is_isolated { &empty } else { &entity });
+            let map = OrMapView::new(if is_isolated { &empty } else { &entity });
             let mut write = map.write(dot(2 * start, 1), Timestamp::from_unix_ms(start), start);
             if is_isolated && start % expiring == 0 {
                 write.reset(Deadline::At(STARTS + 5));
@@ -229,7 +229,7 @@ mod tests {
         entity
     }
 
-    fn write(map: &OrMap<'_>, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
+    fn write(map: &OrMapView<'_>, kind: u8, dot: Dot, now_ms: u64) -> Vec<FieldCell> {
         let time = Timestamp::from_unix_ms(now_ms);
         let mut write = map.write(dot, time, now_ms);
         match kind {
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn a_view_has_one_sum_for_the_slots_of_many_starts() {
         for entity in [aged(STARTS, 1), aged(1, STARTS)] {
-            assert_eq!(OrMap::new(&entity).slots.len(), 1);
+            assert_eq!(OrMapView::new(&entity).slots.len(), 1);
         }
     }
 
@@ -268,7 +268,7 @@ mod tests {
             for (now_ms, (side, kind, start)) in (STARTS..).zip(steps) {
                 let entity = entities[side].clone();
                 let dot = dot(2 * start + side as u64, now_ms);
-                let views = [OrMap::new(&entity), OrMap::from_fields(&entity, entity.fields())];
+                let views = [OrMapView::new(&entity), OrMapView::from_fields(&entity, entity.fields())];
                 let [summed, plain] = views.map(|map| (
                     write(&map, kind, dot, now_ms),
                     map.get("", now_ms).map(|value| (value.cell, value.sum)),

@@ -24,20 +24,20 @@ static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 /// A view of an entity as an observed-remove map.
 ///
 /// ```
-/// use grapevine_crdt::raw::{Dot, Entity, OrMap, ReplicaId, Seq, Timestamp};
+/// use grapevine_crdt::raw::{Dot, Entity, OrMapView, ReplicaId, Seq, Timestamp};
 ///
 /// let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
 /// let (at, mut here) = (Timestamp::from_unix_ms, Entity::default());
-/// here.merge_under(None, OrMap::new(&here).write(dot(1, 1), at(1), 1).add("hits", 100).finish());
+/// here.merge_under(None, OrMapView::new(&here).write(dot(1, 1), at(1), 1).add("hits", 100).finish());
 /// // One replica deletes the map while the other counts.
 /// let mut there = here.clone();
-/// here.merge_under(None, OrMap::new(&here).write(dot(1, 2), at(2), 2).clear().finish());
-/// there.merge_under(None, OrMap::new(&there).write(dot(2, 1), at(3), 3).add("hits", 7).finish());
+/// here.merge_under(None, OrMapView::new(&here).write(dot(1, 2), at(2), 2).clear().finish());
+/// there.merge_under(None, OrMapView::new(&there).write(dot(2, 1), at(3), 3).add("hits", 7).finish());
 /// here.merge(&there);
-/// assert_eq!(OrMap::new(&here).get("hits", 4).map(|field| field.sum), Some(7));
+/// assert_eq!(OrMapView::new(&here).get("hits", 4).map(|field| field.sum), Some(7));
 /// ```
 #[derive(Clone, Debug)]
-pub struct OrMap<'a> {
+pub struct OrMapView<'a> {
     pub(crate) entity: &'a Entity,
     /// Sorted by path, then the latest first.
     pub(crate) entries: Vec<Entry<'a>>,
@@ -124,7 +124,7 @@ pub struct LiveField<'a> {
     pub cell: &'a Cell,
 }
 
-impl<'a> OrMap<'a> {
+impl<'a> OrMapView<'a> {
     /// Creates a view of `entity`. It visits each cell at most once, and copies no value.
     #[must_use]
     pub fn new(entity: &'a Entity) -> Self {

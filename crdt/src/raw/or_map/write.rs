@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Count, Deadline, Generation, OrMap,
+    Count, Deadline, Generation, OrMapView,
     keys::{
         cancellation_key, cleared_key, content, lifetimes_key, nested_cancellation_key,
         register_key, slot_key,
@@ -21,11 +21,11 @@ use crate::raw::{
 /// A further edit cancels only what the replica has.
 const MAX_PENDING_EDITS: usize = 64;
 
-/// One write to an [`OrMap`]. It has observed all that the replica has, unless it is
+/// One write to an [`OrMapView`]. It has observed all that the replica has, unless it is
 /// [offline](Self::offline).
 #[derive(Debug)]
 pub struct OrMapWrite<'a> {
-    pub(super) map: &'a OrMap<'a>,
+    pub(super) map: &'a OrMapView<'a>,
     pub(super) dot: Dot,
     pub(super) time: Timestamp,
     pub(super) now_ms: u64,
@@ -44,7 +44,7 @@ pub struct OrMapWrite<'a> {
     pub(super) cancelled_paths: BTreeSet<Option<String>>,
 }
 
-impl OrMap<'_> {
+impl OrMapView<'_> {
     /// Begins the write `dot` at `time`. Data that has expired at `now_ms` counts as absent.
     #[must_use]
     pub fn write(&self, dot: Dot, time: Timestamp, now_ms: u64) -> OrMapWrite<'_> {
@@ -127,7 +127,7 @@ impl<'a> OrMapWrite<'a> {
 
     /// Returns the map before the write.
     #[must_use]
-    pub const fn map(&self) -> &'a OrMap<'a> {
+    pub const fn map(&self) -> &'a OrMapView<'a> {
         self.map
     }
 

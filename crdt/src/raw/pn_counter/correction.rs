@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{PnCounter, view::corrections_key};
+use super::{PnCounterView, view::corrections_key};
 use crate::raw::{
     Dot, FieldCell, Timestamp,
     or_map::{Content, Correction, Corrections},
@@ -47,7 +47,7 @@ impl From<&Acceptance> for Correction {
     }
 }
 
-impl PnCounter<'_> {
+impl PnCounterView<'_> {
     /// Returns the cells of the write `dot` at `time` after which each of `requests` counts once, or
     /// not at all if a reset has observed it. Returns none if the counter needs no change.
     ///

@@ -6,12 +6,12 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use crate::raw::{
-    Dot, FieldCell, FieldKey, LwwMap, OrMap, Origin, Timestamp, VersionVector,
+    Dot, FieldCell, FieldKey, LwwMapView, OrMapView, Origin, Timestamp, VersionVector,
     or_map::{Count, Generation, Slot, StoredSlot, slot_key},
 };
 
 /// Merges the old cells of the entity into the slots of `map`.
-pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
+pub(super) fn add_legacy_slots(map: &mut OrMapView<'_>) {
     let entity = map.entity;
     let generation = map.lifetimes.resolve(Generation::LEGACY);
     let slots = map
@@ -69,7 +69,7 @@ pub(super) fn add_legacy_slots(map: &mut OrMap<'_>) {
 }
 
 /// Returns true if the counter was neither reset nor deleted since version 0.2.0.
-pub(super) fn has_legacy_data(map: &OrMap<'_>) -> bool {
+pub(super) fn has_legacy_data(map: &OrMapView<'_>) -> bool {
     let stored = map.slot("", Origin::LEGACY);
     stored.is_some_and(|stored| !stored.slot.runs.is_empty())
 }
@@ -77,7 +77,7 @@ pub(super) fn has_legacy_data(map: &OrMap<'_>) -> bool {
 /// Returns the cells that replace the old ones. Returns none until these are `stable`, and the
 /// offline edits among them can no longer be repeated.
 pub(super) fn convert(
-    map: &OrMap<'_>,
+    map: &OrMapView<'_>,
     stable: &VersionVector,
     now_ms: u64,
     dot: Dot,
@@ -93,6 +93,6 @@ pub(super) fn convert(
         write.replace_slot(&stored.key, Slot::clone(&stored.slot));
     }
     let mut cells = write.finish();
-    cells.push(LwwMap::new(map.entity).clearing(&old, dot));
+    cells.push(LwwMapView::new(map.entity).clearing(&old, dot));
     cells
 }

@@ -2,7 +2,7 @@
 
 use super::upgrade::add_legacy_slots;
 use crate::raw::{
-    Entity, Field, FieldKey, OrMap, Origin,
+    Entity, Field, FieldKey, OrMapView, Origin,
     or_map::{Content, Correction, Corrections, Generation, Slot, content},
 };
 
@@ -20,30 +20,30 @@ pub struct TallyCount<'a> {
 /// A view of an entity as a counter, at one time.
 ///
 /// ```
-/// use grapevine_crdt::raw::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+/// use grapevine_crdt::raw::{Dot, Entity, PnCounterView, ReplicaId, Seq, Timestamp};
 ///
 /// let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
 /// let (at, mut here) = (Timestamp::from_unix_ms, Entity::default());
-/// here.merge_under(None, PnCounter::new(&here, 1).add(5, None, dot(1, 1), at(1))?);
+/// here.merge_under(None, PnCounterView::new(&here, 1).add(5, None, dot(1, 1), at(1))?);
 /// // One replica resets the counter while the other counts down.
 /// let mut there = here.clone();
-/// here.merge_under(None, PnCounter::new(&here, 2).reset(dot(1, 2), at(2)));
-/// there.merge_under(None, PnCounter::new(&there, 2).add(-2, None, dot(2, 1), at(2))?);
+/// here.merge_under(None, PnCounterView::new(&here, 2).reset(dot(1, 2), at(2)));
+/// there.merge_under(None, PnCounterView::new(&there, 2).add(-2, None, dot(2, 1), at(2))?);
 /// here.merge(&there);
-/// assert_eq!(PnCounter::new(&here, 3).value(), -2);
+/// assert_eq!(PnCounterView::new(&here, 3).value(), -2);
 /// # Ok::<(), grapevine_crdt::raw::CounterError>(())
 /// ```
 #[derive(Clone, Debug)]
-pub struct PnCounter<'a> {
-    pub(super) map: OrMap<'a>,
+pub struct PnCounterView<'a> {
+    pub(super) map: OrMapView<'a>,
     pub(super) now_ms: u64,
 }
 
-impl<'a> PnCounter<'a> {
+impl<'a> PnCounterView<'a> {
     /// Creates the counter that `entity` shows at `now_ms` (milliseconds since 1970).
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
-        let mut map = OrMap::new(entity);
+        let mut map = OrMapView::new(entity);
         if entity.is_legacy_counter() {
             add_legacy_slots(&mut map);
         }

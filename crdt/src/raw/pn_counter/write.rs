@@ -1,6 +1,6 @@
 //! Builds the cells that change a counter. Each function gets the dot and the time of its write.
 
-use super::PnCounter;
+use super::PnCounterView;
 use crate::raw::{
     Deadline, Dot, FieldCell, Timestamp,
     or_map::{Content, content},
@@ -51,7 +51,7 @@ impl core::fmt::Display for CounterError {
 
 impl core::error::Error for CounterError {}
 
-impl PnCounter<'_> {
+impl PnCounterView<'_> {
     /// Adds `by`, which may be negative. With `expires_ms`, it also sets the deadline.
     ///
     /// # Errors

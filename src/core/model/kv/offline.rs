@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::raw::{Deadline, Entity, FieldCell, FieldKey, LwwMap, OfflineWrite, Timestamp};
+use grapevine_crdt::raw::{
+    Deadline, Entity, FieldCell, FieldKey, LwwMapView, OfflineWrite, Timestamp,
+};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
@@ -95,7 +97,7 @@ impl OfflineOperation for Operation {
         if bytes.is_some() && offline.entity.is_empty() && !context.frontier.is_empty() {
             // A later value may have been collected here and still be held elsewhere.
             let collected = &context.frontier.vector;
-            cells.push(LwwMap::new(offline.entity).clearing(collected, dot));
+            cells.push(LwwMapView::new(offline.entity).clearing(collected, dot));
         }
         (cells, outcome)
     }

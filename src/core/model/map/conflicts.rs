@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Cell, Entity, LazyOrMap, OrMap, OrMapWrite, Path, Timestamp};
+use grapevine_crdt::raw::{Cell, Entity, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp};
 use serde_json::Value;
 
 use super::{
@@ -135,7 +135,7 @@ impl<'a> LostValue<'a> {
 }
 
 impl<'a> Number<'a> {
-    fn read(map: &OrMap<'a>, name: &str, now_ms: u64) -> Option<Self> {
+    fn read(map: &OrMapView<'a>, name: &str, now_ms: u64) -> Option<Self> {
         let (_, increments) = map.increments(name, now_ms)?;
         Some(Self {
             total: field_value(map, name, now_ms)?.into_json(),
@@ -149,10 +149,10 @@ impl<'a> MapConflicts<'a> {
     /// Finds the conflicts that `entity` has at `now_ms`.
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
-        Self::from_view(&OrMap::new(entity), now_ms)
+        Self::from_view(&OrMapView::new(entity), now_ms)
     }
 
-    pub(super) fn from_view(map: &OrMap<'a>, now_ms: u64) -> Self {
+    pub(super) fn from_view(map: &OrMapView<'a>, now_ms: u64) -> Self {
         let is_created = map.is_created(now_ms);
         let mut conflicts = Self {
             writes: Vec::new(),

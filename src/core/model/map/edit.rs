@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMap, OrMapWrite, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMapView, OrMapWrite, Timestamp};
 
 use super::{
     FieldValue, Map, MapConflicts, Patch,
@@ -166,7 +166,7 @@ impl<'a> MapEdit<'a> {
         edit.put(&map.fields().collect(), map.expires_ms)
     }
 
-    fn number_after(&self, map: &OrMap<'_>, name: &str, by: i64) -> Result<i64, AddError> {
+    fn number_after(&self, map: &OrMapView<'_>, name: &str, by: i64) -> Result<i64, AddError> {
         let before = field_value(map, name, self.now_ms)
             .filter(|_| self.exists)
             .map_or(Some(0), |value| read_number(&value.into_bytes()));

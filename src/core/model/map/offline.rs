@@ -1,6 +1,8 @@
 //! Edits of maps that clients made offline.
 
-use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, OfflineWrite, OrMap, OrMapWrite, Path};
+use grapevine_crdt::raw::{
+    Cell, Dot, FieldCell, FieldKey, OfflineWrite, OrMapView, OrMapWrite, Path,
+};
 use serde::Deserialize;
 use serde_json::{Map as Object, Value};
 use uuid::Uuid;
@@ -70,14 +72,14 @@ impl OfflineOperation for Operation {
         traced(offline, trace(edit), dot, || {
             if matches!(self, Self::Remove)
                 && edit.observation(context.own).is_empty()
-                && OrMap::new(entity).exists(now_ms)
+                && OrMapView::new(entity).exists(now_ms)
             {
                 return (Vec::new(), EditOutcome::without_version());
             }
             let (mut cells, ()) =
                 edit.write(offline, context, |write| self.write(write, edit.id, now_ms));
             let after = merged(entity, &cells);
-            let after = OrMap::new(&after);
+            let after = OrMapView::new(&after);
             let mut later = self.winning_edits(&after, dot, now_ms);
             if edit.version.lacking(context.vector) > 0 {
                 // An object that seems removed may not have arrived yet.
@@ -134,7 +136,7 @@ impl Operation {
     }
 
     /// Returns what is visible where the write `dot` has stored a hidden value, or removed one.
-    fn winning_edits(&self, after: &OrMap<'_>, dot: Dot, now_ms: u64) -> Vec<WinningEdit> {
+    fn winning_edits(&self, after: &OrMapView<'_>, dot: Dot, now_ms: u64) -> Vec<WinningEdit> {
         let mut later: Vec<_> = MapConflicts::from_view(after, now_ms)
             .iter()
             .filter(|lost| lost.cell.dot == dot)
@@ -173,7 +175,7 @@ fn removed_paths<'a>(path: Path<'a>, change: &Change) -> Vec<Path<'a>> {
 
 /// Returns the values that are visible at some `paths` of the field `name`.
 fn remaining_values(
-    map: &OrMap<'_>,
+    map: &OrMapView<'_>,
     name: &str,
     paths: &[Path<'_>],
     now_ms: u64,

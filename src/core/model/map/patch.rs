@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{OrMap, OrMapWrite, Path};
+use grapevine_crdt::raw::{OrMapView, OrMapWrite, Path};
 use serde_json::{Map as Object, Value};
 
 use super::{
@@ -148,7 +148,7 @@ pub(super) struct PatchWriter<'w, 'a> {
 
 impl<'a> PatchWriter<'_, 'a> {
     pub(super) fn apply(&mut self, fields: &Patch, now_ms: u64) {
-        let map: &OrMap<'a> = self.write.map();
+        let map: &OrMapView<'a> = self.write.map();
         let is_created = map.is_created(now_ms);
         for (name, change) in &fields.0 {
             let path = Path::from(&**name);

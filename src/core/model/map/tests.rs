@@ -1,5 +1,5 @@
 use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, OrMap, ReplicaId, Seq, Timestamp, VersionVector,
+    Dot, Entity, FieldCell, OrMapView, ReplicaId, Seq, Timestamp, VersionVector,
 };
 use proptest::{
     collection::{btree_map, vec},
@@ -197,7 +197,7 @@ fn a_record_does_not_grow_with_its_puts_and_patches() {
 #[test]
 fn the_clean_up_leaves_one_replaced_field_of_the_old_version() {
     let empty = Entity::default();
-    let old = OrMap::new(&empty);
+    let old = OrMapView::new(&empty);
     let mut write = old.write(dot(1, 1), Timestamp::from_unix_ms(1), 1);
     for name in ["a", "b", "c"] {
         write.set(name, b"\x01old".to_vec());
@@ -208,7 +208,7 @@ fn the_clean_up_leaves_one_replaced_field_of_the_old_version() {
     });
     let dots = entity.dots().into_iter();
     let stable: VersionVector = dots.map(|dot| (dot.replica, dot.seq)).collect();
-    let cells = OrMap::new(&entity).clean_up(&stable, 3, dot(2, 3), Timestamp::from_unix_ms(3));
+    let cells = OrMapView::new(&entity).clean_up(&stable, 3, dot(2, 3), Timestamp::from_unix_ms(3));
     let entity = merged(&entity, &cells);
     assert_eq!(fields(&entity), new);
     assert_eq!(
@@ -218,7 +218,7 @@ fn the_clean_up_leaves_one_replaced_field_of_the_old_version() {
             .count(),
         1
     );
-    assert!(OrMap::new(&entity).clean_up_times().is_empty());
+    assert!(OrMapView::new(&entity).clean_up_times().is_empty());
 }
 
 #[test]

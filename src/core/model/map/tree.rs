@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{Entry, OrMap, Path};
+use grapevine_crdt::raw::{Entry, OrMapView, Path};
 use serde_json::{Map as Object, Value};
 
 use super::{FieldValue, value::MAX_DEPTH};
@@ -67,7 +67,7 @@ impl Write<'_, '_> {
 
 impl<'a> Tree<'a> {
     /// Returns true if the field has nothing to merge, so that a tree is not needed.
-    pub(super) fn is_single_value(map: &OrMap<'a>, name: &str, now_ms: u64) -> bool {
+    pub(super) fn is_single_value(map: &OrMapView<'a>, name: &str, now_ms: u64) -> bool {
         let mut writes = map.writes(name, now_ms);
         writes
             .next()
@@ -77,7 +77,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Decodes the writes of the field `name`.
-    pub(super) fn new(map: &OrMap<'a>, name: &str, now_ms: u64) -> Self {
+    pub(super) fn new(map: &OrMapView<'a>, name: &str, now_ms: u64) -> Self {
         let mut root = Self::default();
         for entry in map.writes(name, now_ms) {
             let path = entry.path();
@@ -220,7 +220,7 @@ impl<'a> Tree<'a> {
 }
 
 impl<'a> StoredValue<'a> {
-    fn decode(map: &OrMap<'a>, entry: Entry<'a>) -> Option<Self> {
+    fn decode(map: &OrMapView<'a>, entry: Entry<'a>) -> Option<Self> {
         if entry.is_creation() {
             return Some(Self {
                 entry,
@@ -247,7 +247,7 @@ impl<'a> StoredValue<'a> {
 }
 
 /// Returns the value of a field. That of a number includes its increments.
-pub(super) fn field_value(map: &OrMap<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
+pub(super) fn field_value(map: &OrMapView<'_>, name: &str, now_ms: u64) -> Option<FieldValue> {
     let field = map.get(name, now_ms)?;
     if !map.is_flat()
         && !Tree::is_single_value(map, name, now_ms)

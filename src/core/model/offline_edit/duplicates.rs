@@ -12,7 +12,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMap, ReplicaId, Seq,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Seq,
 };
 
 use super::trace::{dots, traces};
@@ -145,7 +145,7 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
     }
     if is_contact {
         if duplicates.revive(&merged(entity, &cells)) {
-            cells.extend(LwwMap::new(entity).remove(dot));
+            cells.extend(LwwMapView::new(entity).remove(dot));
         }
         if !cells.is_empty() {
             let key = FieldKey::Attribute(CANCELLATIONS.to_owned());

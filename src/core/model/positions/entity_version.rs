@@ -19,11 +19,11 @@ const MAX_VERSION_BYTES: usize = 32_768;
 ///
 /// ```
 /// use grapevine_model::EntityVersion;
-/// use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
+/// use grapevine_crdt::raw::{Dot, Entity, LwwMapView, ReplicaId, Seq, Timestamp};
 ///
 /// let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(3));
 /// let mut entity = Entity::default();
-/// for cell in LwwMap::new(&entity).set("name", b"Ada", dot, Timestamp::from_unix_ms(1)) {
+/// for cell in LwwMapView::new(&entity).set("name", b"Ada", dot, Timestamp::from_unix_ms(1)) {
 ///     entity.merge_cell(cell);
 /// }
 /// let version = EntityVersion::from_entity(&entity);

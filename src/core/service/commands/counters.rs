@@ -1,7 +1,7 @@
 //! Changes of counters.
 
 use grapevine_api::Counter;
-use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMap, PnCounter};
+use grapevine_crdt::raw::{CounterError, Entity, FieldCell, OrMapView, PnCounterView};
 use grapevine_model::{EntityId, IdempotencyKey, merged};
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ impl CounterCommand {
         let now_ms = writer.context.now_ms;
         let check = |entity: &Entity| {
             preconditions.check_write(|| {
-                let counter = PnCounter::new(entity, now_ms);
+                let counter = PnCounterView::new(entity, now_ms);
                 // A counter that does not exist reads as 0, so `If-Match` can name that tag.
                 let has_tag =
                     counter.exists() || matches!(preconditions.if_match, Some(Tags::Listed(_)));
@@ -109,9 +109,9 @@ impl CounterCommand {
         let change = |writer: &mut Writer<'_, '_>, cells: &CounterEdit<'_>| {
             writer.write(id, |edit| {
                 check(edit.entity)?;
-                let cells = cells(&PnCounter::new(edit.entity, now_ms), edit)?;
+                let cells = cells(&PnCounterView::new(edit.entity, now_ms), edit)?;
                 let after = merged(edit.entity, &cells);
-                let counter = to_api::counter(id.key(), &PnCounter::new(&after, now_ms));
+                let counter = to_api::counter(id.key(), &PnCounterView::new(&after, now_ms));
                 Ok((cells, Reply::Counter(counter)))
             })
         };
@@ -145,13 +145,13 @@ impl CounterCommand {
             }),
             Self::Delete => writer.write(id, |edit| {
                 check(edit.entity)?;
-                let counter = PnCounter::new(edit.entity, now_ms);
+                let counter = PnCounterView::new(edit.entity, now_ms);
                 Ok((counter.delete(edit.dot, edit.time), Reply::Deleted))
             }),
             Self::Purge => {
                 writer.replace(id, now_ms, &mut |edit| {
                     check(edit.entity)?;
-                    let map = OrMap::new(edit.entity);
+                    let map = OrMapView::new(edit.entity);
                     Ok(map.write(edit.dot, edit.time, now_ms).touch().finish())
                 })?;
                 Ok(Reply::Deleted)
@@ -172,7 +172,7 @@ fn count(
     lifetime: Lifetime,
     now_ms: u64,
 ) -> Result<(Vec<FieldCell>, Counter), ServiceError> {
-    let counter = PnCounter::new(edit.entity, now_ms);
+    let counter = PnCounterView::new(edit.entity, now_ms);
     // A merge of the cells would copy all slots, so the result is computed here.
     let mut after = to_api::counter(id.key(), &counter);
     after.value = after.value.saturating_add(by);
@@ -203,14 +203,14 @@ fn replay(
     writer.is_replay = true;
     // The empty write adds the count to the session token.
     writer.write(id, |edit| {
-        let current = || to_api::counter(id.key(), &PnCounter::new(edit.entity, now_ms));
+        let current = || to_api::counter(id.key(), &PnCounterView::new(edit.entity, now_ms));
         Ok((Vec::new(), Reply::Counter(first.unwrap_or_else(current))))
     })
 }
 
 /// Returns the cells that change a counter.
 type CounterEdit<'a> =
-    dyn Fn(&PnCounter<'_>, &Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
+    dyn Fn(&PnCounterView<'_>, &Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
 
 fn raise_tally(
     id: &EntityId,
@@ -220,14 +220,14 @@ fn raise_tally(
 ) -> Result<Reply, ServiceError> {
     let now_ms = writer.context.now_ms;
     let tally = |entity: &Entity| {
-        PnCounter::new(entity, now_ms)
+        PnCounterView::new(entity, now_ms)
             .tally(name)
             .map(to_api::tally)
     };
     writer.write(id, |edit| {
         preconditions
             .check_write(|| tally(edit.entity).as_ref().map(Tag::from_json).transpose())?;
-        let counter = PnCounter::new(edit.entity, now_ms);
+        let counter = PnCounterView::new(edit.entity, now_ms);
         let cells = match counter.raise_tally(name, value, edit.dot, edit.time) {
             Err(error @ CounterError::OutOfRange) => {
                 return Err(ServiceError::conflict(Some("value"), error.to_string()));

@@ -4,7 +4,7 @@
 //! returns the cells of its change. No other write can come between these steps.
 
 use grapevine_api::Number;
-use grapevine_crdt::raw::{Entity, FieldCell, OrMap};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
 use grapevine_model::{
     EntityId,
     kv::{self, EncodedValue, KeyValue},
@@ -56,7 +56,7 @@ impl KvCommand {
             Self::Put(mut value, lifetime) => writer.write(id, |edit| {
                 check_preconditions(edit.entity)?;
                 value.expires_ms =
-                    lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
+                    lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
                 let reply = Reply::Stored {
                     tag: Tag::from_dot(edit.dot),
                     expires_ms: value.expires_ms,
@@ -108,7 +108,7 @@ fn update(
     let new_entity = merged(edit.entity, &cells);
     let value = KeyValue::read(&new_entity, now_ms)
         .ok_or_else(|| ServiceError::NotFound("there is no value for this key".to_owned()))?;
-    let expires_ms = lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
+    let expires_ms = lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
     if preconditions.lease.is_some() {
         // The holder of a lease is the only writer, so no other change must merge with this one.
         // The result is stored as an ordinary value.

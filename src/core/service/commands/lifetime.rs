@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_api::{ApiDuration, Ttl};
-use grapevine_crdt::raw::{Deadline, FieldCell, OrMap};
+use grapevine_crdt::raw::{Deadline, FieldCell, OrMapView};
 use grapevine_model::merged;
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
@@ -68,10 +68,10 @@ impl Lifetime {
         if self == Self::Keep {
             return;
         }
-        let exists = OrMap::new(edit.entity).deadline(now_ms).is_some();
+        let exists = OrMapView::new(edit.entity).deadline(now_ms).is_some();
         if let Self::Set(deadline) = self.resolve(exists) {
             let new_entity = merged(edit.entity, cells);
-            let map = OrMap::new(&new_entity);
+            let map = OrMapView::new(&new_entity);
             cells.extend(
                 map.write(edit.dot, edit.time, now_ms)
                     .expire(deadline.into())

@@ -1,7 +1,7 @@
 //! Changes of maps.
 
 use grapevine_api::FieldNumber;
-use grapevine_crdt::raw::{Entity, FieldCell, OrMap};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
 use grapevine_model::{
     EntityId,
     conflict::Settlement,
@@ -99,7 +99,7 @@ impl MapCommand {
                         return Err(ServiceError::invalid("body", detail));
                     }
                     let expires_ms =
-                        lifetime.deadline_after(|| OrMap::new(edit.entity).deadline(now_ms));
+                        lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
                     written(write.put(&fields, expires_ms))
                 }
                 Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),

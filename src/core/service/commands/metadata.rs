@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::Tally;
-use grapevine_crdt::raw::{Fence, OrMap, PnCounter, Seq};
+use grapevine_crdt::raw::{Fence, OrMapView, PnCounterView, Seq};
 use grapevine_model::{
     Collection, EntityId, IdempotencyRecord, MessageDraft, PostRecord, TOKEN_LIMIT,
 };
@@ -74,7 +74,7 @@ fn load_counter(
     let now_ms = writer.context.now_ms;
     if epoch > 0 && writer.entity(id)?.is_empty() {
         writer.replace(id, epoch, &mut |edit| {
-            Ok(OrMap::new(edit.entity)
+            Ok(OrMapView::new(edit.entity)
                 .write(edit.dot, edit.time, now_ms)
                 .touch()
                 .finish())
@@ -90,7 +90,7 @@ fn load_counter(
         let cancelled = tallies
             .iter()
             .map(|tally| (&*tally.writer, tally.value - tally.counted));
-        let counter = PnCounter::new(edit.entity, now_ms);
+        let counter = PnCounterView::new(edit.entity, now_ms);
         Ok((
             counter.restore_cancelled_tallies(cancelled, edit.dot, edit.time),
             (),
@@ -98,7 +98,7 @@ fn load_counter(
     })?;
     writer.write(id, |edit| {
         let counts = tallies.iter().map(|tally| (&*tally.writer, tally.value));
-        let counter = PnCounter::new(edit.entity, now_ms);
+        let counter = PnCounterView::new(edit.entity, now_ms);
         Ok((counter.restore_tallies(counts, edit.dot, edit.time), ()))
     })
 }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_crdt::raw::{Cell, Deadline, Entity, FieldCell, OrMap, PnCounter, Rank};
+use grapevine_crdt::raw::{Cell, Deadline, Entity, FieldCell, OrMapView, PnCounterView, Rank};
 use grapevine_model::{
     Collection, CountKey, EntityId,
     kv::{self, KeyValue},
@@ -92,14 +92,14 @@ impl RecoverCommand {
         writer: &mut Writer<'_, '_>,
     ) -> Result<(), ServiceError> {
         let now_ms = writer.context.now_ms;
-        let backup = PnCounter::new(&self.backup, now_ms);
+        let backup = PnCounterView::new(&self.backup, now_ms);
         let before = writer.entity(id)?;
         // Without its external count, a writer that repeats it would count twice.
         let by = writer.write(id, |edit| {
             let tallies = backup.tallies().map(|tally| (tally.writer, tally.count));
-            let cells =
-                PnCounter::new(edit.entity, now_ms).restore_tallies(tallies, edit.dot, edit.time);
-            let value = PnCounter::new(&merged(edit.entity, &cells), now_ms).value();
+            let cells = PnCounterView::new(edit.entity, now_ms)
+                .restore_tallies(tallies, edit.dot, edit.time);
+            let value = PnCounterView::new(&merged(edit.entity, &cells), now_ms).value();
             Ok((cells, backup.value() - value))
         })?;
         let scope = KeyScope::Offline(
@@ -109,7 +109,7 @@ impl RecoverCommand {
         let keyed = KeyedCount::begin(id, scope, by, writer)?;
         // A count of 0 is written too, because it makes a deleted counter exist.
         let dot = writer.write(id, |edit| {
-            let counter = PnCounter::new(edit.entity, now_ms);
+            let counter = PnCounterView::new(edit.entity, now_ms);
             let cells = counter.add(by, backup.expires_ms(), edit.dot, edit.time)?;
             Ok((cells, edit.dot))
         })?;
@@ -129,7 +129,7 @@ impl RecoverCommand {
         let is_absent = sets::state(set, writer)?.size() == 0;
         let member = Member::read(id.key(), &self.backup).and_then(|member| member.bytes);
         sets::add(set, member.as_slice(), writer)?;
-        match OrMap::new(&self.backup).deadline(writer.context.now_ms) {
+        match OrMapView::new(&self.backup).deadline(writer.context.now_ms) {
             Some(Deadline::At(at_ms)) if is_absent => sets::expire(set, Some(at_ms), writer),
             Some(Deadline::At(_) | Deadline::Never) | None => Ok(()),
         }

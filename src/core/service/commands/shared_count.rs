@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_api::Counter;
-use grapevine_crdt::raw::{Entity, PnCounter};
+use grapevine_crdt::raw::{Entity, PnCounterView};
 use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
@@ -71,7 +71,7 @@ impl SharedCount {
         batch.atomically(|batch| {
             let mut writer = Writer::new(batch.reborrow(), context, None);
             let dot = writer.write(id, |edit| {
-                let counter = PnCounter::new(edit.entity, context.now_ms);
+                let counter = PnCounterView::new(edit.entity, context.now_ms);
                 Ok((counter.add(self.sum, None, edit.dot, edit.time)?, edit.dot))
             })?;
             let mut receipts = std::mem::take(&mut writer.written);

@@ -3,7 +3,7 @@
 //! Some clients see key-values, maps, sets and counters as one key space, in which the latest of
 //! them hides the others (`docs/decisions/one-key-space.md`).
 
-use grapevine_crdt::raw::{FieldCell, OrMap, PnCounter, Timestamp};
+use grapevine_crdt::raw::{FieldCell, OrMapView, PnCounterView, Timestamp};
 use grapevine_model::{Collection, EntityId, Role, Scope, merged, set::SetKey};
 use grapevine_store::{Edit, Rows, read_entity};
 
@@ -30,7 +30,7 @@ pub(super) fn check(
             && !scope.allows_key(Role::Write, other, name)
             && let Some(theirs) = last_write(edit.rows, other, name, now_ms)?
             && last_write(edit.rows, own, name, now_ms)? <= Some(theirs)
-            && OrMap::new(&merged(edit.entity, cells))
+            && OrMapView::new(&merged(edit.entity, cells))
                 .deadline(now_ms)
                 .is_some()
         {
@@ -68,12 +68,12 @@ fn last_write(
     };
     let entity = id.map(|id| read_entity(rows, &id)).transpose()?;
     Ok(entity.flatten().and_then(|entity| match collection {
-        Collection::Counters => PnCounter::new(&entity, now_ms)
+        Collection::Counters => PnCounterView::new(&entity, now_ms)
             .exists()
             .then_some(Timestamp::ZERO),
         Collection::Sets => entity.cells().map(|(_, cell)| cell.rank.time()).max(),
         _ => {
-            let map = OrMap::new(&entity);
+            let map = OrMapView::new(&entity);
             map.deadline(now_ms).map(|_| map.updated(now_ms))
         }
     }))

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use grapevine_crdt::raw::{PnCounter, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{PnCounterView, ReplicaId, VersionVector};
 use grapevine_model::{Claim, Collection, EntityId, IdempotencyKey, Op, Schema};
 use grapevine_store::{BatchWriter, DeltaBudget, MemoryRows, State, WriteBatch, read_delta};
 
@@ -104,7 +104,7 @@ impl Node {
         let state = self.batch.state();
         let stored = self.batch.entity(&id()).expect("a valid row");
         let entity = with_corrections((&self.batch, state), &id(), &stored).expect("valid rows");
-        let value = PnCounter::new(&entity, 1).value();
+        let value = PnCounterView::new(&entity, 1).value();
         (value, has_all_records(state, &id(), &stored))
     }
 }

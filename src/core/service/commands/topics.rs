@@ -6,7 +6,7 @@
 //! message; then the record decides which one is listed.
 
 use grapevine_api::{Message, MessageBody};
-use grapevine_crdt::raw::LwwMap;
+use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{
     Channel, EntityId, MessageDraft, MessageId, PostRecord, Retention, Topic, TopicEntity,
     read_topic_key,
@@ -204,12 +204,12 @@ fn delete(
         let Some(draft) = draft else {
             return Ok((Vec::new(), None));
         };
-        Ok((LwwMap::new(edit.entity).remove(edit.dot), draft.request))
+        Ok((LwwMapView::new(edit.entity).remove(edit.dot), draft.request))
     })?;
     if let Some(request) = request {
         writer.write(&topic.request_id(&request), |edit| {
             let is_there = edit.entity.is_visible();
-            let cells = is_there.then(|| LwwMap::new(edit.entity).remove(edit.dot));
+            let cells = is_there.then(|| LwwMapView::new(edit.entity).remove(edit.dot));
             Ok((cells.unwrap_or_default(), ()))
         })?;
     }

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_crdt::raw::{Dot, Entity, PnCounter, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, PnCounterView, ReplicaId, Seq, Timestamp};
 use grapevine_model::{DuplicateRow, EntityId, merged};
 use grapevine_store::{Rows, State, StoreError, Table};
 
@@ -32,6 +32,7 @@ pub(crate) fn with_corrections(
     })?;
     // No replica has this id, so no stored cell replaces the correction.
     let dot = Dot::new(ReplicaId::from_bytes([0xfe; 16]), Seq::new(1));
-    let cells = PnCounter::new(counter, 0).correct(&requests, Timestamp::ZERO, dot, state.clock());
+    let cells =
+        PnCounterView::new(counter, 0).correct(&requests, Timestamp::ZERO, dot, state.clock());
     Ok(merged(counter, &cells))
 }

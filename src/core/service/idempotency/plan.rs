@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
-use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, PnCounter, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, PnCounterView, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Collection, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId, PartitionSet,
     RecordPool, RequestRow,
@@ -201,7 +201,7 @@ impl RecordPlan {
                 continue;
             };
             let cells =
-                PnCounter::new(&entity, 0).correct(requests, settle_until, any.dot, any.time);
+                PnCounterView::new(&entity, 0).correct(requests, settle_until, any.dot, any.time);
             corrections.extend(cells.into_iter().map(|cell| (id.clone(), cell)));
         }
         corrections

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_api::{Change, ChangesPage};
-use grapevine_crdt::raw::{Entity, PnCounter, ReplicaId, VersionVector};
+use grapevine_crdt::raw::{Entity, PnCounterView, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, KeyRanges, MessageDraft, Origin, PartitionSet, Position,
     Retention, Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json,
@@ -243,8 +243,8 @@ pub(crate) fn change(
             };
             rules.to_json(id.key(), entity)
         }
-        Collection::Counters => Some(PnCounter::new(entity, now_ms))
-            .filter(PnCounter::exists)
+        Collection::Counters => Some(PnCounterView::new(entity, now_ms))
+            .filter(PnCounterView::exists)
             .map(|counter| to_api::counter(id.key(), &counter).to_json()),
         Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
         Collection::Maps => return Some(map_change(id.key(), entity, now_ms)),

@@ -1,7 +1,7 @@
 //! Reads the metadata of a collection.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use grapevine_crdt::raw::{Entity, PnCounter};
+use grapevine_crdt::raw::{Entity, PnCounterView};
 use grapevine_model::{Collection, EntityId, HolderRecord, IdempotencyRecord, MessageDraft};
 use grapevine_store::Snapshot;
 
@@ -78,7 +78,7 @@ fn key_metadata(
 }
 
 fn counter_metadata(entity: &Entity, now_ms: u64) -> Option<Metadata> {
-    let tallies: Vec<_> = PnCounter::new(entity, now_ms)
+    let tallies: Vec<_> = PnCounterView::new(entity, now_ms)
         .tallies()
         .map(to_api::tally)
         .collect();

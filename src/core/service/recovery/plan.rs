@@ -1,7 +1,7 @@
 //! Decides what a recovery does with one entity.
 
 use grapevine_api::RecoveryOutcome;
-use grapevine_crdt::raw::{Entity, OrMap, PnCounter};
+use grapevine_crdt::raw::{Entity, OrMapView, PnCounterView};
 use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv::KeyValue, map::Map, read_topic_key,
 };
@@ -31,14 +31,16 @@ pub(crate) fn plan(
         (true, false) => Comparison::Different,
     };
     let comparison = match id.collection() {
-        Collection::Kv | Collection::Maps | Collection::Sets if !OrMap::new(backup).has_data() => {
+        Collection::Kv | Collection::Maps | Collection::Sets
+            if !OrMapView::new(backup).has_data() =>
+        {
             return None;
         }
         Collection::Maps if Map::read(backup, 0).is_none() => return None,
         Collection::Kv => compare_values(backup, current, now_ms),
         Collection::Maps => compare_maps(backup, current, now_ms),
         Collection::Sets => compare_members(backup, current, now_ms),
-        Collection::Counters if !PnCounter::new(backup, 0).exists() => return None,
+        Collection::Counters if !PnCounterView::new(backup, 0).exists() => return None,
         Collection::Counters => compare_counters(backup, current, now_ms),
         _ if !backup.is_visible() => return None,
         Collection::Contacts => by_value(shows_same(backup, current)),
@@ -81,7 +83,7 @@ fn compare_values(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison 
 }
 
 fn compare_counters(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
-    match [backup, current].map(|entity| PnCounter::new(entity, now_ms)) {
+    match [backup, current].map(|entity| PnCounterView::new(entity, now_ms)) {
         [backup, _] if !backup.exists() => Comparison::Expired,
         [_, current] if !current.exists() => Comparison::Missing,
         [backup, current] if backup.value() == current.value() => Comparison::Equal,
@@ -91,7 +93,7 @@ fn compare_counters(backup: &Entity, current: &Entity, now_ms: u64) -> Compariso
 
 /// Both members have the deadlines of their sets among their cells.
 fn compare_members(backup: &Entity, current: &Entity, now_ms: u64) -> Comparison {
-    match [backup, current].map(|member| OrMap::new(member).deadline(now_ms)) {
+    match [backup, current].map(|member| OrMapView::new(member).deadline(now_ms)) {
         [None, _] => Comparison::Expired,
         [Some(_), None] => Comparison::Missing,
         [Some(_), Some(_)] => Comparison::Equal,

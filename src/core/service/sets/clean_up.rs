@@ -22,7 +22,7 @@ pub struct SetCleanUp {
 }
 
 impl SetCleanUp {
-    /// Begins a clean-up. [`OrMap::clean_up`](grapevine_crdt::raw::OrMap::clean_up) explains `stable`
+    /// Begins a clean-up. [`OrMapView::clean_up`](grapevine_crdt::raw::OrMapView::clean_up) explains `stable`
     /// and `before_ms`.
     #[must_use]
     pub const fn new(set: SetKey, stable: VersionVector, before_ms: u64) -> Self {

@@ -32,7 +32,7 @@ pub fn read_set(rows: &dyn Rows, set: &SetKey, now_ms: u64) -> Result<SetState, 
 }
 
 /// Adds the deadlines of its set to a member, so that it can be read as an
-/// [`OrMap`](grapevine_crdt::raw::OrMap). Any other entity stays as it is.
+/// [`OrMapView`](grapevine_crdt::raw::OrMapView). Any other entity stays as it is.
 pub(crate) fn with_lifetimes(
     rows: &impl Rows,
     id: &EntityId,

@@ -180,7 +180,7 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
 mod tests {
     use std::convert::Infallible;
 
-    use grapevine_crdt::raw::{LwwMap, Timestamp};
+    use grapevine_crdt::raw::{LwwMapView, Timestamp};
     use grapevine_model::{Collection, EntityId, Outcome, PartitionId};
     use grapevine_util::clock::SystemClock;
     use tokio::task::spawn_blocking;
@@ -198,7 +198,7 @@ mod tests {
 
     async fn write(store: &Store, key: &str) {
         let edit = |edit: Edit<'_>| {
-            let cells = LwwMap::new(edit.entity).set("x", b"y", edit.dot, edit.time);
+            let cells = LwwMapView::new(edit.entity).set("x", b"y", edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         };
         store
@@ -208,8 +208,9 @@ mod tests {
     }
 
     async fn remove(store: &Store, key: &str) {
-        let edit =
-            |edit: Edit<'_>| Ok::<_, Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()));
+        let edit = |edit: Edit<'_>| {
+            Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
+        };
         store
             .write(id(key), edit)
             .await

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, io::Cursor, sync::Arc};
 
-use grapevine_crdt::raw::{Dot, LwwMap, Rank, ReplicaId, Seq, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, LwwMapView, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Cut, EntityCells, EntityId, Frontier, PartitionId, PartitionState, RejoinCause,
     Root,
@@ -31,7 +31,7 @@ fn id(key: &str) -> EntityId {
 async fn write(store: &Store, key: &str, value: &str) {
     let value = value.to_owned();
     let edit = move |edit: crate::Edit<'_>| {
-        let cells = LwwMap::new(edit.entity).set("x", value.as_bytes(), edit.dot, edit.time);
+        let cells = LwwMapView::new(edit.entity).set("x", value.as_bytes(), edit.dot, edit.time);
         Ok::<_, Infallible>((cells, ()))
     };
     store
@@ -42,7 +42,7 @@ async fn write(store: &Store, key: &str, value: &str) {
 
 async fn remove(store: &Store, key: &str) {
     let edit = |edit: crate::Edit<'_>| {
-        Ok::<_, Infallible>((LwwMap::new(edit.entity).remove(edit.dot), ()))
+        Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
     };
     store
         .write(id(key), edit)
@@ -240,7 +240,7 @@ async fn a_partition_is_not_claimed_if_one_of_its_pages_was_refused() {
         vec![EntityCells {
             id: id(key),
             fence: None,
-            cells: LwwMap::new(&grapevine_crdt::raw::Entity::default()).set(
+            cells: LwwMapView::new(&grapevine_crdt::raw::Entity::default()).set(
                 "x",
                 b"",
                 dot(seq),
@@ -276,7 +276,12 @@ async fn a_complete_bundle_with_impossible_contents_is_refused() {
     let cells = |key: &str, seq| EntityCells {
         id: id(key),
         fence: None,
-        cells: LwwMap::new(&grapevine_crdt::raw::Entity::default()).set("x", b"", dot(seq), time),
+        cells: LwwMapView::new(&grapevine_crdt::raw::Entity::default()).set(
+            "x",
+            b"",
+            dot(seq),
+            time,
+        ),
     };
     let vector = |seq| -> VersionVector { [(replica, Seq::new(seq))].into_iter().collect() };
     let head = PartitionHead {

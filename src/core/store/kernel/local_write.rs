@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounter, ReplicaId, Value,
+    CausalContext, Dot, Entity, Fence, FieldCell, HybridClock, PnCounterView, ReplicaId, Value,
 };
 use grapevine_model::{Claim, EntityCells, EntityId, Op};
 
@@ -113,7 +113,7 @@ fn dependencies(
     if rules.keeps_conflicts {
         // An edit replaces the cells that its writer had seen, from any replica.
         stored.last_dots()
-    } else if rules.has_independent_counts && PnCounter::is_plain_count(cells) {
+    } else if rules.has_independent_counts && PnCounterView::is_plain_count(cells) {
         // Many nodes count at the same time. A count changes only the slot of its own replica, so
         // it does not wait for the others.
         cells

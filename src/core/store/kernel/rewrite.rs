@@ -3,7 +3,7 @@
 //! Law: a rewritten cell replaces its old version on every node.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMap, MergeRule, Rank,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, MergeRule, Rank,
     ReplicaId, Seq, Timestamp,
 };
 
@@ -156,7 +156,7 @@ pub(super) fn replace_wrong_times(
         &|_, cell| cell.rank.time() < earliest || cell.rank.time() > latest,
     )?;
     if !was_visible && entity.is_visible() {
-        for cell in LwwMap::new(entity).remove(allocator.next_dot()?) {
+        for cell in LwwMapView::new(entity).remove(allocator.next_dot()?) {
             entity.merge_cell(cell);
         }
     }

@@ -17,7 +17,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldKey, LwwMap, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldKey, LwwMapView, Timestamp, Value, VersionVector,
 };
 
 use super::rewrite::{DotAllocator, TimePolicy, rewrite};
@@ -56,7 +56,7 @@ impl Side<'_> {
         }
         self.rewrite_removed_map(entity, allocator)?;
         if !self.collected.is_empty() {
-            let clearing = LwwMap::new(entity).clearing(self.collected, allocator.next_dot()?);
+            let clearing = LwwMapView::new(entity).clearing(self.collected, allocator.next_dot()?);
             entity.merge_cell(clearing);
         }
         Ok(())
@@ -127,7 +127,7 @@ impl Side<'_> {
             }
         }
         if is_revived {
-            for mut removal in LwwMap::new(entity).remove(allocator.next_dot()?) {
+            for mut removal in LwwMapView::new(entity).remove(allocator.next_dot()?) {
                 removal.cell.value = Value::Dots(removed.clone());
                 entity.merge_cell(removal);
             }

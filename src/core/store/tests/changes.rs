@@ -5,7 +5,7 @@ mod ranges;
 
 use std::{collections::BTreeMap, convert::Infallible};
 
-use grapevine_crdt::raw::{Entity, LwwMap, ReplicaId};
+use grapevine_crdt::raw::{Entity, LwwMapView, ReplicaId};
 use grapevine_model::{Claim, Cut, EntityId, KeyRanges, Op, PartitionId};
 use proptest::prelude::*;
 
@@ -61,7 +61,7 @@ impl Node {
         self.group(|write_batch| {
             let written = write_batch.write(id, replica, 1, |edit| {
                 let value = edit.time.as_u64().to_be_bytes();
-                let stored = LwwMap::new(edit.entity);
+                let stored = LwwMapView::new(edit.entity);
                 let cells = if is_removal {
                     stored.remove(edit.dot)
                 } else {

@@ -1,8 +1,8 @@
 //! The stored bytes of each format. A change here makes every existing data directory unreadable.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Deadline, Dot, Entity, FieldCell, FieldKey, OrMap, Rank, ReplicaId, Seq,
-    Timestamp, Value,
+    CausalContext, Cell, Deadline, Dot, Entity, FieldCell, FieldKey, OrMapView, Rank, ReplicaId,
+    Seq, Timestamp, Value,
 };
 use grapevine_model::{Claim, EntityCells, Op};
 
@@ -110,13 +110,13 @@ fn the_stored_bytes_of_the_mark_stay_the_same() -> TestResult {
 fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResult {
     let mut entity = Entity::default();
     let time = Timestamp::from_u64(9);
-    let cells = OrMap::new(&entity)
+    let cells = OrMapView::new(&entity)
         .write(dot(), time, 0)
         .set("v", vec![0xEE])
         .add("n", -2)
         .finish();
     entity.merge_under(None, cells);
-    let cells = OrMap::new(&entity)
+    let cells = OrMapView::new(&entity)
         .write(dot(), time, 0)
         .expire(Deadline::At(7))
         .finish();

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp, Value, VersionVector,
+    Dot, Entity, FieldCell, FieldKey, LwwMapView, ReplicaId, Timestamp, Value, VersionVector,
 };
 use grapevine_model::{
     Claim, Collection, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState, Rejoin,
@@ -304,7 +304,7 @@ impl World {
                 let now = self.now;
                 self.nodes[node].write(&id, now, |edit| {
                     if edit.entity.is_visible() {
-                        LwwMap::new(edit.entity).remove(edit.dot)
+                        LwwMapView::new(edit.entity).remove(edit.dot)
                     } else {
                         Vec::new()
                     }
@@ -315,7 +315,7 @@ impl World {
                 let now = self.now;
                 self.counted += i128::from(by);
                 self.nodes[node].write(&id, now, |edit| {
-                    let counter = grapevine_crdt::raw::PnCounter::new(edit.entity, 0);
+                    let counter = grapevine_crdt::raw::PnCounterView::new(edit.entity, 0);
                     counter
                         .add(by.into(), None, edit.dot, edit.time)
                         .expect("the count is small")
@@ -417,7 +417,7 @@ impl World {
                 "digests"
             );
             let counter = node.entity(&self.counter);
-            let count = grapevine_crdt::raw::PnCounter::new(&counter, 0).value();
+            let count = grapevine_crdt::raw::PnCounterView::new(&counter, 0).value();
             assert_eq!(count, self.counted, "no increment is lost or counted twice");
         }
     }
@@ -432,7 +432,7 @@ impl World {
 /// Makes the cells of a contact edit as a node does: fields of a hidden contact are deleted, and a
 /// clearing covers what was garbage-collected.
 fn put(edit: &Edit<'_>, values: &BTreeMap<usize, u8>, value: u64) -> Vec<FieldCell> {
-    let map = LwwMap::new(edit.entity);
+    let map = LwwMapView::new(edit.entity);
     let visible = edit.entity.is_visible();
     let touched = FieldKey::Attribute("touched".to_owned());
     let mut cells = Vec::new();

@@ -1,6 +1,6 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
-use grapevine_crdt::raw::LwwMap;
+use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{Attributes, Collection, EntityId, Schema};
 use tempfile::tempdir;
 
@@ -17,7 +17,7 @@ pub(super) async fn name(store: &Store, key: &str, name: &str) -> Result<(), Wri
     let name = name.to_owned();
     store
         .write(contact(key), move |edit| {
-            let map = LwwMap::new(edit.entity);
+            let map = LwwMapView::new(edit.entity);
             let cells = map.set("name", name.as_bytes(), edit.dot, edit.time);
             Ok((cells, ()))
         })

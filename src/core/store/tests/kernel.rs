@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, PnCounter, Rank, ReplicaId,
-    Timestamp, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, PnCounterView, Rank,
+    ReplicaId, Timestamp, Value, VersionVector,
 };
 use grapevine_model::{
     Claim, Collection, CommitRecord, Cursor, DeltaPage, EntityCells, EntityId, Frontier, Op,
@@ -246,8 +246,8 @@ impl Node {
 }
 
 fn cells(edit: &Edit<'_>, kind: Kind) -> Vec<FieldCell> {
-    let map = LwwMap::new(edit.entity);
-    let counter = PnCounter::new(edit.entity, 0);
+    let map = LwwMapView::new(edit.entity);
+    let counter = PnCounterView::new(edit.entity, 0);
     match kind {
         Kind::Register(value) => vec![FieldCell {
             field: FieldKey::Register("r".to_owned()),

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    Dot, Entity, LARGE_ENTITY_FIELDS, LwwMap, PnCounter, ReplicaId, Seq, Timestamp, VersionVector,
+    Dot, Entity, LARGE_ENTITY_FIELDS, LwwMapView, PnCounterView, ReplicaId, Seq, Timestamp,
+    VersionVector,
 };
 use grapevine_model::{
     Claim, Collection, EntityCells, EntityId, Op,
@@ -29,7 +30,7 @@ fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
     let mut state = State::default();
     for (field, id) in ids.iter().cycle().take(20).enumerate() {
         let set = |edit: Edit<'_>| {
-            let map = LwwMap::new(edit.entity);
+            let map = LwwMapView::new(edit.entity);
             Ok::<_, ()>(map.set(&field.to_string(), b"", edit.dot, edit.time))
         };
         let written = apply_group(&mut rows, &mut state, |batch| {
@@ -73,7 +74,7 @@ fn a_delta_has_a_long_map_once_although_its_replicas_wrote_other_entities() -> T
     for start in 1..=3 {
         for (id, fields) in [(&map, LARGE_ENTITY_FIELDS), (&other, 1)] {
             let set = |edit: Edit<'_>| {
-                let map = LwwMap::new(edit.entity);
+                let map = LwwMapView::new(edit.entity);
                 let names = (0..fields).map(|field| format!("{start} {field}"));
                 Ok::<_, String>(
                     names
@@ -109,7 +110,7 @@ fn the_largest_entity_that_a_merge_stores_can_be_read() {
     let mut entity = Entity::default();
     let value = vec![0; MAX_MERGED_BYTES];
     let dot = Dot::new(REPLICA, Seq::new(1));
-    let cells = LwwMap::new(&entity).set("a", &value, dot, Timestamp::ZERO);
+    let cells = LwwMapView::new(&entity).set("a", &value, dot, Timestamp::ZERO);
     entity.merge_under(None, cells);
     let row = layout::encode_entity(0, &entity).expect("the entity can be encoded");
     assert!(layout::decode_entity(&row).is_ok_and(|read| read.entity == entity));
@@ -208,7 +209,7 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
     let mut cells = Vec::new();
     for start in 0..5_000_u128 {
         let dot = Dot::new(ReplicaId::from_bytes(start.to_be_bytes()), Seq::new(1));
-        cells.extend(PnCounter::new(&empty, 0).add(1, None, dot, Timestamp::ZERO)?);
+        cells.extend(PnCounterView::new(&empty, 0).add(1, None, dot, Timestamp::ZERO)?);
     }
     let mut op = Op::from_claim(id.partition(), Claim::Nothing);
     op.entities.push(EntityCells {
@@ -220,7 +221,7 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
     let before = store.snapshot().active.bytes();
     for _ in 0..10 {
         let count = |edit: Edit<'_>| {
-            PnCounter::new(edit.entity, 0)
+            PnCounterView::new(edit.entity, 0)
                 .add(1, None, edit.dot, edit.time)
                 .map(|cells| (cells, ()))
         };
@@ -235,7 +236,7 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
     check_state(&*snapshot, snapshot.state());
     let first = snapshot.entity(&id)?.ok_or("no counter")?;
     let second = snapshot.entity(&id)?.ok_or("no counter")?;
-    assert_eq!(PnCounter::new(&first, 0).value(), 5_010);
+    assert_eq!(PnCounterView::new(&first, 0).value(), 5_010);
     assert!(shares_fields(&first, &second));
     Ok(())
 }
@@ -255,7 +256,7 @@ proptest! {
             let time = Timestamp::from_unix_ms(seq);
             let mut keys = BTreeSet::new();
             for name in (first..first + count).map(|number| number.to_string()) {
-                let map = LwwMap::new(&entity);
+                let map = LwwMapView::new(&entity);
                 let cells = match kind {
                     0 if count % 4 == 0 => map.remove(dot),
                     0 => map.unset(&name, dot, time),

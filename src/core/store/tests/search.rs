@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use grapevine_crdt::raw::LwwMap;
+use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{Collection, EntityId};
 use tempfile::tempdir;
 
@@ -18,7 +18,7 @@ async fn put(store: &Store, key: &str, name: &str) -> Result<(), WriteError<Stri
     let name = name.to_owned();
     store
         .write(contact(key), move |edit| {
-            let map = LwwMap::new(edit.entity);
+            let map = LwwMapView::new(edit.entity);
             let mut cells = map.set("name", name.as_bytes(), edit.dot, edit.time);
             cells.extend(map.set("groups/Crew", b"", edit.dot, edit.time));
             Ok((cells, ()))
@@ -29,7 +29,7 @@ async fn put(store: &Store, key: &str, name: &str) -> Result<(), WriteError<Stri
 async fn remove(store: &Store, key: &str) -> Result<(), WriteError<String>> {
     store
         .write(contact(key), |edit| {
-            Ok((LwwMap::new(edit.entity).remove(edit.dot), ()))
+            Ok((LwwMapView::new(edit.entity).remove(edit.dot), ()))
         })
         .await
 }

@@ -159,11 +159,11 @@ mod tests {
 
     #[test]
     fn every_field_of_a_contact_can_be_requested() {
-        use grapevine_crdt::raw::{Dot, Entity, LwwMap, ReplicaId, Seq, Timestamp};
+        use grapevine_crdt::raw::{Dot, Entity, LwwMapView, ReplicaId, Seq, Timestamp};
 
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let mut entity = Entity::default();
-        for cell in LwwMap::new(&entity).set("name", b"Ada", dot, Timestamp::ZERO) {
+        for cell in LwwMapView::new(&entity).set("name", b"Ada", dot, Timestamp::ZERO) {
             entity.merge_cell(cell);
         }
         let contact = read_contact("ada", &entity).expect("it is visible");

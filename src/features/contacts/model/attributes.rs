@@ -1,7 +1,7 @@
 //! The names of the attributes in which a contact is stored. Elements and raw properties have names
 //! of their own.
 
-use grapevine_crdt::raw::{Entity, Field, FieldCell, FieldKey, LwwMap, Value};
+use grapevine_crdt::raw::{Entity, Field, FieldCell, FieldKey, LwwMapView, Value};
 use grapevine_util::codec;
 use serde::Serialize;
 
@@ -72,7 +72,7 @@ pub(super) fn stored_field<'a>(entity: &'a Entity, name: &str) -> Option<&'a Fie
 
 /// Returns the text of the attribute `name`, if `entity` shows it.
 pub(super) fn visible_text(entity: &Entity, name: &str) -> Option<String> {
-    Some(String::from_utf8_lossy(LwwMap::new(entity).get(name)?).into_owned())
+    Some(String::from_utf8_lossy(LwwMapView::new(entity).get(name)?).into_owned())
 }
 
 /// Encodes the value of an attribute. It begins with the byte `format`.
@@ -88,7 +88,7 @@ pub(super) fn with_edit_time(entity: &Entity, mut cells: Vec<FieldCell>) -> Vec<
             .iter()
             .all(|change| change.cell.value == Value::Tombstone)
     {
-        let touched = LwwMap::new(entity).set(TOUCHED, &[], cell.dot, cell.rank.time());
+        let touched = LwwMapView::new(entity).set(TOUCHED, &[], cell.dot, cell.rank.time());
         cells.extend(touched);
     }
     cells

@@ -12,7 +12,7 @@
 //! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
 //! conflicts of the field, on every node.
 
-use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, LwwMapView, Timestamp, Value};
 pub use grapevine_model::conflict::{Conflict, ConflictPosition, Settlement, Version};
 use serde_json::{Value as Json, json};
 
@@ -156,7 +156,7 @@ pub fn settle(
         Settlement::Dismiss => field.winner().dot,
     };
     let chosen = field.cells().find(|cell| cell.dot == chosen_dot)?;
-    let map = LwwMap::new(entity);
+    let map = LwwMapView::new(entity);
     let entries = Entry::read_all(entity);
     let entry = find_entry(&entries, &name);
     let value = match entry.filter(|_| settlement == Settlement::Dismiss) {

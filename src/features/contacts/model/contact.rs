@@ -12,7 +12,7 @@
 //! This module must not know how contacts are stored, sent or requested.
 
 use grapevine_api::{Email, NameParts, Phone, PostalAddress, Url};
-use grapevine_crdt::raw::{Entity, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Entity, FieldKey, LwwMapView, Timestamp, Value};
 use grapevine_model::{EntityVersion, rfc3339};
 
 use super::{
@@ -71,7 +71,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
 pub fn read_draft(entity: &Entity) -> Option<ContactDraft> {
     let mut draft = is_contact(entity).then(ContactDraft::default)?;
     let mut elements = Vec::new();
-    for (name, bytes) in LwwMap::new(&combined(entity)).iter() {
+    for (name, bytes) in LwwMapView::new(&combined(entity)).iter() {
         if SCALARS.contains(&name) {
             draft.set_scalar(name, Some(String::from_utf8_lossy(bytes).into_owned()));
         } else if let Some((kind, id)) = Kind::from_attribute(name) {

@@ -1,7 +1,7 @@
 //! Edits of contacts: computes the cells of one write from the current and the wanted state. Only
 //! what [differs](difference) is written.
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMap, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LwwMapView, Timestamp, VersionVector};
 use grapevine_model::{Difference, difference, merged};
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +91,7 @@ pub fn create(
     stamp: WriteStamp<'_>,
 ) -> Creation {
     if entity.is_visible() {
-        return if LwwMap::new(entity).get(REQUEST) == Some(request_hash) {
+        return if LwwMapView::new(entity).get(REQUEST) == Some(request_hash) {
             Creation::Repeated
         } else {
             Creation::KeyReused
@@ -121,7 +121,7 @@ pub fn delete_merged(
     if !entity.is_visible() {
         return Vec::new();
     }
-    let mut cells = LwwMap::new(entity).remove(stamp.dot);
+    let mut cells = LwwMapView::new(entity).remove(stamp.dot);
     cells.extend(deletion_mark(entity, merged_into, stamp.dot, stamp.time));
     cells
 }
@@ -150,7 +150,7 @@ pub(super) fn draft_attributes(
     }
     let has_elements = |kind| !draft.elements(kind).is_empty();
     for kind in Kind::ALL.into_iter().filter(|kind| has_elements(*kind)) {
-        let stored = Element::from_attributes(LwwMap::new(&combined(entity)).iter(), kind);
+        let stored = Element::from_attributes(LwwMapView::new(&combined(entity)).iter(), kind);
         let arranged = arrange(&stored, draft.elements(kind), kind, region);
         target.extend(arranged.into_iter().map(|element| element.encode(kind)));
     }
@@ -178,7 +178,7 @@ pub(super) fn draft_attributes(
 /// Adds to `target` the visible attributes whose names begin with one of `prefixes`, unless `target`
 /// has them.
 pub(super) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) {
-    for (name, bytes) in LwwMap::new(entity).iter() {
+    for (name, bytes) in LwwMapView::new(entity).iter() {
         if prefixes.iter().any(|prefix| name.starts_with(prefix)) && !target.contains_key(name) {
             target.insert(name.to_owned(), bytes.to_vec());
         }
@@ -203,7 +203,7 @@ pub(super) fn diff_view(
     mut target: Attributes,
     stamp: WriteStamp<'_>,
 ) -> ContactEdit {
-    let map = LwwMap::new(entity);
+    let map = LwwMapView::new(entity);
     let visible = entity.is_visible();
     if visible {
         // The caller decides whether `source` and `request` stay.

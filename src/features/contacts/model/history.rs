@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, Field, FieldCell, LwwMap, ReplicaId};
+use grapevine_crdt::raw::{Entity, Field, FieldCell, LwwMapView, ReplicaId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -48,7 +48,7 @@ impl ContactVersion {
             return None;
         }
         let views = [before, after].map(combined);
-        let [old, new] = views.each_ref().map(|view| LwwMap::new(view));
+        let [old, new] = views.each_ref().map(|view| LwwMapView::new(view));
         let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
         let values = |name| [old, new].map(|map| Some(plain_value(name, map.get(name)?)));
         let changed: BTreeMap<String, Option<Bytes>> = names

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -160,7 +160,7 @@ impl ImportChange {
         reverted.retain(|name| is_mark(name) && !self.before.contains_key(*name));
         for name in reverted {
             cells.retain(|cell| cell.field.attribute() != Some(name));
-            cells.extend(LwwMap::new(entity).unset(name, stamp.dot, stamp.time));
+            cells.extend(LwwMapView::new(entity).unset(name, stamp.dot, stamp.time));
         }
         (cells, outcome)
     }

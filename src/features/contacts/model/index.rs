@@ -11,7 +11,7 @@
 use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMapView};
 
 use super::{
     address_parts::AddressParts,
@@ -199,7 +199,7 @@ impl ContactTerms {
         let mut merged = Vec::new();
         let mut texts = Vec::new();
         let mut parts = NameParts::default();
-        for (attribute, bytes) in LwwMap::new(&combined(entity)).iter() {
+        for (attribute, bytes) in LwwMapView::new(&combined(entity)).iter() {
             if attribute == NAME {
                 name = fold(&String::from_utf8_lossy(bytes));
             } else if attribute == NameParts::FIELD {
@@ -510,7 +510,7 @@ mod tests {
             "emails/a",
             "groups/a\0b",
         ] {
-            for cell in LwwMap::new(&entity).set(name, b"a\0b\xff\x00", dot, Timestamp::ZERO) {
+            for cell in LwwMapView::new(&entity).set(name, b"a\0b\xff\x00", dot, Timestamp::ZERO) {
                 entity.merge_cell(cell);
             }
         }

@@ -11,7 +11,7 @@
 //! so every node can update older copies, in any order. An update keeps the rank of its cell, so it
 //! loses against a concurrent removal of the member.
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, LwwMapView, Timestamp, Value};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -280,7 +280,7 @@ impl MembershipChange {
     /// if the contact is deleted or has the change.
     #[must_use]
     pub fn cells(&self, entity: &Entity, group: &str, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
-        let map = LwwMap::new(entity);
+        let map = LwwMapView::new(entity);
         let set = |membership: Membership, time| {
             let (attribute, bytes) = membership.encode();
             map.set(&attribute, &bytes, dot, time)

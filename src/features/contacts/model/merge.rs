@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView};
 use grapevine_model::short_hash;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ impl MergeRecord {
         let added = target
             .iter()
             .filter(|(name, _)| !name.starts_with(GROUP_PREFIX));
-        let added = added.filter(|(name, _)| LwwMap::new(entity).get(name).is_none());
+        let added = added.filter(|(name, _)| LwwMapView::new(entity).get(name).is_none());
         let added = added.map(|(name, bytes)| (name.clone(), short_hash(bytes)));
         let appended = appended_note(&current, &other).map(|text| {
             (
@@ -116,7 +116,7 @@ pub fn merge_into(
     for (name, raw) in RawProperty::read_all(other) {
         let is_duplicate =
             SINGLE.contains(&raw.property.as_str()) && stored.contains(&raw.property);
-        if !is_duplicate && let Some(bytes) = LwwMap::new(other).get(&name) {
+        if !is_duplicate && let Some(bytes) = LwwMapView::new(other).get(&name) {
             target.insert(name, bytes.to_vec());
         }
     }
@@ -130,7 +130,7 @@ pub fn merge_into(
     }
     // Remembers the vCards from which the other contact, and those merged into it, were imported.
     // If one of them is imported again, it finds this contact.
-    let others = LwwMap::new(other);
+    let others = LwwMapView::new(other);
     let source = others.get(SOURCE).unwrap_or_default();
     let by_other = others
         .iter()
@@ -155,7 +155,7 @@ pub fn merge_into(
 pub fn unmerge(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
     let entries = Entry::read_all(entity);
     let view = editable(entity, &entries);
-    let map = LwwMap::new(&view);
+    let map = LwwMapView::new(&view);
     let own = [ADDED_PREFIX, MERGED_PREFIX].map(|prefix| format!("{prefix}{other_id}"));
     let record = map.get(&own[0]).and_then(MergeRecord::decode);
     let record = record.unwrap_or_default();
@@ -184,7 +184,7 @@ pub fn release_merged(entity: &Entity, other_id: &str, stamp: WriteStamp<'_>) ->
     if is_alias(entity, other_id) {
         return Vec::new();
     }
-    LwwMap::new(entity).unset(&format!("{MERGED_PREFIX}{other_id}"), stamp.dot, stamp.time)
+    LwwMapView::new(entity).unset(&format!("{MERGED_PREFIX}{other_id}"), stamp.dot, stamp.time)
 }
 
 /// Returns true if `id` follows from the `UID` of the contact. It is stored like that of a merged
@@ -197,12 +197,12 @@ pub fn is_alias(entity: &Entity, id: &str) -> bool {
 /// Whether `other` was merged into the contact that `entity` shows.
 #[must_use]
 pub fn has_merged(entity: &Entity, other: &str) -> bool {
-    let record = LwwMap::new(entity).get(&format!("{ADDED_PREFIX}{other}"));
+    let record = LwwMapView::new(entity).get(&format!("{ADDED_PREFIX}{other}"));
     record.is_some() || merged_into(entity).any(|id| id == other)
 }
 
 pub(super) fn merged_into(entity: &Entity) -> impl Iterator<Item = &str> {
-    LwwMap::new(entity)
+    LwwMapView::new(entity)
         .iter()
         .filter_map(|(name, _)| name.strip_prefix(MERGED_PREFIX))
 }

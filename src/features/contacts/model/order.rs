@@ -10,7 +10,7 @@ use core::fmt;
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMapView};
 use icu_collator::{
     Collator, CollatorBorrowed, CollatorPreferences,
     options::{CollatorOptions, Strength},
@@ -272,7 +272,7 @@ fn keys(text: &str) -> BTreeMap<Vec<u8>, u16> {
 fn texts(entity: &Entity) -> [String; 3] {
     let name = visible_text(entity, NAME).unwrap_or_default();
     let view = combined(entity);
-    let map = LwwMap::new(&view);
+    let map = LwwMapView::new(&view);
     let parts = map.get(NameParts::FIELD).and_then(NameParts::decode);
     let parts = parts.unwrap_or_default();
     let [family, given, additional, ..] = parts.parts();

@@ -2,7 +2,7 @@
 //! fields stay.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, LwwMap, OfflineWrite,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, LwwMapView, OfflineWrite,
     Value as CellValue,
 };
 use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::bring_back, rfc3339};
@@ -47,7 +47,8 @@ impl Change {
             Self::EditElement(kind, id, edit) => {
                 let (json, seen) = edit.apply(attribute, offline);
                 let draft = element(&json, *kind, &format!("{}.{id}", kind.list()))?;
-                let stored = Element::from_attributes(LwwMap::new(offline.entity).iter(), *kind);
+                let stored =
+                    Element::from_attributes(LwwMapView::new(offline.entity).iter(), *kind);
                 // An existing element keeps its position.
                 let existing = stored.iter().find(|element| element.id == *id);
                 let order = existing.map_or(position, |element| element.order);

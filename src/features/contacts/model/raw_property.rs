@@ -2,7 +2,7 @@
 //! of their information. They are kept as they were written, so that an export contains them again.
 //! A photo that a client set is kept in the same way ([`contact_photo`](super::photo)).
 
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMapView};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl RawProperty {
     /// the card.
     #[must_use]
     pub(crate) fn read_all(entity: &Entity) -> Vec<(String, Self)> {
-        let mut raw: Vec<(String, Self)> = LwwMap::new(entity)
+        let mut raw: Vec<(String, Self)> = LwwMapView::new(entity)
             .iter()
             .filter(|(name, _)| name.starts_with(RAW_PREFIX))
             .filter_map(|(name, bytes)| Some((name.to_owned(), Self::decode(bytes)?)))

@@ -5,7 +5,9 @@
 //! another. The mark is replicated and garbage-collected with the removal, so every node shows the
 //! same trash.
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, ReplicaId, Timestamp};
+use grapevine_crdt::raw::{
+    Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Timestamp,
+};
 use grapevine_model::DELETION_PREFIX;
 
 use super::{
@@ -69,7 +71,7 @@ pub(super) fn deletion_mark(
     time: Timestamp,
 ) -> Vec<FieldCell> {
     let name = format!("{DELETION_PREFIX}{}", merged_into.unwrap_or_default());
-    LwwMap::new(entity).unset(&name, dot, time)
+    LwwMapView::new(entity).unset(&name, dot, time)
 }
 
 /// Returns the part of an index row that sorts deletions by time, the latest first.

@@ -3,7 +3,7 @@
 //! It deletes what this node has observed, page by page. Counters, keys that are bound to a lease,
 //! topics and contacts stay.
 
-use grapevine_crdt::raw::OrMap;
+use grapevine_crdt::raw::OrMapView;
 use grapevine_model::{
     Collection, EntityId, Role, Scope,
     set::{Member, SetKey},
@@ -69,7 +69,7 @@ async fn list_items(
     let reader = service.read(caller, &Session::default()).await?;
     let page = reader.list(collection, request, move |reader, id, entity| {
         let may_write = reader.caller.scope().allows(Role::Write, id);
-        if !may_write || entity.binding().is_some() || !OrMap::new(entity).has_data() {
+        if !may_write || entity.binding().is_some() || !OrMapView::new(entity).has_data() {
             return Ok(None);
         }
         Ok(match collection {

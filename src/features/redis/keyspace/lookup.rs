@@ -1,6 +1,6 @@
 //! Looks for a key in all collections, and says which type it has.
 
-use grapevine_crdt::raw::{Entity, PnCounter, Timestamp};
+use grapevine_crdt::raw::{Entity, PnCounterView, Timestamp};
 use grapevine_model::{
     Collection, EntityId, Role, Scope,
     kv::KeyValue,
@@ -234,7 +234,7 @@ impl<'a> KeyEntities<'a> {
             Some(entity) => entity,
             None => &counter(self.id, source)?,
         };
-        let counter = non_empty(entity).map(|entity| PnCounter::new(entity, self.now_ms));
+        let counter = non_empty(entity).map(|entity| PnCounterView::new(entity, self.now_ms));
         Ok(match counter {
             Some(counter) if counter.exists() => {
                 VisibleValue::Counter(counter.value(), counter.expires_ms())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::{FieldCell, OrMap, PnCounter};
+use grapevine_crdt::raw::{FieldCell, OrMapView, PnCounterView};
 use grapevine_model::{
     Collection, EntityId,
     kv::{self, AddError, InvalidValue, MAX_VALUE_BYTES},
@@ -205,7 +205,7 @@ impl KeyEdit<'_, '_, '_> {
     fn count(&mut self, by: i64) -> Result<KeyReply> {
         let id = at(self.id, Collection::Counters);
         self.writer.write(&id, |edit| {
-            let counter = PnCounter::new(edit.entity, self.now_ms);
+            let counter = PnCounterView::new(edit.entity, self.now_ms);
             let Ok(after) = counter.value().saturating_add(by.into()).try_into() else {
                 return Ok((Vec::new(), KeyReply::NotAdded(AddError::OutOfRange)));
             };
@@ -218,7 +218,7 @@ impl KeyEdit<'_, '_, '_> {
     fn expire(&mut self, expires_ms: Option<u64>) -> Result<KeyReply> {
         match self.visible {
             VisibleValue::Value(_) => self.writer.write(self.id, |edit| {
-                let map = OrMap::new(edit.entity);
+                let map = OrMapView::new(edit.entity);
                 let mut write = map.write(edit.dot, edit.time, self.now_ms);
                 Ok((write.expire(expires_ms.into()).finish(), ()))
             })?,
@@ -227,7 +227,7 @@ impl KeyEdit<'_, '_, '_> {
             VisibleValue::Counter(..) => {
                 let id = at(self.id, Collection::Counters);
                 self.writer.write(&id, |edit| {
-                    let counter = PnCounter::new(edit.entity, self.now_ms);
+                    let counter = PnCounterView::new(edit.entity, self.now_ms);
                     Ok((counter.expire(expires_ms.into(), edit.dot, edit.time), ()))
                 })?;
             }

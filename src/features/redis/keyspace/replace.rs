@@ -1,6 +1,6 @@
 //! Replaces what a key has, whatever its type.
 
-use grapevine_crdt::raw::{Entity, FieldCell, OrMap, PnCounter};
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, PnCounterView};
 use grapevine_model::{
     Collection, EntityId,
     kv::{self, EncodedValue},
@@ -47,7 +47,7 @@ impl KeyEdit<'_, '_, '_> {
     /// Deletes what the collections hold under the key, but not what has the type `retained`.
     pub(super) fn clear(&mut self, retained: Option<KeyType>) -> Result<()> {
         let has_data =
-            |entity| non_empty(entity).is_some_and(|entity| OrMap::new(entity).has_data());
+            |entity| non_empty(entity).is_some_and(|entity| OrMapView::new(entity).has_data());
         let entities = self.entities;
         // A deletion of the key also counts against a value that has not arrived yet.
         let deletes_unknown = retained.is_none()
@@ -61,7 +61,7 @@ impl KeyEdit<'_, '_, '_> {
         if ends_counter && entities.counter.as_ref().is_some_and(Entity::is_visible) {
             let id = at(self.id, Collection::Counters);
             self.writer.write(&id, |edit| {
-                let counter = PnCounter::new(edit.entity, self.now_ms);
+                let counter = PnCounterView::new(edit.entity, self.now_ms);
                 Ok((counter.delete(edit.dot, edit.time), ()))
             })?;
         }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_crdt::raw::{Deadline, Entity, OrMap, ReplicaId};
+use grapevine_crdt::raw::{Deadline, Entity, OrMapView, ReplicaId};
 use grapevine_model::map::{Map, MapConflicts, has_conflicts};
 use serde_json::Value;
 
@@ -62,7 +62,7 @@ impl Node {
         };
         let replica = ReplicaId::from_bytes([self.replica; 16]);
         let written = self.batch.write(&self.id(""), replica, now_ms, |edit| {
-            let map = OrMap::new(edit.entity);
+            let map = OrMapView::new(edit.entity);
             let mut write = map.write(edit.dot, edit.time, now_ms);
             match operation {
                 Operation::PutRecord(Value::Object(fields)) => fields

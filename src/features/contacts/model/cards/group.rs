@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_api::{GroupRename, InvalidField};
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMap, Timestamp};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -223,7 +223,7 @@ pub fn rename_group(
 /// Returns true if `entity` shows a contact, or a group whose card a program has written.
 #[must_use]
 pub fn has_own_card(entity: &Entity) -> bool {
-    entity.is_visible() && LwwMap::new(entity).get(NAME_ONLY).is_none()
+    entity.is_visible() && LwwMapView::new(entity).get(NAME_ONLY).is_none()
 }
 
 /// Adds `former` to the former names in `target`.
@@ -269,14 +269,14 @@ pub fn former_names(entity: &Entity) -> impl Iterator<Item = (&str, Timestamp)> 
 
 /// Returns the `UID`s of members that the card of a group still waits for.
 pub fn awaited_members(entity: &Entity) -> impl Iterator<Item = &str> {
-    let names = LwwMap::new(entity).iter().map(|(name, _)| name);
+    let names = LwwMapView::new(entity).iter().map(|(name, _)| name);
     names.filter_map(|name| name.strip_prefix(AWAITED_PREFIX))
 }
 
 /// Returns the cells of the write `stamp` after which a group no longer waits for `uid`.
 #[must_use]
 pub fn stop_awaiting(entity: &Entity, uid: &str, stamp: WriteStamp<'_>) -> Vec<FieldCell> {
-    let map = LwwMap::new(entity);
+    let map = LwwMapView::new(entity);
     let name = format!("{AWAITED_PREFIX}{uid}");
     let cells = map
         .get(&name)

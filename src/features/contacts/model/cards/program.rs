@@ -6,7 +6,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMap, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, VersionVector};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -290,7 +290,7 @@ impl CardSender {
         }
         let bytes = encode_value(FORMAT, &receipt);
         let own = self.program.receipt_attribute();
-        let map = LwwMap::new(entity);
+        let map = LwwMapView::new(entity);
         let mut new = map.set(&own, &bytes, stamp.dot, stamp.time);
         let others = entity.attributes(RECEIPT_PREFIX);
         let others: BTreeSet<_> = others

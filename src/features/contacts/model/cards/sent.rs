@@ -4,7 +4,7 @@
 //! So this module repairs what an import would reject.
 
 use encoding_rs::WINDOWS_1252;
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMapView};
 use serde::{Deserialize, Serialize};
 
 use super::tag::{CardTag, facts};
@@ -148,7 +148,7 @@ impl SentCard {
     #[must_use]
     pub fn tag_if_stored(&self, id: &str, entity: &Entity) -> Option<CardTag> {
         let tag = CardTag::from_entity(entity);
-        let has_parts = LwwMap::new(entity).get(NameParts::FIELD);
+        let has_parts = LwwMapView::new(entity).get(NameParts::FIELD);
         let sent = facts(&self.attributes(id, has_parts.is_some(), None));
         let has_uid = self.uid().is_none_or(|uid| super::has_uid(id, entity, uid));
         (has_uid && self.omitted.is_empty() && sent.keys().eq(tag.facts.keys())).then_some(tag)
@@ -227,7 +227,7 @@ pub(super) fn repaired(mut card: RawCard) -> RawCard {
 /// Returns true if the contact `id` has this `UID`.
 #[must_use]
 pub fn has_uid(id: &str, entity: &Entity, uid: &str) -> bool {
-    let own = LwwMap::new(entity).get(CARD_UID);
+    let own = LwwMapView::new(entity).get(CARD_UID);
     match own {
         Some(own) => own == uid.as_bytes(),
         None => uid == id || id_of_uid(uid) == id,

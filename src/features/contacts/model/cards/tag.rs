@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_crdt::raw::{Entity, LwwMap};
+use grapevine_crdt::raw::{Entity, LwwMapView};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -62,7 +62,7 @@ impl CardTag {
     pub fn from_entity(entity: &Entity) -> Self {
         Self {
             version: EntityVersion::from_entity(entity),
-            facts: LwwMap::new(&combined(entity))
+            facts: LwwMapView::new(&combined(entity))
                 .iter()
                 .filter_map(entry)
                 .collect(),
@@ -123,7 +123,7 @@ impl CardTag {
     /// contact do not count, because a program changes them with other cards.
     #[must_use]
     pub fn includes(&self, now: &Self, entity: &Entity) -> bool {
-        let groups = LwwMap::new(entity).iter();
+        let groups = LwwMapView::new(entity).iter();
         let groups = groups.filter(|(name, _)| name.starts_with(GROUP_PREFIX));
         let groups: Facts = groups.filter_map(entry).collect();
         let seen = [&self.facts, &groups, &self.unchanged_part(entity).facts];

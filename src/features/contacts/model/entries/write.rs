@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMap, Timestamp, Value,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, LwwMapView, Timestamp, Value,
 };
 use grapevine_model::{merged, trim};
 
@@ -187,7 +187,7 @@ pub(crate) fn rewrite_removed_twins(
             && let Some(value) = entry.value()
         {
             let time = entry.field.winner().rank.time();
-            cells.extend(LwwMap::new(entity).set(entry.attribute, &value, dot, time));
+            cells.extend(LwwMapView::new(entity).set(entry.attribute, &value, dot, time));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of photos from cards and from clients: one of several is shown, and none is lost unseen.
 
-use grapevine_crdt::raw::{Dot, LwwMap, ReplicaId, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, LwwMapView, ReplicaId, Seq, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -95,7 +95,7 @@ fn read(version: &str, line: &str) -> (Value, Option<PhotoContent>) {
     let mut entity = ada();
     let (name, bytes) = raw.encode(0);
     let at = stamp(1, 2);
-    let cells = LwwMap::new(&entity).set(&name, &bytes, at.dot, at.time);
+    let cells = LwwMapView::new(&entity).set(&name, &bytes, at.dot, at.time);
     merge(&mut entity, cells);
     (visible_photo(&entity), content(&entity))
 }

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMap};
+use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMapView};
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
 
@@ -153,7 +153,7 @@ impl CardOwner {
 }
 
 fn has_merges(entity: &Entity) -> bool {
-    LwwMap::new(entity)
+    LwwMapView::new(entity)
         .iter()
         .any(|(name, _)| name.starts_with(ADDED_PREFIX))
 }

@@ -296,7 +296,7 @@ fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
     };
     let (name, bytes) = raw.encode(0);
     let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2));
-    let map = grapevine_crdt::raw::LwwMap::new(&entity);
+    let map = grapevine_crdt::raw::LwwMapView::new(&entity);
     for cell in map.set(&name, &bytes, dot, Timestamp::from_unix_ms(2)) {
         entity.merge_cell(cell);
     }
