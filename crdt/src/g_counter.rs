@@ -1,39 +1,50 @@
 //! The grow-only counter.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{OverflowError, PnCounter, Replica, traits::forward_to_field};
+use crate::{Writer, impl_crdt, slots::Slots};
 
-/// A counter that only rises. The counts of all copies add up.
+/// A counter that only rises. Each replica counts in its own slot, and the value is their sum.
+///
+/// In an [`OrMap`](crate::OrMap), it begins at 0 again when its key is removed.
 ///
 /// ```
-/// use grapevine_crdt::{Crdt, GCounter, Replica};
+/// use grapevine_crdt::{Document, GCounter, Replica};
 ///
-/// let (mut ann, mut bob) = (Replica::new(|| 1), Replica::new(|| 2));
-/// let (mut here, mut there) = (GCounter::new(), GCounter::new());
-/// here.increment(&mut ann, 5)?;
-/// there.increment(&mut bob, 2)?;
+/// let mut ann = Replica::new(|| 1_000);
+/// let mut bob = Replica::new(|| 2_000);
+/// let mut here = Document::<GCounter>::new();
+/// let mut there = here.clone();
+/// here.edit(&mut ann, |visits, writer| visits.increment(writer, 5));
+/// there.edit(&mut bob, |visits, writer| visits.increment(writer, 2));
 /// here.merge(&there);
 /// assert_eq!(here.value(), 7);
-/// # Ok::<(), grapevine_crdt::OverflowError>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GCounter(PnCounter);
+#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct GCounter {
+    slots: Slots,
+}
 
-forward_to_field!(GCounter);
+impl_crdt!(GCounter { slots });
 
 impl GCounter {
     /// Adds `by`.
-    ///
-    /// # Errors
-    /// If this copy would exceed `u64::MAX`.
-    pub fn increment(&mut self, replica: &mut Replica, by: u64) -> Result<(), OverflowError> {
-        self.0.add(replica, by.into())
+    pub fn increment(&mut self, writer: &mut Writer<'_>, by: u64) {
+        self.slots.add(writer, by.into());
     }
 
     /// Returns the sum of all counts.
     #[must_use]
     pub fn value(&self) -> u128 {
-        self.0.value().try_into().unwrap_or(0)
+        self.slots.sum().try_into().unwrap_or(0)
+    }
+}
+
+impl fmt::Debug for GCounter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value().fmt(formatter)
     }
 }

@@ -1,89 +1,150 @@
-//! The last-writer-wins map.
+//! The last-writer-wins map: a register for each key.
 
-use std::borrow::Borrow;
+use std::{borrow::Borrow, collections::BTreeMap};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Replica,
-    raw::OrMapView,
-    state::{FIELD, NOW_MS, State},
-    traits::forward_to_field,
+    LwwRegister, Writer,
+    indexed_map::{IndexedMap, MapEntry},
+    lww_register::Write,
+    map_methods::impl_map,
+    primitives::{Dot, ReplicaId, Seq, Timestamp},
+    tombstones::Tombstones,
 };
 
-/// A map whose keys merge one by one. Of concurrent values of a key, the later one wins, and the
-/// others stay as conflicts. A removal cancels only the values that its copy has.
+/// A map of plain values. Of concurrent values of a key, the later one wins, and the others stay as
+/// conflicts. A removal cancels only the values that its copy has.
 ///
 /// ```
-/// use grapevine_crdt::{Crdt, LwwMap, Replica};
+/// use grapevine_crdt::{Document, LwwMap, Replica};
 ///
-/// let (mut ann, mut bob) = (Replica::new(|| 1), Replica::new(|| 2));
-/// let mut here = LwwMap::new();
-/// here.insert(&mut ann, "password", "secret");
+/// let mut ann = Replica::new(|| 1_000);
+/// let mut bob = Replica::new(|| 2_000);
+/// let mut here = Document::<LwwMap<&str, &str>>::new();
+/// here.edit(&mut ann, |map, writer| map.insert(writer, "font", "serif"));
 /// let mut there = here.clone();
-/// here.clear(&mut ann);
-/// there.insert(&mut bob, "theme", "dark");
+/// here.edit(&mut ann, |map, writer| map.clear(writer));
+/// there.edit(&mut bob, |map, writer| map.insert(writer, "theme", "dark"));
 /// here.merge(&there);
 /// assert!(here.iter().eq([(&"theme", &"dark")]));
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(bound(deserialize = "K: Ord + Deserialize<'de>, V: Deserialize<'de>"))]
-pub struct LwwMap<K, V>(State<K, V>);
+///
+/// A counter as a value would lose concurrent counts, so that does not compile. Take an
+/// [`OrMap`](crate::OrMap) for values that merge.
+///
+/// ```compile_fail,E0599
+/// # use grapevine_crdt::{Document, GCounter, LwwMap};
+/// let calls = Document::<LwwMap<String, GCounter>>::new();
+/// ```
+pub struct LwwMap<K, V> {
+    entries: IndexedMap<K, LwwRegister<V>>,
+}
 
-forward_to_field!(LwwMap<K, V>, K: Ord, V);
+impl<V: Clone> MapEntry for LwwRegister<V> {
+    type Value = V;
 
-impl<K: Ord + Clone, V> LwwMap<K, V> {
-    /// Sets the value of a key, and settles its conflicts.
-    pub fn insert(&mut self, replica: &mut Replica, key: K, value: V) {
-        self.0
-            .write(replica, key, Some(value), |entity, dot, time| {
-                let map = OrMapView::new(entity);
-                map.write(dot, time, NOW_MS).set(FIELD, Vec::new()).finish()
-            });
+    fn value(&self) -> Option<&V> {
+        self.get()
+    }
+}
+
+impl<K: Ord + Clone, V: Clone> LwwMap<K, V> {
+    /// Sets the value of a key, and settles its conflicts. Returns the old value.
+    pub fn insert(&mut self, writer: &mut Writer<'_>, key: K, value: V) -> Option<V> {
+        let (_, old) = self
+            .entries
+            .edit(writer, key, |register, writer| register.set(writer, value));
+        old
     }
 
-    /// Removes a key. Returns true if it had a value.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, replica: &mut Replica, key: &Q) -> bool
-    where
-        K: Borrow<Q>,
-    {
-        let Some(key) = self.get(key).and(self.0.stored_key(key)).cloned() else {
-            return false;
-        };
-        self.0.write(replica, key, None, |entity, dot, time| {
-            OrMapView::new(entity)
-                .write(dot, time, NOW_MS)
-                .clear()
-                .finish()
-        });
-        true
-    }
-
-    /// Removes all keys.
-    pub fn clear(&mut self, replica: &mut Replica) {
-        for key in self.0.keys().cloned().collect::<Vec<_>>() {
-            self.remove(replica, &key);
+    /// Inserts each key with its value.
+    pub fn extend(&mut self, writer: &mut Writer<'_>, pairs: impl IntoIterator<Item = (K, V)>) {
+        for (key, value) in pairs {
+            self.insert(writer, key, value);
         }
     }
 
-    /// Returns the value of a key.
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    /// Removes a key, and returns its value.
+    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut Writer<'_>, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
-        self.0.values(key).first().copied()
+        let key = self.entries.live_key(key)?;
+        let (_, old) = self.entries.edit(writer, key, LwwRegister::take);
+        old
     }
 
     /// Returns the values of a key that lost to a concurrent one, the latest first.
-    pub fn conflicts<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &V>
+    pub fn conflicts<'a, Q: Ord + ?Sized>(
+        &'a self,
+        key: &Q,
+    ) -> impl Iterator<Item = &'a V> + use<'a, K, V, Q>
     where
         K: Borrow<Q>,
     {
-        self.0.values(key).into_iter().skip(1)
+        self.entries
+            .entry(key)
+            .into_iter()
+            .flat_map(LwwRegister::conflicts)
     }
+}
 
-    /// Returns the keys with their values, sorted by key.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.0.keys().filter_map(|key| Some((key, self.get(key)?)))
+impl_map!(LwwMap, Clone);
+
+/// The saved values of one replica. An id and a full time for each would be larger than most data.
+#[derive(Serialize, Deserialize)]
+struct SavedWrites<K, V> {
+    replica: ReplicaId,
+    base_time: u64,
+    /// The last number is the write's time minus `base_time`.
+    writes: Vec<(K, V, Seq, i64)>,
+}
+
+impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Serialize for LwwMap<K, V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut groups = BTreeMap::new();
+        let mut tombstones = Vec::new();
+        for (key, register) in self.entries.entries() {
+            for Write { dot, time, value } in register.writes() {
+                let group = groups.entry(dot.replica).or_insert_with(|| SavedWrites {
+                    replica: dot.replica,
+                    base_time: time.as_u64(),
+                    writes: Vec::new(),
+                });
+                let offset = time.as_u64().wrapping_sub(group.base_time).cast_signed();
+                group.writes.push((key, value, dot.seq, offset));
+            }
+            if !register.tombstones().is_empty() {
+                tombstones.push((key, register.tombstones()));
+            }
+        }
+        (groups.values().collect::<Vec<_>>(), tombstones).serialize(serializer)
+    }
+}
+
+impl<'de, K, V> Deserialize<'de> for LwwMap<K, V>
+where
+    K: Ord + Clone + Deserialize<'de>,
+    V: Clone + Deserialize<'de>,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (groups, tombstones): (Vec<SavedWrites<K, V>>, Vec<_>) =
+            Deserialize::deserialize(deserializer)?;
+        let mut entries = IndexedMap::default();
+        for group in groups {
+            for (key, value, seq, offset) in group.writes {
+                let write = Write {
+                    dot: Dot::new(group.replica, seq),
+                    time: Timestamp::from_u64(group.base_time.wrapping_add_signed(offset)),
+                    value,
+                };
+                entries.merge_entry(key, LwwRegister::from_parts([write], Tombstones::default()));
+            }
+        }
+        for (key, tombstones) in tombstones {
+            entries.merge_entry(key, LwwRegister::from_parts([], tombstones));
+        }
+        Ok(Self { entries })
     }
 }

@@ -4,69 +4,51 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Replica, raw,
-    state::{NOW_MS, State},
-    traits::forward_to_field,
-};
+use crate::{Crdt as _, Writer, impl_crdt, slots::Slots};
 
 /// A counter that goes up and down. A reset cancels only the counts that its copy has.
 ///
 /// ```
-/// use grapevine_crdt::{Crdt, PnCounter, Replica};
+/// use grapevine_crdt::{Document, PnCounter, Replica};
 ///
-/// let (mut ann, mut bob) = (Replica::new(|| 1), Replica::new(|| 2));
-/// let mut here = PnCounter::new();
-/// here.add(&mut ann, 10)?;
+/// let mut ann = Replica::new(|| 1_000);
+/// let mut bob = Replica::new(|| 2_000);
+/// let mut here = Document::<PnCounter>::new();
+/// here.edit(&mut ann, |stock, writer| stock.add(writer, 10));
 /// let mut there = here.clone();
-/// here.reset(&mut ann);
-/// there.add(&mut bob, -2)?;
+/// here.edit(&mut ann, |stock, writer| stock.add(writer, -2));
+/// there.edit(&mut bob, |stock, writer| stock.reset(writer));
 /// here.merge(&there);
 /// assert_eq!(here.value(), -2);
-/// # Ok::<(), grapevine_crdt::OverflowError>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PnCounter(State<(), ()>);
+#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PnCounter {
+    slots: Slots,
+}
 
-forward_to_field!(PnCounter);
+impl_crdt!(PnCounter { slots });
 
 impl PnCounter {
     /// Adds `by`, which may be negative.
-    ///
-    /// # Errors
-    /// If this copy would be further than `u64::MAX` from 0.
-    pub fn add(&mut self, replica: &mut Replica, by: i128) -> Result<(), OverflowError> {
-        let mut result = Err(OverflowError);
-        self.0.write(replica, (), None, |entity, dot, time| {
-            let cells = raw::PnCounterView::new(entity, NOW_MS).add(by, None, dot, time);
-            cells.inspect(|_| result = Ok(())).unwrap_or_default()
-        });
-        result
+    pub fn add(&mut self, writer: &mut Writer<'_>, by: i64) {
+        self.slots.add(writer, by.into());
     }
 
     /// Sets this copy to 0.
-    pub fn reset(&mut self, replica: &mut Replica) {
-        self.0.write(replica, (), None, |entity, dot, time| {
-            raw::PnCounterView::new(entity, NOW_MS).reset(dot, time)
-        });
+    pub fn reset(&mut self, writer: &mut Writer<'_>) {
+        self.slots.clear(writer);
     }
 
     /// Returns the sum of the counts that no reset has cancelled.
     #[must_use]
     pub fn value(&self) -> i128 {
-        raw::PnCounterView::new(&self.0.entity(&()), NOW_MS).value()
+        self.slots.sum()
     }
 }
 
-/// A count was refused because the counter would leave its range. Its value has not changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OverflowError;
-
-impl fmt::Display for OverflowError {
+impl fmt::Debug for PnCounter {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        raw::CounterError::OutOfRange.fmt(formatter)
+        self.value().fmt(formatter)
     }
 }
-
-impl std::error::Error for OverflowError {}

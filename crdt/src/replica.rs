@@ -12,13 +12,13 @@ use std::{
 
 use crate::{
     Version,
-    raw::{Dot, HybridClock, ReplicaId, Seq, Timestamp},
+    primitives::{Dot, HybridClock, ReplicaId, Seq, Timestamp},
 };
 
 /// A replica forgets its ids when it has so many, and takes new ones.
 const MAX_WRITER_IDS: usize = 1 << 20;
 
-/// The author of changes in one running program. One replica can change any number of values.
+/// The author of changes in one running program. One replica can change any number of documents.
 ///
 /// ```
 /// use std::time::UNIX_EPOCH;
@@ -30,6 +30,8 @@ pub struct Replica {
     seed: u128,
     ids_taken: u64,
     last_writes: BTreeMap<ReplicaId, Seq>,
+    /// The id of the last edit. The next edit is usually of the same document.
+    recent_id: Option<ReplicaId>,
     clock: HybridClock,
     now_ms: Box<dyn FnMut() -> u64 + Send + Sync>,
 }
@@ -52,27 +54,26 @@ impl Replica {
             seed,
             ids_taken: 0,
             last_writes: BTreeMap::new(),
+            recent_id: None,
             clock: HybridClock::default(),
             now_ms: Box::new(now_ms),
         }
     }
 
-    /// Returns the dot of the next write to a copy with this version.
-    pub(crate) fn next_dot(&mut self, version: &Version) -> Dot {
-        let vector = version.vector();
-        let own = vector
-            .iter()
-            .find(|(id, seq)| self.last_writes.get(id) == Some(seq));
-        let (id, last) = own.unwrap_or_else(|| (self.new_id(), Seq::ZERO));
-        let seq = last.next().expect("no program makes 2^64 writes");
-        self.last_writes.insert(id, seq);
-        Dot::new(id, seq)
-    }
-
-    /// Returns a time after `seen`.
-    pub(crate) fn next_time(&mut self, seen: Timestamp) -> Timestamp {
-        self.clock.observe(seen);
-        self.clock.tick((self.now_ms)()).unwrap_or(Timestamp::MAX)
+    /// Returns a writer for the copy that has this version.
+    pub(crate) fn writer<'a>(&'a mut self, version: &'a mut Version) -> Writer<'a> {
+        let id = self
+            .recent_id
+            .into_iter()
+            .chain(version.replicas())
+            .find(|id| self.last_writes.get(id) == Some(&version.prefix(*id)));
+        let id = id.unwrap_or_else(|| self.new_id());
+        self.recent_id = Some(id);
+        Writer {
+            id,
+            replica: self,
+            version,
+        }
     }
 
     fn new_id(&mut self) -> ReplicaId {
@@ -89,5 +90,30 @@ impl Replica {
 impl fmt::Debug for Replica {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Replica").finish_non_exhaustive()
+    }
+}
+
+/// Names the changes of one [`Document::edit`](crate::Document::edit). Each method that changes a
+/// value needs it.
+#[derive(Debug)]
+pub struct Writer<'a> {
+    id: ReplicaId,
+    replica: &'a mut Replica,
+    version: &'a mut Version,
+}
+
+impl Writer<'_> {
+    /// Returns the name of a new change, and adds it to the version of the document.
+    pub fn next_dot(&mut self) -> Dot {
+        let dot = self.version.increment(self.id);
+        self.replica.last_writes.insert(dot.replica, dot.seq);
+        dot
+    }
+
+    /// Returns a time after `seen`.
+    pub(crate) fn next_time(&mut self, seen: Timestamp) -> Timestamp {
+        let Replica { clock, now_ms, .. } = self.replica;
+        clock.observe(seen);
+        clock.tick(now_ms()).unwrap_or(Timestamp::MAX)
     }
 }

@@ -1,56 +1,91 @@
 //! The trait that all types share.
 
-use crate::Version;
+use crate::{Dot, Version, Writer};
 
 /// A conflict-free replicated data type with deltas.
 ///
-/// Merging is commutative, associative and idempotent. So copies that have merged the same changes
-/// are equal, in whatever order and however often the changes came.
+/// It can be the value of a [`Document`](crate::Document) or of an [`OrMap`](crate::OrMap). The
+/// document calls these methods for you. For a struct of CRDTs, [`impl_crdt!`](crate::impl_crdt)
+/// writes them.
 ///
 /// Source: Almeida, Shoker, Baquero, "Delta State Replicated Data Types" (2018).
-pub trait Crdt {
-    /// Adds the changes of `other`, which is another copy or a delta.
-    fn merge(&mut self, other: &Self);
+pub trait Crdt: Default {
+    /// Adds the changes of another copy of this value. Returns true if anything was new.
+    ///
+    /// Merging is commutative, associative and idempotent. So copies that have merged the same
+    /// changes are equal, in whatever order and however often the changes came.
+    fn merge(&mut self, other: Self) -> bool;
 
-    /// Names the changes that this copy has.
-    fn version(&self) -> Version;
-
-    /// Returns the changes that a copy with the version `since` lacks.
+    /// Returns the parts of this value that have a dot which `since` lacks.
     #[must_use]
     fn delta(&self, since: &Version) -> Self;
+
+    /// Cancels all changes that this copy has. Concurrent changes stay.
+    fn clear(&mut self, writer: &mut Writer<'_>);
+
+    /// Drops the tombstones that all copies have. `stable` names the changes that all copies have.
+    fn compact(&mut self, stable: &Version);
+
+    /// Returns the dots of all parts of this value, in any order.
+    fn dots(&self) -> impl Iterator<Item = Dot>;
 }
 
-/// Implements [`Crdt`], [`Default`] and `new` for a type whose only field does the work.
-macro_rules! forward_to_field {
-    ($type:ty $(, $parameter:ident $(: $bound:ident)?)*) => {
-        impl<$($parameter),*> $type {
-            /// Returns a value that nobody has changed.
-            #[must_use]
-            pub fn new() -> Self {
-                Self(Default::default())
-            }
-        }
-
-        impl<$($parameter),*> Default for $type {
-            fn default() -> Self {
-                Self::new()
-            }
-        }
-
-        impl<$($parameter: Clone $(+ $bound)?),*> $crate::Crdt for $type {
-            fn merge(&mut self, other: &Self) {
-                self.0.merge(&other.0);
-            }
-
-            fn version(&self) -> $crate::Version {
-                self.0.version()
+/// Implements [`Crdt`] for a struct whose fields are CRDTs. Each field merges by its own rule.
+///
+/// ```
+/// use grapevine_crdt::{Crdt, GCounter, LwwRegister, impl_crdt};
+///
+/// #[derive(Default)]
+/// struct Contact {
+///     name: LwwRegister<String>,
+///     calls: GCounter,
+/// }
+/// impl_crdt!(Contact { name, calls });
+///
+/// #[derive(Default)]
+/// struct Rated<T> {
+///     item: T,
+///     likes: GCounter,
+/// }
+/// impl_crdt!(Rated<T> { item, likes } where T: Crdt);
+/// ```
+///
+/// A forgotten field does not compile:
+///
+/// ```compile_fail,E0063
+/// # use grapevine_crdt::{GCounter, impl_crdt};
+/// #[derive(Default)]
+/// struct Votes {
+///     yes: GCounter,
+///     no: GCounter,
+/// }
+/// impl_crdt!(Votes { yes });
+/// ```
+#[macro_export]
+macro_rules! impl_crdt {
+    ($name:ident $(<$($parameter:ident),+>)? { $($field:tt),+ $(,)? } $(where $($bounds:tt)+)?) => {
+        impl $(<$($parameter),+>)? $crate::Crdt for $name $(<$($parameter),+>)?
+        $(where $($bounds)+)?
+        {
+            fn merge(&mut self, other: Self) -> bool {
+                $($crate::Crdt::merge(&mut self.$field, other.$field))|+
             }
 
             fn delta(&self, since: &$crate::Version) -> Self {
-                Self(self.0.delta(since))
+                Self { $($field: $crate::Crdt::delta(&self.$field, since)),+ }
+            }
+
+            fn clear(&mut self, writer: &mut $crate::Writer<'_>) {
+                $($crate::Crdt::clear(&mut self.$field, writer);)+
+            }
+
+            fn compact(&mut self, stable: &$crate::Version) {
+                $($crate::Crdt::compact(&mut self.$field, stable);)+
+            }
+
+            fn dots(&self) -> impl ::core::iter::Iterator<Item = $crate::Dot> {
+                ::core::iter::empty()$(.chain($crate::Crdt::dots(&self.$field)))+
             }
         }
     };
 }
-
-pub(crate) use forward_to_field;

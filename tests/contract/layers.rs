@@ -51,8 +51,7 @@ fn no_crate_depends_on_what_it_must_not_know() {
     }
     assert_eq!(
         dependencies("grapevine-crdt", "1"),
-        // JSON cannot express cells, so the typed CRDTs encode them as bytes.
-        ["bincode".to_owned(), "serde".to_owned()].into()
+        ["serde".to_owned()].into()
     );
     assert!(dependencies("grapevine-client", "99").len() <= 100);
 }

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::raw::{CausalContext, Dot, KeyedCount, Part, Timestamp, raw_bytes};
+use crate::{
+    primitives::RegisterWrite,
+    raw::{CausalContext, Dot, KeyedCount, Part, Timestamp, raw_bytes},
+};
 
 /// The rank of a cell in its field. The field decides what it measures: a hybrid logical time
 /// (registers and attributes), a count (slots, baselines and requests of counters) or a `seq`
@@ -108,12 +111,26 @@ pub struct Cell {
     pub value: Value,
 }
 
+impl RegisterWrite for Cell {
+    fn dot(&self) -> Dot {
+        self.dot
+    }
+
+    fn rank(&self) -> u64 {
+        self.rank.get()
+    }
+
+    fn replaces(&self, dot: Dot) -> bool {
+        self.seen.covers(dot)
+    }
+}
+
 impl Cell {
     /// Returns true if this cell wins over `other` where only one can be shown: the greater
     /// `(rank, dot)` wins.
     #[must_use]
     pub fn beats(&self, other: &Self) -> bool {
-        (self.rank, self.dot) > (other.rank, other.dot)
+        RegisterWrite::beats(self, other)
     }
 
     /// Returns the position of the cell in the order of a register. A tombstone that cancels one

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
-use crate::raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value};
+use crate::{
+    primitives::Register,
+    raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value},
+};
 
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
@@ -192,33 +195,20 @@ impl FieldKey {
 /// field.merge(MergeRule::LatestWithMemory, settled);
 /// assert!(field.conflicts().is_empty());
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "EncodedField")]
-pub struct Field {
-    winner: Cell,
-    conflicts: Vec<Cell>,
-}
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Field(Register<Cell>);
 
-/// A decoded field. Its cells may not have the order of a [`Field`] yet.
-#[derive(Deserialize)]
-#[serde(rename = "Field")]
-struct EncodedField {
-    winner: Cell,
-    conflicts: Vec<Cell>,
-}
-
-impl TryFrom<EncodedField> for Field {
-    type Error = Malformed;
-
-    fn try_from(EncodedField { winner, conflicts }: EncodedField) -> Result<Self, Malformed> {
-        let field = Self { winner, conflicts };
+impl<'de> Deserialize<'de> for Field {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let field = Self(Register::deserialize(deserializer)?);
         if field
             .cells()
             .is_sorted_by(|first, second| first.beats(second))
         {
             Ok(field)
         } else {
-            Err(Malformed::UnorderedField)
+            Err(de::Error::custom(Malformed::UnorderedField))
         }
     }
 }
@@ -227,35 +217,32 @@ impl Field {
     /// A field that holds one cell.
     #[must_use]
     pub const fn new(cell: Cell) -> Self {
-        Self {
-            winner: cell,
-            conflicts: Vec::new(),
-        }
+        Self(Register::new(cell))
     }
 
     /// The cell that is shown: the greatest `(rank, dot)`.
     #[must_use]
     pub const fn winner(&self) -> &Cell {
-        &self.winner
+        self.0.winner()
     }
 
     /// Returns the conflicts, greatest first: the cells that lost, and that the winning cell had
     /// not seen.
     #[must_use]
     pub fn conflicts(&self) -> &[Cell] {
-        &self.conflicts
+        self.0.conflicts()
     }
 
     /// All cells, the shown one first.
     #[inline]
     pub fn cells(&self) -> impl Iterator<Item = &Cell> {
-        core::iter::once(&self.winner).chain(&self.conflicts)
+        self.0.iter()
     }
 
     /// Returns true if the field shows a tombstone, but has a value among its conflicts.
     pub(crate) fn hides_a_value(&self) -> bool {
         let is_value = |cell: &Cell| cell.value != Value::Tombstone;
-        !is_value(&self.winner) && self.conflicts.iter().any(is_value)
+        !is_value(self.winner()) && self.conflicts().iter().any(is_value)
     }
 
     /// Returns what a writer that holds this field has seen of it. An edit records
@@ -290,73 +277,22 @@ impl Field {
 
     /// Returns the field with only the cells for which `keep` returns true; `None` if there are
     /// none.
-    pub(crate) fn filter(self, mut keep: impl FnMut(&Cell) -> bool) -> Option<Self> {
-        let Self {
-            winner,
-            mut conflicts,
-        } = self;
-        let winner = Some(winner).filter(&mut keep);
-        conflicts.retain(keep);
-        let winner = match winner {
-            Some(winner) => winner,
-            None if conflicts.is_empty() => return None,
-            None => conflicts.remove(0),
-        };
-        Some(Self { winner, conflicts })
+    pub(crate) fn filter(self, keep: impl FnMut(&Cell) -> bool) -> Option<Self> {
+        self.0.filter(keep).map(Self)
     }
 
     /// Merges `cell` by `rule`. Returns true if the field changed.
     pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
         match rule {
             MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum => {
-                let wins = cell.register_order() > self.winner.register_order();
+                let wins = cell.register_order() > self.winner().register_order();
                 if wins {
-                    self.winner = cell;
+                    *self = Self::new(cell);
                 }
                 wins
             }
-            MergeRule::LatestWithMemory => self.remember(cell),
+            MergeRule::LatestWithMemory => self.0.merge(cell),
         }
-    }
-
-    fn remember(&mut self, cell: Cell) -> bool {
-        let known = self
-            .cells()
-            .any(|stored| stored.dot == cell.dot || stored.seen.covers(cell.dot));
-        if known {
-            return false;
-        }
-        self.conflicts
-            .retain(|stored| !cell.seen.covers(stored.dot));
-        if cell.seen.covers(self.winner.dot) {
-            self.replace_winner(cell);
-        } else if cell.beats(&self.winner) {
-            let lost = core::mem::replace(&mut self.winner, cell);
-            self.conflicts.insert(0, lost);
-        } else {
-            self.insert_conflict(cell);
-        }
-        true
-    }
-
-    /// Removes the winning cell, because `cell` had seen it. Then the greatest of the conflicts and
-    /// `cell` is shown.
-    fn replace_winner(&mut self, cell: Cell) {
-        let beaten = self
-            .conflicts
-            .first()
-            .is_some_and(|conflict| conflict.beats(&cell));
-        if beaten {
-            self.winner = self.conflicts.remove(0);
-            self.insert_conflict(cell);
-        } else {
-            self.winner = cell;
-        }
-    }
-
-    fn insert_conflict(&mut self, cell: Cell) {
-        let index = self.conflicts.partition_point(|stored| stored.beats(&cell));
-        self.conflicts.insert(index, cell);
     }
 }
 

@@ -5,10 +5,11 @@
 //!
 //! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
 //! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
-//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMapView`] (contacts), [`OrMapView`]
-//! (key-values, maps) and [`PnCounterView`] (counters; a G-counter is one that is never decremented). A
-//! [`VersionVector`] says which writes a replica has received. [`Entity::delta`] returns exactly
-//! the cells that another replica lacks. A [`Fence`] binds an entity to a lease.
+//! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMapView`] (contacts),
+//! [`OrMapView`] (key-values, maps) and [`PnCounterView`] (counters; a G-counter is one that is
+//! never decremented). A [`VersionVector`] says which writes a replica has received.
+//! [`Entity::delta`] returns exactly the cells that another replica lacks. A [`Fence`] binds an
+//! entity to a lease.
 //!
 //! Laws, each tested as a property:
 //! - Merging is commutative, associative and idempotent, in whatever order the cells arrive.
@@ -23,8 +24,6 @@
 
 mod cell;
 mod cell_totals;
-mod context;
-mod dot;
 mod dot_index;
 mod entity;
 mod entity_digest;
@@ -33,30 +32,24 @@ mod entity_removal;
 mod fence;
 mod field;
 mod field_cell;
-mod hlc;
 mod legacy_counter;
 mod lww_map;
 mod malformed;
 mod observation;
 mod offline_write;
 mod or_map;
-mod pairs;
 mod pn_counter;
-mod raw_bytes;
 mod request_key;
 mod shared_fields;
 mod tree;
 mod version_vector;
 
 pub use cell::{Cell, Rank, Value};
-pub use context::CausalContext;
-pub use dot::{Dot, Origin, ReplicaId, Seq};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
 pub use field::MAX_WRITER_BYTES;
 pub use field::{Field, FieldKey, MergeRule};
 pub use field_cell::FieldCell;
-pub use hlc::{ClockError, HybridClock, Timestamp};
 pub use lww_map::LwwMapView;
 pub use malformed::Malformed;
 pub use observation::Observation;
@@ -72,3 +65,8 @@ pub use pn_counter::{
 pub use request_key::{Direction, KeyedCount, RequestKey};
 pub use shared_fields::LARGE_ENTITY_FIELDS;
 pub use version_vector::VersionVector;
+
+pub use crate::primitives::{
+    CausalContext, ClockError, Dot, HybridClock, Origin, ReplicaId, Seq, Timestamp,
+};
+use crate::primitives::{pairs, raw_bytes};

@@ -15,7 +15,6 @@ mod legacy;
 mod map;
 mod removal;
 mod truth;
-mod typed;
 mod validation;
 mod vector;
 mod world;

@@ -166,8 +166,9 @@ pub struct CollectionRules {
     pub has_references: bool,
     /// Which entities share a partition.
     pub partitioning: Partitioning,
-    /// True if an entity is removed as a whole, as an [`LwwMapView`](grapevine_crdt::raw::LwwMapView) is. An edit
-    /// that the remover had not seen brings all of it back.
+    /// True if an entity is removed as a whole, as an
+    /// [`LwwMapView`](grapevine_crdt::raw::LwwMapView) is. An edit that the remover had not seen
+    /// brings all of it back.
     pub is_removed_whole: bool,
     /// Whether several writes together determine what an entity shows.
     pub has_fields: bool,

@@ -1,8 +1,8 @@
 //! Maps: JSON objects whose fields and nested members merge one by one (`docs/merging.md`).
 //!
-//! A map is an [`OrMapView`](grapevine_crdt::raw::OrMapView), which knows the writes at each path, but no
-//! JSON. `tree` builds the visible value of a field from these writes, and finds the hidden ones.
-//! `patch` turns a merge patch into such writes. A map without visible fields does not exist.
+//! A map is an [`OrMapView`](grapevine_crdt::raw::OrMapView), which knows the writes at each path,
+//! but no JSON. `tree` builds the visible value of a field from these writes, and finds the hidden
+//! ones. `patch` turns a merge patch into such writes. A map without visible fields does not exist.
 
 mod conflicts;
 mod edit;

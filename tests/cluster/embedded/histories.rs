@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 use grapevine::{Condition, Fields, Node};
-use grapevine_crdt::{Crdt, GCounter, LwwMap, LwwRegister, OrSet, PnCounter, Replica};
+use grapevine_crdt::{
+    Document, GCounter, LwwMap, LwwRegister, OrSet, PnCounter, Replica, impl_crdt,
+};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use serde_json::{Value, json};
 use super::builder;
 use crate::support::{nodes::Site, wait::eventually};
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Values {
     visits: GCounter,
     stock: PnCounter,
@@ -19,85 +21,92 @@ struct Values {
     set: OrSet<String>,
 }
 
-impl Values {
-    /// Makes the same random change here and on `node`.
-    async fn change(
-        &mut self,
-        replica: &mut Replica,
-        node: &Node,
-        random: &mut StdRng,
-    ) -> Result<()> {
-        let key = format!("k{}", random.random_range(0..2));
-        let number = random.random_range(1..1_000_u64);
-        let field = |value| Fields::from_iter([(key.clone(), value)]);
-        let result = match random.random_range(0..10) {
-            0 => {
-                self.visits.increment(replica, number)?;
-                node.counters().increment("visits", number).await.map(drop)
-            }
-            1 => {
-                self.stock.add(replica, -i128::from(number))?;
-                node.counters().decrement("stock", number).await.map(drop)
-            }
-            2 => {
-                self.stock.reset(replica);
-                node.counters()
-                    .reset("stock", &Condition::None)
-                    .await
-                    .map(drop)
-            }
-            3 => {
-                self.register.set(replica, number.to_string());
-                node.kv()
-                    .put("register", "text/plain", number.to_string())
-                    .await
-                    .map(drop)
-            }
-            4 | 5 => {
-                self.map.insert(replica, key.clone(), json!([number]));
-                // An insertion creates the map, like `HSET`. Over HTTP, an increment does that.
-                node.maps().add("map", "count", 0).await?;
-                let mut patch = field(json!([number]));
-                patch.insert("count".to_owned(), Value::Null);
-                node.maps()
-                    .patch("map", &patch, &Condition::None)
-                    .await
-                    .map(drop)
-            }
-            6 => {
-                self.map.remove(replica, &key);
-                node.maps()
-                    .patch("map", &field(Value::Null), &Condition::None)
-                    .await
-                    .map(drop)
-            }
-            7 => {
-                self.map.clear(replica);
-                node.maps().delete("map").await
-            }
-            8 => {
-                self.set.insert(replica, key.clone());
-                node.sets().add("set", &[json!(key)]).await.map(drop)
-            }
-            _ => {
-                self.set.remove(replica, &key);
-                node.sets().remove("set", &[json!(key)]).await.map(drop)
-            }
-        };
-        Ok(result?)
-    }
+impl_crdt!(Values {
+    visits,
+    stock,
+    register,
+    map,
+    set
+});
 
-    fn pull(&mut self, other: &Self) {
-        fn pull<T: Crdt>(own: &mut T, other: &T) {
-            own.merge(&other.delta(&own.version()));
+/// Makes the same random change in `document` and on `node`.
+async fn change(
+    document: &mut Document<Values>,
+    replica: &mut Replica,
+    node: &Node,
+    random: &mut StdRng,
+) -> Result<()> {
+    let key = format!("k{}", random.random_range(0..2));
+    let number = random.random_range(1..1_000_u64);
+    let field = |value| Fields::from_iter([(key.clone(), value)]);
+    let result = match random.random_range(0..10) {
+        0 => {
+            document.edit(replica, |values, writer| {
+                values.visits.increment(writer, number)
+            });
+            node.counters().increment("visits", number).await.map(drop)
         }
-        pull(&mut self.visits, &other.visits);
-        pull(&mut self.stock, &other.stock);
-        pull(&mut self.register, &other.register);
-        pull(&mut self.map, &other.map);
-        pull(&mut self.set, &other.set);
-    }
+        1 => {
+            document.edit(replica, |values, writer| {
+                values.stock.add(writer, -number.cast_signed())
+            });
+            node.counters().decrement("stock", number).await.map(drop)
+        }
+        2 => {
+            document.edit(replica, |values, writer| values.stock.reset(writer));
+            node.counters()
+                .reset("stock", &Condition::None)
+                .await
+                .map(drop)
+        }
+        3 => {
+            document.edit(replica, |values, writer| {
+                values.register.set(writer, number.to_string())
+            });
+            node.kv()
+                .put("register", "text/plain", number.to_string())
+                .await
+                .map(drop)
+        }
+        4 | 5 => {
+            document.edit(replica, |values, writer| {
+                values.map.insert(writer, key.clone(), json!([number]))
+            });
+            // An insertion creates the map, like `HSET`. Over HTTP, an increment does that.
+            node.maps().add("map", "count", 0).await?;
+            let mut patch = field(json!([number]));
+            patch.insert("count".to_owned(), Value::Null);
+            node.maps()
+                .patch("map", &patch, &Condition::None)
+                .await
+                .map(drop)
+        }
+        6 => {
+            document.edit(replica, |values, writer| values.map.remove(writer, &key));
+            node.maps()
+                .patch("map", &field(Value::Null), &Condition::None)
+                .await
+                .map(drop)
+        }
+        7 => {
+            document.edit(replica, |values, writer| values.map.clear(writer));
+            node.maps().delete("map").await
+        }
+        8 => {
+            document.edit(replica, |values, writer| {
+                values.set.insert(writer, key.clone())
+            });
+            node.sets().add("set", &[json!(key)]).await.map(drop)
+        }
+        _ => {
+            document.edit(replica, |values, writer| values.set.remove(writer, &key));
+            node.sets().remove("set", &[json!(key)]).await.map(drop)
+        }
+    };
+    Ok(result?)
+}
 
+impl Values {
     async fn assert_equal(&self, node: &Node) -> Result<()> {
         for (name, value) in [
             ("visits", self.visits.value().try_into()?),
@@ -137,7 +146,7 @@ async fn the_typed_crdts_merge_as_nodes_do() -> Result<()> {
     let site = Site::new();
     let mut random = StdRng::seed_from_u64(1);
     let mut nodes = Vec::new();
-    let mut values = vec![Values::default(); 3];
+    let mut values = vec![Document::<Values>::new(); 3];
     for name in ["a", "b", "c"] {
         // These nodes do not listen, so only bundles carry their writes.
         let node = builder(&site, name).metered().start().await?;
@@ -154,11 +163,11 @@ async fn the_typed_crdts_merge_as_nodes_do() -> Result<()> {
                 .await?;
             std::fs::write(site.data("bundle"), bundle)?;
             nodes[own].0.bundles().import(&site.data("bundle")).await?;
-            let other = values[other].clone();
-            values[own].pull(&other);
+            let delta = values[other].delta(values[own].version());
+            values[own].merge(&delta);
         } else {
             let (node, replica) = &mut nodes[own];
-            values[own].change(replica, node, &mut random).await?;
+            change(&mut values[own], replica, node, &mut random).await?;
         }
         let ended = SystemClock.unix_ms();
         values[own].assert_equal(&nodes[own].0).await?;

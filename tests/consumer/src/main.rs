@@ -2,20 +2,21 @@
 
 use grapevine::Node;
 use grapevine_client::{ClientOptions, Record};
-use grapevine_crdt::{Crdt as _, OrSet, Replica};
+use grapevine_crdt::{Document, OrSet, Replica};
 
 #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Note {
-    tags: OrSet<String>,
+    tags: Document<OrSet<String>>,
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let mut tags = OrSet::new();
-    let mut other = OrSet::new();
-    tags.insert(&mut Replica::new(|| 1), "work".to_owned());
-    other.insert(&mut Replica::new(|| 2), "urgent".to_owned());
-    tags.merge(&other.delta(&tags.version()));
+    let mut tags = Document::<OrSet<String>>::new();
+    let mut other = tags.clone();
+    let mut me = Replica::new(|| 1);
+    tags.edit(&mut me, |tags, writer| tags.insert(writer, "work".into()));
+    other.edit(&mut me, |tags, writer| tags.insert(writer, "urgent".into()));
+    tags.merge(&other.delta(tags.version()));
     assert!(tags.iter().eq(["urgent", "work"]));
 
     let builder = Node::builder("app").temporary();

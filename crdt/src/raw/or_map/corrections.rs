@@ -1,4 +1,5 @@
-//! The repeated counts in the slots of a counter: see [`PnCounterView::correct`](crate::raw::PnCounterView::correct).
+//! The repeated counts in the slots of a counter: see
+//! [`PnCounterView::correct`](crate::raw::PnCounterView::correct).
 
 use serde::{Deserialize, Serialize};
 

@@ -246,7 +246,9 @@ mod tests {
                 let root = entity.fields.root().expect("the map has fields");
                 prop_assert_eq!(entity.further_slots_bytes(), further_slots_bytes(root));
                 let partial = lazy.partial([name]);
-                let get = |map: &OrMapView<'_>| map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum));
+                let get = |map: &OrMapView<'_>| {
+                    map.get(name, now_ms).map(|value| (value.cell.clone(), value.sum))
+                };
                 prop_assert_eq!(get(&partial), get(&whole));
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());

@@ -28,7 +28,6 @@
 
 mod clean_up;
 mod corrections;
-mod count;
 mod creation;
 mod entry;
 mod further_slots;
@@ -48,8 +47,8 @@ mod view;
 mod write;
 mod write_values;
 
+pub(crate) use crate::primitives::Count;
 pub(crate) use corrections::{Correction, Corrections};
-pub(crate) use count::Count;
 pub use entry::Entry;
 pub(crate) use further_slots::{further_slot_bytes, further_slots_bytes};
 pub(crate) use keys::{content, is_map_creation, is_nested, is_single_value, slot_key};

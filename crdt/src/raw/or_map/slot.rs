@@ -1,11 +1,10 @@
 //! A slot of an observed-reset counter: the increments of one replica to one number.
 //!
-//! Every writer observes a prefix of a replica's increments. So one baseline says which of them are
-//! cancelled, and baselines merge to the greater one.
+//! [`Count`] has the merge rule. This module adds runs, so that old increments can expire.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Generation, count::Count};
+use super::{Count, Generation};
 use crate::raw::{Observation, Origin, Seq, Timestamp};
 
 /// Maximum number of runs. Beyond it, the oldest is dropped if it has expired, or joins the next.
@@ -69,10 +68,7 @@ impl Slot {
         let runs = self.prefix(|run| {
             run.time <= observation.time && observation.covers_seq(self.owner, run.end.last)
         });
-        let start = Count {
-            epoch: self.baseline.epoch,
-            ..Count::default()
-        };
+        let start = Count::start(self.baseline.epoch);
         let count = observation.counts.range((self.owner, start)..).next();
         let count =
             count.filter(|(owner, count)| (*owner, count.epoch) == (self.owner, start.epoch));
@@ -82,17 +78,9 @@ impl Slot {
     /// Adds `by`, as the owner's write `seq` at `time`.
     pub(crate) fn add(&mut self, by: i128, generation: Generation, seq: Seq, time: Timestamp) {
         if self.runs.is_empty() {
-            self.baseline = Count {
-                epoch: seq,
-                ..Count::default()
-            };
+            self.baseline = Count::start(seq);
         }
-        let before = self.end();
-        let end = Count {
-            last: seq,
-            total: before.total.saturating_add(by),
-            ..before
-        };
+        let end = self.end().plus(by, seq);
         self.push(end, generation, time);
     }
 
@@ -139,7 +127,7 @@ impl Slot {
             .iter()
             .zip(starts)
             .filter(|(run, _)| run.generation.is_live(now_ms));
-        live.map(|(run, start)| run.end.total.saturating_sub(start.total))
+        live.map(|(run, start)| run.end.sum_after(start))
             .reduce(i128::saturating_add)
     }
 }

@@ -268,7 +268,8 @@ mod tests {
             for (now_ms, (side, kind, start)) in (STARTS..).zip(steps) {
                 let entity = entities[side].clone();
                 let dot = dot(2 * start + side as u64, now_ms);
-                let views = [OrMapView::new(&entity), OrMapView::from_fields(&entity, entity.fields())];
+                let views =
+                    [OrMapView::new(&entity), OrMapView::from_fields(&entity, entity.fields())];
                 let [summed, plain] = views.map(|map| (
                     write(&map, kind, dot, now_ms),
                     map.get("", now_ms).map(|value| (value.cell, value.sum)),

@@ -28,11 +28,14 @@ static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 ///
 /// let dot = |replica, seq| Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(seq));
 /// let (at, mut here) = (Timestamp::from_unix_ms, Entity::default());
-/// here.merge_under(None, OrMapView::new(&here).write(dot(1, 1), at(1), 1).add("hits", 100).finish());
+/// let cells = OrMapView::new(&here).write(dot(1, 1), at(1), 1).add("hits", 100).finish();
+/// here.merge_under(None, cells);
 /// // One replica deletes the map while the other counts.
 /// let mut there = here.clone();
-/// here.merge_under(None, OrMapView::new(&here).write(dot(1, 2), at(2), 2).clear().finish());
-/// there.merge_under(None, OrMapView::new(&there).write(dot(2, 1), at(3), 3).add("hits", 7).finish());
+/// let cells = OrMapView::new(&here).write(dot(1, 2), at(2), 2).clear().finish();
+/// here.merge_under(None, cells);
+/// let cells = OrMapView::new(&there).write(dot(2, 1), at(3), 3).add("hits", 7).finish();
+/// there.merge_under(None, cells);
 /// here.merge(&there);
 /// assert_eq!(OrMapView::new(&here).get("hits", 4).map(|field| field.sum), Some(7));
 /// ```

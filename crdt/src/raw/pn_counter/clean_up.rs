@@ -6,7 +6,8 @@ use super::{PnCounterView, upgrade, view::corrections_key};
 use crate::raw::{Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl PnCounterView<'_> {
-    /// Like [`OrMapView::clean_up_times`](crate::raw::OrMapView::clean_up_times), without external counts.
+    /// Like [`OrMapView::clean_up_times`](crate::raw::OrMapView::clean_up_times), without external
+    /// counts.
     #[must_use]
     pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
         let mut times = self.map.clean_up_times();
@@ -26,8 +27,8 @@ impl PnCounterView<'_> {
         slots.map(|stored| (&*stored.key, stored.cell.rank.time().unix_ms()))
     }
 
-    /// Like [`OrMapView::clean_up`](crate::raw::OrMapView::clean_up), before the time of this view. It also forgets
-    /// the external counts that were deleted before `forgotten_ms`.
+    /// Like [`OrMapView::clean_up`](crate::raw::OrMapView::clean_up), before the time of this view.
+    /// It also forgets the external counts that were deleted before `forgotten_ms`.
     #[must_use]
     pub fn clean_up(
         &self,

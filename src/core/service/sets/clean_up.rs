@@ -22,8 +22,8 @@ pub struct SetCleanUp {
 }
 
 impl SetCleanUp {
-    /// Begins a clean-up. [`OrMapView::clean_up`](grapevine_crdt::raw::OrMapView::clean_up) explains `stable`
-    /// and `before_ms`.
+    /// Begins a clean-up. [`OrMapView::clean_up`](grapevine_crdt::raw::OrMapView::clean_up)
+    /// explains `stable` and `before_ms`.
     #[must_use]
     pub const fn new(set: SetKey, stable: VersionVector, before_ms: u64) -> Self {
         Self {

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::raw::{Dot, Malformed, ReplicaId, Seq, pairs};
+use super::{Dot, ReplicaId, Seq, pairs};
 
 /// Maximum number of dots that a merge inserts one by one. Each insertion may move all other dots.
 const MAX_INSERTED_DOTS: usize = 16;
@@ -111,7 +111,7 @@ impl<'de> Deserialize<'de> for CausalContext {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let entries = pairs::deserialize(deserializer)?;
         if entries.iter().any(|(_, seq)| *seq == Seq::ZERO) {
-            return Err(de::Error::custom(Malformed::ZeroSeq));
+            return Err(de::Error::custom("a write has the sequence number 0"));
         }
         let dots = entries
             .into_iter()

@@ -9,7 +9,7 @@ use core::{cmp::Ordering, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use crate::raw::raw_bytes;
+use super::raw_bytes;
 
 /// One incarnation of a node: the 16 bytes of a UUID v7, created at its first write. It can outlive
 /// a clean restart.
