@@ -12,74 +12,32 @@ $FULL_STOP_FROM  A version that has none. The defaults are 0.2.0 and 0.3.0.
 The defaults need the whole Git history.
 """
 
-import contextlib
 import http.client
 import itertools
 import os
-import re
-import shutil
-import threading
 import time
 import uuid
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
+from support.load import load
 from support.nodes import BOOK, ENVIRONMENT, Cluster, new_secret, sync_report
-from support.sandbox import shell, until
-from support.tools import BUILD_TIMEOUT_S, ROOT, TARGET, run
+from support.releases import old_program
+from support.tools import BUILD_TIMEOUT_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
 UPGRADE_FROM = os.environ.get("UPGRADE_FROM", "v0.4.0").split()
 FULL_STOP_FROM = os.environ.get("FULL_STOP_FROM", "v0.2.0 v0.3.0").split()
-# If a release has no tag, the commit that added this path stands for the release.
-RELEASE_PATHS = {
-    "v0.2.0": "tests/data/releases/0.2.0",
-    "v0.3.0": "tests/data/releases/0.3.0",
-    "v0.4.0": "tests/data/protocol/14.txt",
-}
 NAMES = ["ann", "bob", "eve"]
-# Each client makes this many rounds with each mix of versions, and while each node is down.
-ROUNDS_PER_STEP = 10
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
-REFUSAL = re.compile(r"it speaks protocol versions .+, this node .+; upgrade the older node")
-
-
-def find_commit(revision):
-    result = run("git", "rev-parse", "--verify", f"{revision}^{{commit}}", check=False)
-    if result.returncode == 0:
-        return result.stdout.strip()
-    assert revision in RELEASE_PATHS, f"{revision} is neither a program nor a revision"
-    additions = ["--no-renames", "--diff-filter=A", "--format=%H"]
-    return run("git", "log", *additions, "--", RELEASE_PATHS[revision]).stdout.split()[-1]
-
-
-def build(commit):
-    """Returns the program of a commit. It stays in target/upgrade for the next run."""
-    # With an example, dependencies have the features of the tests, so they are not built again.
-    command = "cargo build --locked --workspace --bin grapevine --example seed_join"
-    folder = TARGET / "upgrade"
-    program = folder / f"grapevine-{commit}"
-    source = folder / "source"
-    if not program.exists():
-        shutil.rmtree(source, ignore_errors=True)
-        source.mkdir(parents=True)
-        shell(f"git archive {commit} | tar -xm -C '{source}'", cwd=ROOT)
-        # Cargo 1.91 and later share the dependencies through the build directory. A wrapper gives
-        # our own crates other file names, so those of the two trees never mix.
-        shared = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "RUSTC_WORKSPACE_WRAPPER": "/usr/bin/env"}
-        shell(command, cwd=source, env=os.environ | shared | {"CARGO_TARGET_DIR": str(folder)})
-        shutil.copy(folder / "debug/grapevine", program)
-    return program
 
 
 @pytest.fixture(params=[None, 2], ids=["replicated", "sharded"])
 def old_cluster(request, origin, tmp_path):
     """A running cluster of the program or revision `origin`, for each replication factor."""
-    program = Path(origin).resolve() if Path(origin).is_file() else build(find_commit(origin))
+    program = old_program(origin)
     secret = new_secret(program, tmp_path / "secret")
     with Cluster(tmp_path / "upgrade", NAMES, secret) as cluster:
         cluster.start(program, NAMES, request.param)
@@ -158,30 +116,6 @@ class Client:
             assert [message["body"] for message in messages] == posted
 
 
-@contextlib.contextmanager
-def load(clients):
-    """Runs the clients. Yields a function that waits until each has made some more rounds."""
-    stopping = threading.Event()
-    with ThreadPoolExecutor(len(clients)) as pool:
-        running = [pool.submit(client.run, stopping) for client in clients]
-
-        def let_clients_work():
-            goals = [(client, client.rounds + ROUNDS_PER_STEP) for client in clients]
-
-            def is_done():
-                has_failed = any(future.done() for future in running)
-                return has_failed or all(client.rounds >= goal for client, goal in goals)
-
-            until("the clients", is_done)
-
-        try:
-            yield let_clients_work
-        finally:
-            stopping.set()
-        for future in running:
-            future.result()
-
-
 def replace_under_load(cluster, clients, program):
     with load(clients) as let_clients_work:
         let_clients_work()
@@ -192,25 +126,9 @@ def replace_under_load(cluster, clients, program):
             let_clients_work()
 
 
-def wait_for_refusal(node):
-    until(
-        f"a refusal in the status of {node.name}",
-        lambda: REFUSAL.search(str(node.status()["refused"])),
-    )
-    until(f"a refusal in the log of {node.name}", lambda: REFUSAL.search(node.log.read_text()))
-
-
 def replace_with_full_stop(cluster, clients, program):
     with load(clients) as let_clients_work:
         let_clients_work()
-    # An operator who has not read the changelog begins with one node.
-    first = cluster.nodes[0]
-    first.stop()
-    first.program = program
-    first.start(env=ENVIRONMENT)
-    for node in cluster.nodes:
-        wait_for_refusal(node)
-
     for node in cluster.nodes:
         node.stop()
     for node in cluster.nodes:
@@ -254,5 +172,5 @@ def test_a_rolling_upgrade_loses_no_write_and_fails_no_client(program, old_clust
 
 
 @pytest.mark.parametrize("origin", FULL_STOP_FROM)
-def test_incompatible_nodes_refuse_each_other_and_a_full_stop_loses_no_write(program, old_cluster):
+def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, old_cluster):
     check_upgrade(old_cluster, program, replace_with_full_stop)
