@@ -1,6 +1,11 @@
-//! A vCard file. Each card is imported into a new contact.
+//! A file of contacts, read as vCards and as CSV. Each card is imported into a new contact.
 
-use grapevine_contacts::{Card, CardFile, WriteStamp, read_contact, vcard::edit::import_alone};
+use grapevine_contacts::{
+    Card, CardFile, WriteStamp,
+    csv::{ColumnMap, RowReader},
+    read_contact,
+    vcard::edit::import_alone,
+};
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 
 const MAX_CARDS: usize = 100;
@@ -14,6 +19,13 @@ pub(super) fn run(bytes: &[u8]) {
         for card in file.cards.into_iter().flatten() {
             import(&card);
         }
+    }
+    if let Ok(Ok(mut rows)) = RowReader::open(|| Ok(bytes), None, &ColumnMap::default()) {
+        let cards = std::iter::from_fn(|| rows.next_card().expect("memory can be read"));
+        cards
+            .take(MAX_CARDS)
+            .flatten()
+            .for_each(|card| import(&card));
     }
 }
 
