@@ -13,12 +13,16 @@ jobs:
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 15
+    # The tests need root to install Chromium.
+    container: node:22-bookworm
     steps:
       - uses: actions/checkout@v5
       - uses: taiki-e/install-action@v2
         with:
           tool: mdbook
-      - run: |
+      - name: Build the site, and check its links and diagrams
+        shell: bash
+        run: |
           source .ci/tools.sh
           use_python requirements.txt
           pytest tests/system/book

@@ -1,4 +1,4 @@
-"""Builds the site from docs/ into target/book, and checks its links and anchors.
+"""Builds the site from docs/ into target/book, and checks its links, anchors and diagrams.
 
 The site includes README.md, CHANGELOG.md and every other file that a page links to, so the tests
 check their links too.
@@ -12,14 +12,14 @@ from urllib.parse import unquote, urlsplit
 
 import pytest
 
-from support.tools import ROOT, run, skip
+from support.tools import ROOT, require, run, skip
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def mdbook():
     """The path of mdBook. Debian 12 has no package for it, but conda-forge has one."""
     if path := shutil.which("mdbook"):
-        return path
+        return Path(path)
     prefix = ROOT / "target/mdbook"
     path = prefix / "bin/mdbook"
     if not path.exists() and shutil.which("micromamba"):
@@ -28,6 +28,13 @@ def mdbook():
     if not path.exists():
         skip("mdbook is missing (conda-forge, or cargo install mdbook --locked)")
     return path
+
+
+@pytest.fixture(scope="module")
+def site(mdbook):
+    require("npm", "npm")
+    run("deploy/site/build", env=os.environ | {"PATH": f"{os.environ['PATH']}:{mdbook.parent}"})
+    return ROOT / "target/book"
 
 
 class Page(HTMLParser):
@@ -73,10 +80,22 @@ def test_the_summary_lists_every_page():
     assert not problems, "\n".join(problems)
 
 
-def test_every_link_within_the_site_has_a_target(mdbook):
-    run(mdbook, "build")
-    site = ROOT / "target/book"
+def test_every_link_within_the_site_has_a_target(site):
     pages = {path: Page(path) for path in site.rglob("*.html")}
     assert pages
     problems = sorted(broken_links(site, pages))
     assert not problems, "\n".join(problems)
+
+
+def test_a_browser_without_a_network_draws_every_diagram(site, tmp_path):
+    shell = "chromium-headless-shell"
+    chromium = shutil.which("chromium") or require(shell, shell, "fonts-liberation")
+    flags = ["--headless", f"--user-data-dir={tmp_path}", "--host-resolver-rules=MAP * ~NOTFOUND"]
+    if os.geteuid() == 0:
+        flags.append("--no-sandbox")
+    source = '<code class="language-mermaid'
+    pages = [path for path in site.rglob("*.html") if source in path.read_text()]
+    assert pages
+    for path in pages:
+        dom = run(chromium, *flags, "--virtual-time-budget=10000", "--dump-dom", path.as_uri())
+        assert dom.stdout.count('<figure class="diagram"') == path.read_text().count(source), path
