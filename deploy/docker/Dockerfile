@@ -18,6 +18,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     cargo build --release --locked --features otlp --bin grapevine \
     && strip -o /grapevine target/release/grapevine
 
+FROM build AS notices
+RUN apt-get update && apt-get install --no-install-recommends --yes npm python3
+COPY LICENSE-APACHE LICENSE-MIT ./
+COPY deploy/notices.py deploy/
+RUN --mount=type=cache,target=/usr/local/cargo/registry \
+    python3 deploy/notices.py >/THIRD-PARTY-NOTICES
+
 FROM debian:bookworm-slim
 # The client commands need certificate authorities to connect to https nodes.
 RUN apt-get update \
@@ -27,6 +34,7 @@ RUN apt-get update \
     && install --directory --owner grapevine --group grapevine --mode 0700 /data
 COPY --from=build /grapevine /usr/local/bin/grapevine
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/grapevine/
+COPY --from=notices /THIRD-PARTY-NOTICES /usr/share/doc/grapevine/
 USER 10001:10001
 VOLUME /data
 # 7801: HTTP. 7901: peers, with TCP for sync and UDP for gossip.

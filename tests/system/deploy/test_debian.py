@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from support.nodes import ENVIRONMENT
-from support.tools import BUILD_TIMEOUT_S, require, run, skip
+from support.tools import BUILD_TIMEOUT_S, ROOT, require, run, skip
 
 # `needs_root` also demands namespaces, which the container of the release workflow cannot create.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
@@ -120,6 +120,12 @@ def test_dpkg_reads_the_control_files(package):
 def test_the_package_contains(contents, path):
     # Newer versions of debhelper put lib/ below usr/.
     assert (contents / path).is_file() or (contents / "usr" / path).is_file()
+
+
+def test_the_copyright_file_has_both_licences(contents):
+    text = " ".join((contents / "usr/share/doc/grapevine/copyright").read_text().split())
+    assert " ".join((ROOT / "LICENSE-MIT").read_text().split()) in text
+    assert "/usr/share/common-licenses/Apache-2.0" in text
 
 
 # These stand for a crate, linked C code, both kinds of JavaScript, and a crate without a licence

@@ -3,6 +3,8 @@
 debootstrap makes stand-ins for the two base images, and the build uses this machine's Rust
 toolchain. The images and the cache of the build stay in target/image.
 
+$IMAGE_PROGRAM      If it is set, this program replaces the result of `cargo build`, which is not
+                    run. All other steps of the Dockerfile run as usual.
 $IMAGE_PROGRAM_OUT  If it is set, the test copies the program from the image to this path.
 """
 
@@ -36,6 +38,10 @@ trap - EXIT
 kill "$node"
 wait "$node"
 """
+CARGO_WITHOUT_BUILD = """#!/bin/sh
+[ "$1" = build ] || exec /opt/rust/bin/cargo "$@"
+install -D /opt/prebuilt/grapevine target/release/grapevine
+"""
 
 
 def buildah(*arguments):
@@ -50,9 +56,9 @@ def run_in(container, *command):
     buildah("run", "--isolation", "chroot", container, "--", *command)
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def storage():
-    """Removes the containers and the unnamed images after the test."""
+    """Removes the containers and the unnamed images after the tests."""
     require("buildah", "buildah")
     (CACHE / "tmp").mkdir(parents=True, exist_ok=True)
     yield
@@ -60,7 +66,7 @@ def storage():
     buildah("rmi", "--prune")
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def base_images(storage):
     if RUST_IMAGE in buildah("images", "--format", "{{.Name}}:{{.Tag}}").split():
         return
@@ -78,17 +84,24 @@ def base_images(storage):
     run_in(base, "apt-get", "install", "-qq", "--no-install-recommends", *packages)
     # Cargo may have to pass a proxy that only this machine trusts.
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", root / "etc/ssl/certs")
-    buildah("config", f"--env=PATH=/opt/rust/bin:{PATH}", "--env=CARGO_HOME=/usr/local/cargo", base)
+    path = f"/opt/prebuilt:/opt/rust/bin:{PATH}"
+    buildah("config", f"--env=PATH={path}", "--env=CARGO_HOME=/usr/local/cargo", base)
     buildah("commit", "--rm", base, RUST_IMAGE)
 
 
-@pytest.fixture
-def container(base_images):
+@pytest.fixture(scope="module")
+def container(base_images, tmp_path_factory):
     """A container of a new build of the image."""
     toolchain = run("rustc", "--print", "sysroot").stdout.strip()
     # Only Docker's format keeps the health check.
     options = ["--isolation=chroot", "--pull-never", "--format=docker"]
     options += [f"--volume={toolchain}:/opt/rust:ro", "--file=deploy/docker/Dockerfile"]
+    if program := os.environ.get("IMAGE_PROGRAM"):
+        prebuilt = tmp_path_factory.mktemp("prebuilt")
+        shutil.copy(program, prebuilt / "grapevine")
+        (prebuilt / "cargo").write_text(CARGO_WITHOUT_BUILD)
+        (prebuilt / "cargo").chmod(0o755)
+        options.append(f"--volume={prebuilt}:/opt/prebuilt:ro")
     buildah("build", *options, "--tag=grapevine", ".")
     container = buildah("from", "--pull-never", "grapevine")
     if destination := os.environ.get("IMAGE_PROGRAM_OUT"):
@@ -98,3 +111,16 @@ def container(base_images):
 
 def test_the_program_in_the_image_writes_reads_is_healthy_and_stops_cleanly(container):
     run_in(container, "timeout", 120, "bash", "-euxc", SMOKE_TEST)
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern"),
+    [
+        ("LICENSE-APACHE", "Apache License"),
+        ("LICENSE-MIT", "The Grapevine developers"),
+        ("THIRD-PARTY-NOTICES", "^tokio "),
+        ("THIRD-PARTY-NOTICES", "^preact "),
+    ],
+)
+def test_the_image_contains_the_licences(container, name, pattern):
+    run_in(container, "grep", pattern, f"/usr/share/doc/grapevine/{name}")

@@ -12,7 +12,7 @@ import tomllib
 
 import pytest
 
-from support.tools import BUILD_TIMEOUT_S, ROOT, run
+from support.tools import BUILD_TIMEOUT_S, LICENCES, ROOT, code_block, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
@@ -57,26 +57,38 @@ def read(crate, path):
     [
         ("grapevine-web", "page/index.html"),
         ("grapevine-javascript", "src/client.js"),
-        ("grapevine", "LICENSE-APACHE"),
-        ("grapevine", "LICENSE-MIT"),
     ],
 )
 def test_the_package_contains(crates, name, path):
     assert read(crates[name], path)
 
 
-def test_each_package_declares_our_licence(crates):
+def test_each_package_declares_and_contains_our_licence(crates):
     for name, crate in crates.items():
         manifest = tomllib.loads(read(crate, "Cargo.toml"))
         assert manifest["package"].get("license") == "MIT OR Apache-2.0", name
+        for licence in LICENCES:
+            assert read(crate, licence) == (ROOT / licence).read_text(), name
 
 
-def test_each_vendored_script_has_its_copyright_line(crates):
+def test_each_vendored_script_has_its_copyright_line_which_the_notice_repeats(crates):
     scripts = list(ROOT.glob("src/features/web/page/vendor/*.js"))
     assert scripts
     for script in scripts:
         source = read(crates["grapevine-web"], f"page/vendor/{script.name}")
-        assert re.search(r"(?m)^// .*, Copyright ", source), f"make {script.name} with vendor.js"
+        banner = re.search(r"(?m)^// (\S+) \S+, (.*, Copyright .*)", source)
+        assert banner, f"make {script.name} with vendor.js"
+        assert f"{banner[1]}, {banner[2]}" in read(crates["grapevine-web"], "NOTICE")
+
+
+def test_cargo_resolves_the_dependencies_that_the_guide_shows(tmp_path):
+    (tmp_path / "grapevine").symlink_to(ROOT)
+    run("cargo", "new", "--vcs=none", "project", cwd=tmp_path)
+    manifest = tmp_path / "project/Cargo.toml"
+    dependencies = code_block("docs/embedding.md", "toml")
+    manifest.write_text(manifest.read_text().replace("[dependencies]\n", dependencies))
+    tree = run("cargo", "tree", "--depth=1", cwd=manifest.parent).stdout
+    assert tree.count(f"({tmp_path}/grapevine") == 4
 
 
 def test_a_consumer_outside_the_workspace_builds_and_runs(target):

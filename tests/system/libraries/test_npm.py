@@ -1,35 +1,39 @@
-"""Makes the package for npm, and checks that it works without the repository."""
+"""Installs the package for npm as its README says, and checks it without the repository."""
 
-import tarfile
-from pathlib import Path
+import shutil
 
 import pytest
 
-from support.tools import ROOT, require, run
+from support.tools import LICENCES, ROOT, code_block, require, run
 
 pytestmark = pytest.mark.slow
 
-CLIENT = ROOT / "clients/javascript"
+CLIENT = "clients/javascript"
 
 
 @pytest.fixture(scope="module")
-def package(tmp_path_factory):
+def project(tmp_path_factory):
+    """The directory of a new project that has installed the package."""
     require("npm", "npm")
-    if not (CLIENT / "node_modules/.bin/tsc").exists():
-        run("npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts", cwd=CLIENT)
-    directory = tmp_path_factory.mktemp("npm")
-    run("npm", "pack", "--pack-destination", directory, cwd=CLIENT)
-    [package] = directory.glob("*.tgz")
-    return package
+    project = tmp_path_factory.mktemp("npm") / "project"
+    project.mkdir()
+    clone = project.with_name("grapevine")
+    shutil.copytree(
+        ROOT / CLIENT, clone / CLIENT, symlinks=True, ignore=shutil.ignore_patterns("node_modules")
+    )
+    run("npm", "init", "--yes", cwd=project)
+    run("sh", "-ec", code_block(f"{CLIENT}/README.md", "sh"), cwd=project)
+    shutil.rmtree(clone)
+    return project
 
 
-def test_the_package_contains_the_licences_and_the_types(package):
-    with tarfile.open(package) as archive:
-        names = {Path(path).name for path in archive.getnames()}
-    assert {"LICENSE-APACHE", "LICENSE-MIT", "client.d.ts"} <= names
+def test_the_package_contains_the_licences_and_the_types(project):
+    package = project / "node_modules/grapevine-client"
+    assert (package / "types/client.d.ts").is_file()
+    for licence in LICENCES:
+        assert (package / licence).read_text() == (ROOT / licence).read_text()
 
 
-def test_the_package_can_be_installed_and_imported(package, tmp_path):
-    run("npm", "install", "--no-audit", "--no-fund", "--prefix", ".", package, cwd=tmp_path)
+def test_the_package_can_be_imported(project):
     script = 'import { Grapevine, LocalCopy } from "grapevine-client"'
-    run("node", "--input-type=module", "--eval", script, cwd=tmp_path)
+    run("node", "--input-type=module", "--eval", script, cwd=project)

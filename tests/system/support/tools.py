@@ -2,6 +2,7 @@
 
 import importlib.util
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ ROOT = Path(__file__).resolve().parents[3]
 # Tests install their libraries here.
 INSTALL_DIR = ROOT / "target/system-tests"
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+LICENCES = ["LICENSE-APACHE", "LICENSE-MIT"]
 IS_CI = os.environ.get("CI") == "true"
 # The timeout of a test that compiles the workspace.
 BUILD_TIMEOUT_S = 3 * 3600
@@ -37,6 +39,11 @@ def run(*command, check=True, **options):
         output = f"{result.stdout or ''}{result.stderr or ''}"
         pytest.fail(f"{shlex.join(command)} ended with status {result.returncode}:\n{output}")
     return result
+
+
+def code_block(page, language):
+    """Returns the first code block of a language in a Markdown file of the repository."""
+    return re.search(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)[1]
 
 
 def skip(reason):
