@@ -191,6 +191,41 @@ fn counters_and_topics_of_an_older_dump_keep_their_names() {
     assert_eq!(items[1]["topic"]["key"], "news");
 }
 
+#[test]
+fn the_recorded_dumps_of_releases_are_loaded() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
+    for release in fs::read_dir(releases).expect("the folder exists") {
+        let release = release.expect("the folder can be read").path();
+        // No dump was recorded for the first release.
+        if release.ends_with("0.2.0") {
+            continue;
+        }
+        let recorded = release.join("replicated/dump");
+        let directory = tempfile::tempdir().expect("a temporary directory can be made");
+        let node = NodeProcess::start(Start::new("one", directory.path(), &[]));
+        report(&load(&node, &recorded));
+        let file = directory.path().join("dump");
+        dump(&node, &file);
+        for pointer in [
+            "/contact/phones",
+            "/counter/value",
+            "/kv/text",
+            "/map/fields",
+            "/set/members",
+            "/message/body",
+        ] {
+            let values = |file| -> Vec<Value> {
+                items(file)
+                    .iter()
+                    .filter_map(|item| item.pointer(pointer).cloned())
+                    .collect()
+            };
+            assert!(!values(&recorded).is_empty(), "{pointer}");
+            assert_eq!(values(&file), values(&recorded), "{}", release.display());
+        }
+    }
+}
+
 /// Returns all cards in both versions, and the card data of each contact.
 async fn cards(node: &NodeClient) -> Vec<String> {
     let contacts = node.whole_list("/v1/contacts").await.expect("a list");

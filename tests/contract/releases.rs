@@ -18,9 +18,12 @@ use grapevine_contacts::SCHEMA;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
 use grapevine_secret::Secrets;
-use grapevine_store::bundle::{FileKeys, restore};
+use grapevine_store::{
+    bundle::{FileKeys, restore},
+    integrity::with_checksum,
+};
 use grapevine_util::{clock::WallClock, codec};
-use redb::{Database, TableDefinition};
+use redb::{Database, TableDefinition, TableHandle as _};
 use reqwest::{Client, Method};
 use serde::Deserialize;
 use serde_json::Value;
@@ -32,9 +35,7 @@ use crate::support::{
     wait::until,
 };
 
-/// The table of `lease.redb` that has the inode, and the format byte of its rows.
-const LEASE_META: TableDefinition<'static, &'static str, &'static [u8]> =
-    TableDefinition::new("meta_v1");
+/// The format byte of the rows of `lease.redb`.
 const LEASE_FORMAT: u8 = 4;
 
 /// The content of `checks.json`.
@@ -86,6 +87,21 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
     entries.map(|entry| entry.expect("the folder can be read").path())
 }
 
+/// Copies a folder of `.gz` files to `data`, and decompresses them.
+fn unpack_folder(folder: &Path, data: &Path) {
+    fs::create_dir(data).expect("the directory can be made");
+    for packed in entries(folder) {
+        let target = data.join(packed.file_stem().expect("an entry has a name"));
+        if packed.is_dir() {
+            unpack_folder(&packed, &target);
+            continue;
+        }
+        let mut target = File::create(target).expect("the file can be made");
+        let mut source = GzDecoder::new(File::open(&packed).expect("the file exists"));
+        io::copy(&mut source, &mut target).expect("the file can be unpacked");
+    }
+}
+
 /// A voter gives up its vote if its lease file has another inode than the recorded one. An upgrade
 /// keeps the inode, but unpacking does not.
 fn record_inode(path: &Path) {
@@ -93,7 +109,18 @@ fn record_inode(path: &Path) {
     let row = codec::encode_versioned(LEASE_FORMAT, &inode).expect("a number can be encoded");
     let database = Database::open(path).expect("the file opens");
     let writing = database.begin_write().expect("the file can be written");
-    let mut meta = writing.open_table(LEASE_META).expect("the table opens");
+    let has_checksums = writing
+        .list_tables()
+        .expect("the file can be read")
+        .any(|table| table.name() == "meta_v2");
+    let (table, row) = if has_checksums {
+        ("meta_v2", with_checksum("meta_v2", b"inode", &row))
+    } else {
+        ("meta_v1", row)
+    };
+    let mut meta = writing
+        .open_table(TableDefinition::<&str, &[u8]>::new(table))
+        .expect("the table opens");
     let replaced = meta
         .insert("inode", row.as_slice())
         .map(|old| old.is_some());
@@ -131,13 +158,7 @@ impl Fixture {
     /// Unpacks the data directory of the node `name`.
     fn unpack(&self, name: &str) {
         let data = self.site.data(name);
-        fs::create_dir(&data).expect("the directory can be made");
-        for packed in entries(&self.folder.join(name)) {
-            let target = data.join(packed.file_stem().expect("the name ends with .gz"));
-            let mut target = File::create(target).expect("the file can be made");
-            let mut source = GzDecoder::new(File::open(&packed).expect("the file exists"));
-            io::copy(&mut source, &mut target).expect("the file can be unpacked");
-        }
+        unpack_folder(&self.folder.join(name), &data);
         record_inode(&data.join("lease.redb"));
     }
 

@@ -4,8 +4,8 @@
     tests/system/record_fixtures.py PROGRAM
 
 Run it once for each release, on Linux, after `npm ci` in clients/javascript. Add each new kind of
-data here. `tests/contract/releases.rs` and `clients/javascript/tests/releases.test.js` read the
-folder.
+data here. `tests/contract/releases.rs`, `tests/cli/dump.rs` and
+`clients/javascript/tests/releases.test.js` read the folder.
 """
 
 import gzip
@@ -19,7 +19,7 @@ import uuid
 from datetime import UTC, datetime
 from pathlib import Path
 
-from support.nodes import BOOK, JSON, Cluster, new_secret, sync_report
+from support.nodes import BOOK, ENVIRONMENT, JSON, Cluster, new_secret, sync_report
 from support.sandbox import shell
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -63,6 +63,33 @@ class Checks(list):
             self.expect("GET", path, contains=[response.body.decode()], **more)
 
 
+def write_conflict(home, collection, key, patch):
+    """An earlier edit that arrives later is a conflict."""
+    now = time.time()
+    now, earlier = (datetime.fromtimestamp(seconds, UTC).isoformat() for seconds in (now, now - 60))
+    edit = {"id": str(uuid.uuid4()), "at": earlier, "collection": collection, "key": key}
+    edit |= {"op": "patch", "patch": patch}
+    home.call("POST", "/v1/merge", {"now": now, "edits": [edit]})
+
+
+def write_record(home, name):
+    path = f"/v1/maps/{name}-record"
+    home.call("PUT", path, {"pump": {"state": "new", "note": "loud"}})
+    home.call("PATCH", path, {"pump": {"state": "good", "note": None}, "owner": {"$replace": None}})
+    write_conflict(home, "maps", f"{name}-record", {"pump": {"state": "leaks"}})
+
+
+def record_import(home):
+    """Imports a file. Returns the checks that it is recognized, and can be undone."""
+    rows = "ID,Name,Phone\n1,Anna Berg,020 7946 0002\n"
+    request = ("POST", "/v1/contacts/import", rows, {"Content-Type": "text/csv"})
+    undo = f"/v1/imports/{home.call(*request).json()['import_id']}/undo"
+    checks = Checks()
+    checks.expect(*request, json={"unchanged": 1})
+    checks.expect("POST", undo, json={"deleted": 1}, needs_directory=True)
+    return checks
+
+
 def write_contacts(home, name):
     contact = f"/v1/contacts/{name}"
     home.call(
@@ -87,12 +114,9 @@ def write_contacts(home, name):
     photo = '<svg xmlns="http://www.w3.org/2000/svg"/>'
     home.call("PUT", f"{contact}/photo", photo, {"Content-Type": "image/svg+xml"})
     home.call("PATCH", contact, {"title": "Captain"})
-    # An earlier edit that arrives later is a conflict.
-    now = time.time()
-    now, earlier = (datetime.fromtimestamp(seconds, UTC).isoformat() for seconds in (now, now - 60))
-    edit = {"id": str(uuid.uuid4()), "at": earlier, "collection": "contacts", "key": name}
-    edit |= {"op": "patch", "patch": {"title": "Cook"}}
-    home.call("POST", "/v1/merge", {"now": now, "edits": [edit]})
+    phone = {"id": "home", "label": "cabin", "number": "+44 20 7946 0000"}
+    home.call("PATCH", contact, {"phones": [phone]})
+    write_conflict(home, "contacts", name, {"title": "Cook"})
     raw = ["X-SHOE-SIZE:42", "item1.X-ABDATE:2001-02-03", "item1.X-ABLabel:Launch"]
     raw += ["TEL;TYPE=CELL,PREF:+44 20 7946 0001", "PHOTO;ENCODING=b;TYPE=GIF:R0lGODlhAQABAAAAADs="]
     person = card(f"UID:{name}-card", f"FN:Card {name}", *raw)
@@ -111,6 +135,7 @@ def write_all(cluster, name, later):
     adds requests that depend on hidden state to `later`."""
     home, ship = cluster.nodes
     write_contacts(home, name)
+    write_record(home, name)
     kv = f"/v1/kv/{name}"
     counter = f"/v1/counters/{name}"
     topic = f"/v1/topics/{name}"
@@ -130,7 +155,7 @@ def write_all(cluster, name, later):
     home.call("POST", f"{counter}-deleted/increment", {"by": 7})
     home.call("DELETE", f"{counter}-deleted")
     for node in home, ship:
-        node.call("POST", f"{kv}-number", {"by": 2})
+        node.call("POST", f"{kv}-number/increment", {"by": 2})
         node.call("POST", f"/v1/maps/{name}/fields/visits/increment", {"by": 3})
         node.call("POST", f"{counter}/increment", {"by": -1})
         node.call("POST", f"{topic}/messages", {"author": node.name, "body": "hello"})
@@ -146,7 +171,8 @@ def write_all(cluster, name, later):
     renewed = {"json": {"holder": "worker", "token": token}, "needs_directory": True}
     later.expect("POST", f"{lease}/renew", {"token": token}, **renewed)
 
-    draft = {"role": "read", "name": name, "collection": "kv", "prefix": name, "expires_in": 86_400}
+    rights = [{"role": "read", "collection": kind, "prefix": name} for kind in ("maps", "kv")]
+    draft = {"name": name, "rights": rights, "expires_in": 86_400}
     confirmed, suspended, revoked = (home.call("POST", "/v1/tokens", draft).json() for _ in "123")
     home.call("DELETE", f"/v1/tokens/{revoked['id']}")
     cluster.token = home.call("POST", "/v1/tokens/revoke-all", {"keep": []}).json()["token"]
@@ -169,6 +195,7 @@ def write_all(cluster, name, later):
         *(f"{kv}{suffix}" for suffix in ("", "-long", "-expiring", "-number", "-fenced")),
         *(f"/v1/contacts/{name}{suffix}" for suffix in ("/photo", "/conflicts")),
         *(f"/v1/maps/{name}", f"/v1/sets/{name}/members", topic, f"{topic}/messages"),
+        *(f"/v1/maps/{name}-record{suffix}" for suffix in ("", "/conflicts")),
         *(counter, f"{counter}-expiring", f"{counter}/tallies"),
     ]
 
@@ -222,6 +249,7 @@ def record(cluster, program, folder, is_sharded):
         cluster.start_node(node, program)
     cluster.converge()
     paths += write_all(cluster, "logged", later)
+    later += record_import(home)
     record_clients(home, later)
     cluster.converge()
     contacts = home.call("GET", "/v1/contacts").json()["items"]
@@ -243,8 +271,10 @@ def record(cluster, program, folder, is_sharded):
     folder.mkdir()
     if not is_sharded:
         (folder.parent / "local_copy.json").write_text(copy)
-        for name in "backup", "bundle":
-            (folder / name).write_bytes(home.call("GET", f"/v1/{name}").body)
+        (folder / "backup").write_bytes(home.call("GET", "/v1/backup").body)
+        (folder / "bundle").write_bytes(home.call("POST", "/v1/bundle/export", {}).body)
+        dump = [program, "dump", "--node", home.http, "--output", folder / "dump"]
+        subprocess.run(dump, check=True, env=ENVIRONMENT | {"GRAPEVINE_TOKEN": home.token})
     ship.kill()
     if is_sharded:
         record_hint(home, later)
@@ -257,11 +287,12 @@ def record(cluster, program, folder, is_sharded):
     assert b"value of flushed" in stored("data.redb")
     assert b"value of logged" in stored("wal.log") and b"value of logged" not in stored("data.redb")
     for node in kept:
-        (folder / node.name).mkdir()
-        # The reserve has no content.
-        for file in (path for path in node.data.iterdir() if path.name != "reserve"):
-            packed = gzip.compress(file.read_bytes(), mtime=0)
-            (folder / node.name / f"{file.name}.gz").write_bytes(packed)
+        for file in node.data.rglob("*"):
+            # The reserve has no content.
+            if file.is_file() and file.name != "reserve":
+                packed = folder / node.name / f"{file.relative_to(node.data)}.gz"
+                packed.parent.mkdir(parents=True, exist_ok=True)
+                packed.write_bytes(gzip.compress(file.read_bytes(), mtime=0))
     head = {"unix_ms": time.time_ns() // 10**6, "cluster": cluster.name}
     head = json.dumps(head | {"admin_token": cluster.token}).removesuffix("}")
     lines = ",\n".join(json.dumps(check, ensure_ascii=False) for check in checks + later)

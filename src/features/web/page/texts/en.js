@@ -390,8 +390,8 @@ export default {
     here: "this page",
     version: "Version",
     uptime: "Running for",
-    garbage: "Clean-up of deleted data",
-    garbageFine: "Nothing blocks it.",
+    garbage: "Garbage collection",
+    garbageFine: "Up to date.",
     garbageBlocked: "These nodes block it:",
     why: {
       silent: "is away, or has not reported yet",
