@@ -8,6 +8,7 @@ use grapevine_crdt::{Document, GCounter, LwwRegister, OrMap, OrSet, Replica, imp
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct Contact {
     name: LwwRegister<String>,
     phones: OrSet<String>,

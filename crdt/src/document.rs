@@ -65,6 +65,7 @@ impl<T: Crdt> Document<T> {
     /// Returns the changes that a copy with the version `since` lacks.
     ///
     /// A copy that is older than the last [compaction](Self::compact) gets the whole document.
+    /// A copy that has missed a delta also gets the later changes of that writer again.
     #[must_use]
     pub fn delta(&self, since: &Version) -> Self {
         if !since.includes(&self.compacted) {
@@ -84,13 +85,7 @@ impl<T: Crdt> Document<T> {
     /// Returns true if anything was new, so that the document needs to be saved again.
     pub fn merge(&mut self, other: &Self) -> bool {
         if !self.version.includes(&other.compacted) {
-            // Tombstones that this copy never got are gone. So drop all that `other` has dropped.
-            let dropped = other
-                .compacted
-                .difference(&Version::from_dots(other.value.dots()));
-            // `dropped` can end in the middle of an edit. Only the maps of a clone index exactly.
-            self.value = self.clone().value.delta(&dropped);
-            self.compacted = self.compacted.union(&other.compacted);
+            self.adopt_compaction(other);
         }
         // Known changes are left out, because a late delta must not bring a removed value back.
         let unknown = other.value.delta(&self.version.prefixes());
@@ -102,8 +97,11 @@ impl<T: Crdt> Document<T> {
     /// Forgets the removed keys and replaced values that all copies know about.
     ///
     /// `others` has a version of each other copy, such as the one from your last exchange with it.
-    /// A backup or a new copy need not be in it. A copy that is in use must be: otherwise a counter
-    /// that was reset here, while that copy went on counting, can differ between the copies.
+    /// A copy that is not listed still catches up, for example a new device, or a backup that a
+    /// program loads at its start.
+    ///
+    /// **List each copy that a running [`Replica`] has counted in, and may edit again.** Otherwise a
+    /// counter that was reset or removed here can end with different values on different copies.
     ///
     /// ```
     /// use grapevine_crdt::{Document, OrSet, Replica};
@@ -137,6 +135,17 @@ impl<T: Crdt> Document<T> {
         self.value.compact(&stable);
         self.compacted = self.compacted.union(&stable);
         Ok(())
+    }
+
+    /// Drops all that `other` has compacted away, because no tombstone will tell this copy.
+    fn adopt_compaction(&mut self, other: &Self) {
+        let remaining = Version::from_dots(other.value.dots());
+        let dropped = other.compacted.difference(&remaining);
+        // Maps index a local edit by its first dot, but `dropped` can have only a part of an edit.
+        // A clone has new indexes, with the real dots.
+        let reindexed = self.clone().value;
+        self.value = reindexed.delta(&dropped);
+        self.compacted = self.compacted.union(&other.compacted);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{Writer, impl_crdt, slots::Slots};
 
 /// A counter that only rises. Each replica counts in its own slot, and the value is their sum.
 ///
-/// In an [`OrMap`](crate::OrMap), it begins at 0 again when its key is removed.
+/// It begins at 0 again only by [`Crdt::clear`](crate::Crdt::clear), as when a map removes its key.
 ///
 /// ```
 /// use grapevine_crdt::{Document, GCounter, Replica};

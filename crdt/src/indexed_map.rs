@@ -170,6 +170,10 @@ impl<K: Ord + Clone, E: MapEntry> Crdt for IndexedMap<K, E> {
         self.retain(writer, |_, _| false);
     }
 
+    fn is_cleared(&self) -> bool {
+        self.len == 0
+    }
+
     fn compact(&mut self, stable: &Version) {
         for (key, mut row) in mem::take(self).rows {
             row.entry.compact(stable);

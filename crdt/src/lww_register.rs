@@ -151,6 +151,10 @@ impl<T: Clone> Crdt for LwwRegister<T> {
         self.take(writer);
     }
 
+    fn is_cleared(&self) -> bool {
+        self.writes.is_none()
+    }
+
     fn compact(&mut self, stable: &Version) {
         self.tombstones = self.tombstones.delta(stable);
     }

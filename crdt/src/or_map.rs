@@ -34,7 +34,7 @@ pub struct OrMap<K, V> {
 
 #[derive(Default, Serialize, Deserialize)]
 struct NestedEntry<V> {
-    /// Each update sets this register. So an update wins over a concurrent removal.
+    /// Each update sets this register. So the key exists even while its value is empty.
     presence: LwwRegister<()>,
     value: V,
 }
@@ -45,12 +45,14 @@ impl<V: Crdt> MapEntry for NestedEntry<V> {
     type Value = V;
 
     fn value(&self) -> Option<&V> {
-        self.presence.get().map(|()| &self.value)
+        (!self.is_cleared()).then_some(&self.value)
     }
 }
 
 impl<K: Ord + Clone, V: Crdt> OrMap<K, V> {
     /// Returns the value of a key for a change. A missing key is added with an empty value.
+    ///
+    /// The call itself is a change, which keeps the key against a concurrent removal.
     pub fn update(&mut self, writer: &mut Writer<'_>, key: K) -> &mut V {
         let (entry, _) = self
             .entries

@@ -70,6 +70,22 @@ impl<T: Ord + Clone> OrSet<T> {
         self.members.contains_key(member)
     }
 
+    /// Returns true if `other` has all members of this set.
+    #[must_use]
+    pub fn is_subset(&self, other: &Self) -> bool {
+        self.iter().all(|member| other.contains(member))
+    }
+
+    /// Returns the members that `other` has too, sorted.
+    pub fn intersection(&self, other: &Self) -> impl Iterator<Item = &T> {
+        self.iter().filter(|member| other.contains(*member))
+    }
+
+    /// Returns the members that `other` lacks, sorted.
+    pub fn difference(&self, other: &Self) -> impl Iterator<Item = &T> {
+        self.iter().filter(|member| !other.contains(*member))
+    }
+
     /// Returns the number of members.
     #[must_use]
     pub fn len(&self) -> usize {

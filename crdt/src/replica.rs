@@ -113,7 +113,8 @@ impl Writer<'_> {
     /// Returns a time after `seen`.
     pub(crate) fn next_time(&mut self, seen: Timestamp) -> Timestamp {
         let Replica { clock, now_ms, .. } = self.replica;
-        clock.observe(seen);
-        clock.tick(now_ms()).unwrap_or(Timestamp::MAX)
+        let now = clock.tick(now_ms()).unwrap_or(Timestamp::MAX);
+        // The clock does not observe `seen`, or one wrong time would spread to all other values.
+        now.max(Timestamp::from_u64(seen.as_u64().saturating_add(1)))
     }
 }

@@ -84,6 +84,10 @@ impl Crdt for Slots {
         }
     }
 
+    fn is_cleared(&self) -> bool {
+        self.counts.is_empty()
+    }
+
     fn compact(&mut self, stable: &Version) {
         self.resets = self
             .resets

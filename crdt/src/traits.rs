@@ -23,6 +23,9 @@ pub trait Crdt: Default {
     /// Cancels all changes that this copy has. Concurrent changes stay.
     fn clear(&mut self, writer: &mut Writer<'_>);
 
+    /// Returns true if this value has no change that [`Self::clear`] would cancel.
+    fn is_cleared(&self) -> bool;
+
     /// Drops the tombstones that all copies have. `stable` names the changes that all copies have.
     fn compact(&mut self, stable: &Version);
 
@@ -77,6 +80,10 @@ macro_rules! impl_crdt {
 
             fn clear(&mut self, writer: &mut $crate::Writer<'_>) {
                 $($crate::Crdt::clear(&mut self.$field, writer);)+
+            }
+
+            fn is_cleared(&self) -> bool {
+                $($crate::Crdt::is_cleared(&self.$field))&&+
             }
 
             fn compact(&mut self, stable: &$crate::Version) {

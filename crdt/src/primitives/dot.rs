@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::raw_bytes;
 
-/// One incarnation of a node: the 16 bytes of a UUID v7, created at its first write. It can outlive
-/// a clean restart.
+/// The id of a writer. Only one process at a time writes under it.
 ///
-/// Only the process that created it ever writes under it.
+/// In a document, it is random. On a node, it is a UUID v7 that names an incarnation, and can
+/// outlive a clean restart.
 ///
 /// ```
 /// use grapevine_crdt::raw::ReplicaId;
@@ -138,7 +138,7 @@ impl Seq {
     }
 }
 
-/// The name of one write in one partition. All cells of one write share it.
+/// The name of one write. It is unique in its document, or in its partition of a node.
 ///
 /// The order (replica first, then `seq`) breaks ties between equal ranks. It says nothing about
 /// time.
@@ -153,7 +153,7 @@ impl Seq {
 pub struct Dot {
     /// The replica that wrote.
     pub replica: ReplicaId,
-    /// The number of the write among the replica's writes to the partition.
+    /// The number of the write among the replica's writes to the document or partition.
     pub seq: Seq,
 }
 

@@ -32,6 +32,12 @@ fn a_set_has_the_methods_of_a_btree_set() {
         assert!(set.remove(writer, &2) && !set.remove(writer, &2));
         set.retain(writer, |member| *member != 4);
         assert!(set.range(2..).eq(&[3, 5]));
+        let mut other = Document::<OrSet<u8>>::new();
+        other.edit(&mut Replica::new(|| 1), |other, writer| {
+            other.insert(writer, 3)
+        });
+        assert!(other.is_subset(set) && !set.is_subset(&other));
+        assert!(set.intersection(&other).eq(&[3]) && set.difference(&other).eq(&[1, 5]));
         assert_eq!(
             format!("{set:?}"),
             format!("{:?}", BTreeSet::from([1, 3, 5]))

@@ -1,6 +1,6 @@
 //! The laws of merging hold for the whole state, with its tombstones, also if copies have gaps.
 
-use grapevine_crdt::{Document, Replica};
+use grapevine_crdt::{Crdt, Document, Replica};
 use proptest::prelude::*;
 
 use crate::{
@@ -89,6 +89,14 @@ proptest! {
     }
 
     #[test]
+    fn nothing_hidden_outlives_a_clearing([a, b, c] in three_copies()) {
+        let mut all = merged(&merged(&a, &b), &c);
+        all.edit(&mut Replica::new(|| 1), Crdt::clear);
+        all.compact([])?;
+        prop_assert_eq!(all.dots().count(), 0);
+    }
+
+    #[test]
     fn an_old_copy_catches_up_after_a_compaction([mut old, b, c] in three_copies()) {
         let expected = merged(&merged(&old, &b), &c);
         let mut compacted = expected.clone();
@@ -97,4 +105,41 @@ proptest! {
         old.merge(&compacted.delta(old.version()));
         prop_assert_eq!([&old, &compacted], [&expected; 2]);
     }
+}
+
+#[test]
+fn a_removal_keeps_an_earlier_change_whose_delta_is_late() {
+    let mut ann = Replica::new(|| 1);
+    let mut here = Document::<Folder>::new();
+    let mut there = here.clone();
+    here.edit(&mut ann, |root, writer| {
+        root.children.update(writer, true).name.set(writer, 7)
+    });
+    let late = here.clone();
+    here.edit(&mut ann, |root, writer| {
+        root.children.update(writer, true).tags.insert(writer, true)
+    });
+    there.merge(&here.delta(late.version()));
+    there.edit(&mut Replica::new(|| 2), |root, writer| {
+        root.children.remove(writer, &true)
+    });
+    there.merge(&late);
+    assert_eq!(there.children[&true].name.get(), Some(&7));
+    assert!(there.children[&true].tags.is_empty());
+}
+
+#[test]
+fn a_wrong_clock_does_not_spread_to_other_values() {
+    let mut ann = Replica::new(|| 1_000);
+    let mut here = Document::<Folder>::new();
+    let mut there = here.clone();
+    here.edit(&mut Replica::new(|| 1 << 45), |root, writer| {
+        root.tags.insert(writer, true)
+    });
+    here.edit(&mut ann, |root, writer| root.tags.insert(writer, true));
+    here.edit(&mut ann, |root, writer| root.name.set(writer, 1));
+    there.edit(&mut Replica::new(|| 2_000), |root, writer| {
+        root.name.set(writer, 2)
+    });
+    assert_eq!(merged(&here, &there).name.get(), Some(&2));
 }
