@@ -81,10 +81,10 @@ pub(crate) struct ExportQuery {
     #[param(example = "vcard4", pattern = "^(vcard3|vcard4|csv)$")]
     format: Option<String>,
     /// Export only the contacts that this search finds.
-    #[param(example = "lov", max_length = 64)]
+    #[param(example = "lov", max_length = 1024)]
     q: Option<String>,
     /// Export only the contacts in this group.
-    #[param(example = "friends", max_length = 128)]
+    #[param(example = "friends")]
     group: Option<String>,
     /// Export only the contacts with these ids, separated by commas.
     #[param(example = "ada,ada-2", pattern = "^[a-zA-Z0-9_~@-][a-zA-Z0-9_.~@,-]*$")]

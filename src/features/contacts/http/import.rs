@@ -56,7 +56,7 @@ pub(crate) struct ImportQuery {
     #[param(value_type = Option<bool>, example = false)]
     restore: Option<String>,
     /// The name of the file, for the list of imports.
-    #[param(example = "friends.vcf", max_length = 255)]
+    #[param(example = "friends.vcf")]
     name: Option<String>,
 }
 

@@ -54,10 +54,10 @@ pub(crate) struct ContactsQuery {
     /// Search text: each word must begin a word of the name, organization, department, job title,
     /// town, region, country, a group or an e-mail address, or the digits of a phone number. The
     /// best matches come first.
-    #[param(example = "lov", max_length = 64)]
+    #[param(example = "lov", max_length = 1024)]
     q: Option<String>,
     /// List only the contacts in this group.
-    #[param(example = "friends", max_length = 128)]
+    #[param(example = "friends")]
     group: Option<String>,
     /// Sort by `name`, `family` (family name) or `given` (given name). The last two need
     /// `name_parts`; a contact without them is sorted by its name. Not allowed with `q`.

@@ -28,7 +28,7 @@ const TRASH: ListKind = ListKind::Feature(0xe0);
 #[into_params(parameter_in = Query)]
 pub(crate) struct TrashQuery {
     /// Search text, as in the list of contacts.
-    #[param(example = "lov", max_length = 64)]
+    #[param(example = "lov", max_length = 1024)]
     q: Option<String>,
     /// List only what was deleted at this time (RFC 3339) or later.
     #[param(example = "2025-06-01T12:00:00Z", format = DateTime)]
