@@ -1,6 +1,9 @@
 //! Grapevine: a gossip-based, eventually consistent CRDT store that accepts writes while the
 //! network is down. With this crate, your program is a [`Node`] itself.
 //!
+//! This crate is not published yet, and `grapevine` on crates.io is another project. Depend on a
+//! clone: `grapevine = { path = "../grapevine", default-features = false }`.
+//!
 //! ```
 //! use grapevine::{Node, Record};
 //!

@@ -2,6 +2,9 @@
 //!
 //! The server, the client and the API description all use them. They only hold data: the service
 //! decides what the fields mean.
+//!
+//! This crate is not published yet, and `grapevine` on crates.io is another project. Depend on a
+//! clone: `grapevine-api = { path = "../grapevine/clients/rust/api" }`.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -1,5 +1,8 @@
 //! A typed HTTP client for a Grapevine cluster. It can use any of the nodes.
 //!
+//! This crate is not published yet, and `grapevine` on crates.io is another project. Depend on a
+//! clone: `grapevine-client = { path = "../grapevine/clients/rust/client" }`.
+//!
 // The example needs a node, so the crate `grapevine` runs it.
 #![cfg_attr(not(doctest), doc = include_str!("example.md"))]
 //!
