@@ -318,6 +318,8 @@ async fn start_sharded(directory: &Path, options: ServiceOptions) -> Vec<Node> {
     config.max_listeners = options.max_listeners;
     config.token_wait_ms = milliseconds(options.token_wait);
     config.heartbeat_ms = milliseconds(options.heartbeat);
+    // Tests advance the clock. After a larger jump, a node refuses writes for a moment.
+    config.max_clock_skew_ms = 3_600_000;
     let gateway = Node::start_with_clock(config.clone(), options.clock.clone()).await;
     let gateway = gateway.expect("the node starts");
     let mut nodes = shards::start_behind(&gateway, &config, directory, options.clock).await;
