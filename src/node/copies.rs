@@ -12,6 +12,10 @@ use uuid::Uuid;
 /// A node that begins a new incarnation has two entries for a moment. That gets no warning.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
+/// The same for entries with one name and address. A hub begins a new incarnation in a rebalance. It
+/// removes the old entry only when that no longer seems alive, which can take many seconds.
+const WARN_AT_ONE_ADDRESS_AFTER: Duration = Duration::from_secs(60);
+
 /// Maximum number of warnings, and of the members that one of them names.
 const MAX_LISTED: usize = 5;
 
@@ -25,6 +29,7 @@ impl SharedStoreIds {
         &mut self,
         members: &BTreeMap<ReplicaId, Member>,
         is_sharded: bool,
+        now: Instant,
     ) -> Vec<String> {
         let mut stores: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
         for (replica, member) in members {
@@ -37,12 +42,24 @@ impl SharedStoreIds {
         self.0.retain(|store, _| stores.contains_key(store));
         let mut warnings = Vec::new();
         for (store, copies) in stores {
-            let since = self.0.entry(store).or_insert_with(Instant::now);
-            if since.elapsed() >= WARN_AFTER && warnings.len() < MAX_LISTED {
+            let since = self.0.entry(store).or_insert(now);
+            if now - *since >= grace_period(&copies) && warnings.len() < MAX_LISTED {
                 warnings.push(warning(&copies, is_sharded));
             }
         }
         warnings
+    }
+}
+
+fn grace_period(copies: &[(&ReplicaId, &Member)]) -> Duration {
+    let (_, first) = copies[0];
+    let is_one_hub = copies.iter().all(|(_, member)| {
+        !member.metered && member.name == first.name && member.peer == first.peer
+    });
+    if is_one_hub {
+        WARN_AT_ONE_ADDRESS_AFTER
+    } else {
+        WARN_AFTER
     }
 }
 
@@ -63,4 +80,40 @@ fn warning(copies: &[(&ReplicaId, &Member)], is_sharded: bool) -> String {
         copies.len(),
         names.join(", ")
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hub(id: u8, address: &str) -> (ReplicaId, Member) {
+        let member = Member {
+            name: "office".to_owned(),
+            http: String::new(),
+            peer: address.to_owned(),
+            metered: false,
+            ephemeral: false,
+            zone: String::new(),
+            weight: 100,
+            store_id: Uuid::nil(),
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
+        };
+        (ReplicaId::from_bytes([id; 16]), member)
+    }
+
+    #[test]
+    fn a_hub_has_time_to_remove_its_earlier_entry_but_a_copy_is_reported_soon() {
+        for (address, expected) in [("office:7901", [0, 0, 1]), ("copy:7901", [0, 1, 1])] {
+            let members = [hub(1, "office:7901"), hub(2, address)].into();
+            let mut shared = SharedStoreIds::default();
+            let start = Instant::now();
+            let warnings = [0, 20, 60].map(|seconds| {
+                shared
+                    .update(&members, true, start + Duration::from_secs(seconds))
+                    .len()
+            });
+            assert_eq!(warnings, expected, "{address}");
+        }
+    }
 }

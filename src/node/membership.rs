@@ -216,7 +216,9 @@ impl Membership {
     /// Logs the warnings about copies of a data directory, and returns them.
     fn warn_of_copies(&mut self, known: &KnownMembers) -> Vec<String> {
         let is_sharded = self.node.store.snapshot().state().layout().is_some();
-        let warnings = self.shared_ids.update(&known.member_list, is_sharded);
+        let warnings = self
+            .shared_ids
+            .update(&known.member_list, is_sharded, Instant::now());
         for warning in warnings
             .iter()
             .filter(|warning| self.warnings.is_due(warning))
