@@ -42,13 +42,13 @@ async fn change(
     let result = match random.random_range(0..10) {
         0 => {
             document.edit(replica, |values, writer| {
-                values.visits.increment(writer, number)
+                values.visits.increment(writer, number);
             });
             node.counters().increment("visits", number).await.map(drop)
         }
         1 => {
             document.edit(replica, |values, writer| {
-                values.stock.add(writer, -number.cast_signed())
+                values.stock.add(writer, -number.cast_signed());
             });
             node.counters().decrement("stock", number).await.map(drop)
         }
