@@ -61,6 +61,12 @@ pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) -> Result<(), C
         .map_err(|error| CodecError::Encode(error.to_string()))
 }
 
+/// Returns the length of the encoding of `value`, without storing it.
+pub fn encoded_len<T: Serialize>(value: &T) -> Result<usize, CodecError> {
+    bincode::serde::encode_into_std_write(value, &mut std::io::sink(), CONFIG)
+        .map_err(|error| CodecError::Encode(error.to_string()))
+}
+
 /// Decodes a value. It must use all of `bytes`.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let (value, read) = bincode::serde::decode_from_slice(bytes, CONFIG)

@@ -84,7 +84,7 @@ impl BundleIndex {
         let partition = PartitionId::member_list();
         if self.heads.last().map(|head| head.partition) == Some(partition) {
             if let Piece::Page(entities) = &piece {
-                self.member_list_bytes += size_of::<Piece>() + codec::encode(entities)?.len();
+                self.member_list_bytes += size_of::<Piece>() + codec::encoded_len(entities)?;
             }
             if self.member_list_bytes > MAX_REJOIN_BYTES {
                 return Err(BundleError::TooLarge { partition });

@@ -154,7 +154,7 @@ fn a_logged_operation_names_only_new_incarnations() -> TestResult {
     assert_eq!(stored.vector, more);
     assert_eq!(stored.frontier.vector, collected);
 
-    let bytes = codec::encode(&group)?.len();
+    let bytes = codec::encoded_len(&group)?;
     assert!(bytes < 100, "{bytes} bytes are in the write-ahead log");
     let mut write_batch = begin(&state);
     write_batch.replay(group)?;

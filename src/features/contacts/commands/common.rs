@@ -58,7 +58,7 @@ pub enum ContactReply {
 impl FeatureReply for ContactReply {
     fn bytes(&self) -> usize {
         match self {
-            Self::Contact { contact, .. } => codec::encode(contact).map_or(0, |bytes| bytes.len()),
+            Self::Contact { contact, .. } => codec::encoded_len(contact).unwrap_or(0),
             Self::Card { .. }
             | Self::Imported(..)
             | Self::ImportUndone(_)

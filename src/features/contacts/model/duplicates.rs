@@ -110,6 +110,6 @@ fn is_mobile(contact: &Contact, value: &str) -> bool {
         let label = fold(phone.label.as_deref().unwrap_or_default());
         let number = PhoneDigits::new(phone.e164.as_ref().unwrap_or(&phone.number));
         words(&label).any(|word| MOBILE_LABELS.contains(&word))
-            && number.match_key.as_deref() == Some(value)
+            && number.match_key().as_deref() == Some(value)
     })
 }

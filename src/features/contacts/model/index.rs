@@ -247,16 +247,17 @@ impl ContactTerms {
         terms.add_words(&organization);
         for phone in phones {
             let digits = PhoneDigits::new(&phone.content);
+            let match_key = digits.match_key();
             // A number that was written in international form has all its readings already.
             let e164 = phone
                 .e164
-                .filter(|number| digits.match_key.as_ref() != Some(number));
+                .filter(|number| match_key.as_ref() != Some(number));
             let read = e164.as_deref().map(PhoneDigits::new).unwrap_or_default();
-            let same = read.match_key.or(digits.match_key);
+            let same = read.match_key().or(match_key);
             terms
                 .phones
                 .extend(same.filter(|same| same.len() <= MAX_PART_BYTES));
-            let readings = digits.readings.iter().chain(&read.readings);
+            let readings = digits.readings().into_iter().chain(read.readings());
             readings.for_each(|reading| terms.add_word(reading));
         }
         for address in emails {

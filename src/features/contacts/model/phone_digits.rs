@@ -1,6 +1,8 @@
 //! Finds the digits by which a phone number is searched. A user may type them with the country
 //! code, with the leading zero that some countries use for national calls, or without either.
 
+use core::iter::once;
+
 use super::fold::fold;
 
 /// Maximum number of positions within a number at which a search can begin, apart from its start
@@ -12,56 +14,74 @@ const MIN_TAIL_DIGITS: usize = 6;
 /// A number with fewer digits is an extension or a short code, which many people share.
 const MIN_DISTINCT_DIGITS: usize = 5;
 
-/// The search terms of a phone number.
+/// The digits of a phone number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PhoneDigits {
-    /// All digits, then those after the country code, then those from the start of a group of
-    /// digits.
-    pub(super) readings: Vec<String>,
-    /// The same text for equal numbers; `None` if the number is too short to identify anybody.
-    pub(super) match_key: Option<String>,
+    has_plus: bool,
+    digits: String,
+    /// The index in `digits` at which each group begins.
+    group_starts: Vec<usize>,
 }
 
 impl PhoneDigits {
     /// Reads a number as it was written.
     pub(super) fn new(number: &str) -> Self {
         let mut text = fold(number);
-        let plus = text.starts_with('+');
-        if plus && text.contains('(') {
+        let has_plus = text.starts_with('+');
+        if has_plus && text.contains('(') {
             // The zero of `+44 (0)20` is only dialled inside the country.
             text = text.replacen("(0)", " ", 1);
         }
         let mut digits = String::with_capacity(text.len());
-        let mut starts = Vec::new();
+        let mut group_starts = Vec::new();
         let groups = text.split(|c: char| !c.is_ascii_digit());
         for group in groups.filter(|group| !group.is_empty()) {
-            starts.push(digits.len());
+            group_starts.push(digits.len());
             digits.push_str(group);
         }
-        let international = match (plus, digits.strip_prefix("00")) {
-            (true, _) => Some(digits.as_str()),
-            (false, abroad) => abroad,
-        };
-        let mut readings = Vec::new();
-        let mut add = |digits: &str| {
-            let digits = significant(digits);
-            if !digits.is_empty() && !readings.iter().any(|known| known == digits) {
-                readings.push(digits.to_owned());
-            }
-        };
-        add(&digits);
-        if let Some(digits) = international {
-            add(&digits[country_digits(digits).min(digits.len())..]);
-        }
-        let tails = starts.iter().skip(1).map(|start| &digits[*start..]);
-        tails
-            .filter(|tail| tail.len() >= MIN_TAIL_DIGITS)
-            .take(MAX_STARTS)
-            .for_each(&mut add);
-        let same = international.map_or_else(|| digits.clone(), |digits| ["+", digits].concat());
         Self {
-            readings,
-            match_key: (digits.len() >= MIN_DISTINCT_DIGITS).then_some(same),
+            has_plus,
+            digits,
+            group_starts,
+        }
+    }
+
+    /// Returns the search terms: all digits, then those after the country code, then those from the
+    /// start of a group.
+    pub(super) fn readings(&self) -> Vec<&str> {
+        let national = self
+            .international()
+            .and_then(|digits| digits.get(country_digits(digits)..));
+        let later_groups = self.group_starts.iter().skip(1);
+        let tails = later_groups
+            .map(|start| &self.digits[*start..])
+            .filter(|tail| tail.len() >= MIN_TAIL_DIGITS)
+            .take(MAX_STARTS);
+        let mut readings = Vec::new();
+        for digits in once(self.digits.as_str()).chain(national).chain(tails) {
+            let reading = significant(digits);
+            if !reading.is_empty() && !readings.contains(&reading) {
+                readings.push(reading);
+            }
+        }
+        readings
+    }
+
+    /// Returns the same text for equal numbers; `None` if the number is too short to identify
+    /// anybody.
+    pub(super) fn match_key(&self) -> Option<String> {
+        (self.digits.len() >= MIN_DISTINCT_DIGITS).then(|| match self.international() {
+            Some(digits) => ["+", digits].concat(),
+            None => self.digits.clone(),
+        })
+    }
+
+    /// Returns the digits from the country code on, if the number has one.
+    fn international(&self) -> Option<&str> {
+        if self.has_plus {
+            Some(&self.digits)
+        } else {
+            self.digits.strip_prefix("00")
         }
     }
 }
@@ -97,7 +117,7 @@ fn country_digits(digits: &str) -> usize {
 /// Returns a text that is the same for equal numbers, also for short ones.
 pub(super) fn phone_key(number: &str) -> String {
     let digits = PhoneDigits::new(number);
-    digits.match_key.unwrap_or_else(|| fold(number))
+    digits.match_key().unwrap_or_else(|| fold(number))
 }
 
 #[cfg(test)]
@@ -105,7 +125,8 @@ mod tests {
     use super::*;
 
     fn readings(number: &str) -> Vec<String> {
-        PhoneDigits::new(number).readings
+        let digits = PhoneDigits::new(number);
+        digits.readings().into_iter().map(str::to_owned).collect()
     }
 
     #[test]
@@ -139,7 +160,7 @@ mod tests {
 
     #[test]
     fn equal_numbers_are_recognized_in_different_notations() {
-        let same = |number| PhoneDigits::new(number).match_key;
+        let same = |number| PhoneDigits::new(number).match_key();
         assert_eq!(same("+44 20 7946 0000"), same("0044 (20) 7946-0000"));
         assert_eq!(same("+44 20 7946 0000"), same("+44 (0)20 79460000"));
         assert_ne!(same("+44 20 7946 0000"), same("44 20 7946 0000"));

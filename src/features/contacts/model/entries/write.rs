@@ -98,31 +98,33 @@ fn add_provenance(
     cells: &mut [FieldCell],
     read: Option<StaleRead<'_>>,
 ) -> bool {
-    let decode = |new: &FieldCell| Parts::decode(new.field.attribute()?, new.cell.bytes()?);
-    let values: Vec<Option<Parts>> = cells.iter().map(decode).collect();
-    let unchanged = entries
+    let decode = |new: &FieldCell| {
+        let parts = Parts::decode(new.field.attribute()?, new.cell.bytes()?)?;
+        Some((parts.keys(), parts))
+    };
+    let decoded: Vec<_> = cells.iter().map(decode).collect();
+    let written_keys = decoded.iter().flatten().flat_map(|(keys, _)| keys);
+    let unchanged_keys: Vec<_> = entries
         .iter()
         .filter(|entry| find_cell(cells, entry.attribute).is_none())
         .filter(|entry| read.is_none_or(|read| read.knows_content(entry)))
-        .map(|entry| &entry.revision.parts);
+        .flat_map(|entry| entry.revision.parts.keys())
+        .collect();
     // How often the writer wants each number and address.
     let mut counts = BTreeMap::new();
-    for key in unchanged
-        .chain(values.iter().flatten())
-        .flat_map(Parts::keys)
-    {
+    for key in written_keys.chain(&unchanged_keys) {
         *counts.entry(key).or_insert(0) += 1;
     }
     let mut has_new_content = false;
-    for (FieldCell { field, cell }, parts) in cells.iter_mut().zip(values) {
-        let (Some(attribute), Some(value), Some(parts)) = (field.attribute(), cell.bytes(), parts)
+    for (FieldCell { field, cell }, decoded) in cells.iter_mut().zip(&decoded) {
+        let (Some(attribute), Some(value), Some((keys, parts))) =
+            (field.attribute(), cell.bytes(), decoded)
         else {
             continue;
         };
         let old = Entry::read(entity, attribute);
-        let keys = parts.keys();
         let uniqueness = match &old {
-            Some(old) if old.revision.parts.keys() == keys => old.revision.uniqueness(),
+            Some(old) if old.revision.parts.keys() == *keys => old.revision.uniqueness(),
             _ if keys.iter().any(|key| counts[key] > 1) => Uniqueness::Duplicate,
             _ => {
                 has_new_content |= !keys.is_empty();
@@ -132,9 +134,9 @@ fn add_provenance(
         let bytes = if let Some(old) = old {
             let replaced = read
                 .iter()
-                .flat_map(|read| read.replaced_writes(&old, &parts));
+                .flat_map(|read| read.replaced_writes(&old, parts));
             let seen = cell.seen.iter().chain(replaced).collect();
-            old.revision.encode_edit(&parts, uniqueness, cell.dot, seen)
+            old.revision.encode_edit(parts, uniqueness, cell.dot, seen)
         } else {
             encode_new(value, uniqueness)
         };
