@@ -12,8 +12,8 @@ use uuid::Uuid;
 /// A node that begins a new incarnation has two entries for a moment. That gets no warning.
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
-/// The same for entries with one name and address. A hub begins a new incarnation in a rebalance. It
-/// removes the old entry only when that no longer seems alive, which can take many seconds.
+/// The same for entries with one name and address. A hub begins a new incarnation in a rebalance.
+/// It removes the old entry only when that no longer seems alive, which can take many seconds.
 const WARN_AT_ONE_ADDRESS_AFTER: Duration = Duration::from_secs(60);
 
 /// Maximum number of warnings, and of the members that one of them names.

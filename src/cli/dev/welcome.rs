@@ -44,16 +44,24 @@ pub(super) async fn welcome(
     }
     let login = login_flag(cluster, first).await?;
     let [one, two, three] = [0, 1, 2].map(|index| cluster.nodes[index % cluster.nodes.len()].url());
+    let is_alone = cluster.nodes.len() == 1;
+    let steps = if is_alone {
+        "Write a value, read it"
+    } else {
+        "Write to one node, read from another"
+    };
     parts.push(format!(
-        "Write to one node, read from another, show the cluster:\n\n  \
+        "{steps}, show the cluster:\n\n  \
          curl -X PUT {one}/v1/kv/greeting -H 'content-type: text/plain' -d 'hello'{login}\n  \
          curl {two}/v1/kv/greeting{login}\n  \
          curl {three}/v1/cluster{login}"
     ));
     if cfg!(feature = "web") {
-        parts.push(format!(
-            "Open {playground} in a browser, and see the nodes merge."
-        ));
+        parts.push(if is_alone {
+            format!("Open {playground} in a browser.")
+        } else {
+            format!("Open {playground} in a browser, and see the nodes merge.")
+        });
     }
     parts.push("Ctrl-C stops the nodes. The next run uses the same data.".to_owned());
     Ok(parts.join("\n\n"))
