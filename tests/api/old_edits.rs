@@ -31,14 +31,14 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     let caller = service
         .admit(None, RequestSource::local())
         .expect("access is open");
-    let now_ms = || SystemClock.unix_ms().cast_signed();
+    let now_ms = SystemClock.unix_ms();
     let edits = [json!({
-        "id": "01990000-0000-7000-8000-000000000000", "at": now_ms() - 10_000, "collection": "kv",
+        "id": "01990000-0000-7000-8000-000000000000", "at": now_ms - 10_000, "collection": "kv",
         "key": "a", "op": "put", "text": "1",
     })];
     let merge = async || {
         let merged = service
-            .merge_offline(&caller, Session::default(), now_ms(), &edits)
+            .merge_offline(&caller, Session::default(), 0, &edits)
             .await;
         merged
             .expect("the edit is merged")

@@ -2,6 +2,7 @@
 //! A client or a node that stops is still noticed.
 
 use std::{
+    io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::Path,
     time::Duration,
@@ -10,6 +11,7 @@ use std::{
 use grapevine_client::{Client, ClientError, ClientOptions};
 use grapevine_node::Node;
 use rand::{Rng as _, SeedableRng as _, rngs::Xoshiro256PlusPlus};
+use serde_json::json;
 use tokio::{
     fs::File,
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -20,6 +22,8 @@ use tokio::{
 use crate::support::{
     nodes::{self, Site, url},
     proxy::{Shape, ShapedProxy},
+    responses::expect,
+    server::TestServer,
     wait::DEADLINE,
 };
 
@@ -164,4 +168,31 @@ async fn the_client_notices_a_response_that_stops() {
         let error = error.expect("the response is incomplete").to_string();
         assert!(error.contains("stopped"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_slow_upload_does_not_make_an_offline_edit_newer() -> io::Result<()> {
+    let server = TestServer::start().await;
+    server.json("PUT", "/v1/kv/note", &json!("later")).await;
+    let edit = json!({
+        "id": "01990000-0000-7000-8000-000000000000", "at": 0, "collection": "kv",
+        "key": "note", "op": "put", "text": "earlier",
+    });
+    let body = json!({"now": 60_000, "edits": [edit]}).to_string();
+    let head = format!(
+        "POST /v1/merge HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(server.http.address).await?;
+    stream.write_all(head.as_bytes()).await?;
+    // The node sends `100 Continue` when it begins to read the body.
+    timeout(DEADLINE, stream.peek(&mut [0])).await??;
+    server.clock.advance(Duration::from_secs(120));
+    stream.write_all(body.as_bytes()).await?;
+    let mut response = String::new();
+    timeout(DEADLINE, stream.read_to_string(&mut response)).await??;
+    assert!(response.contains("200 OK"), "{response}");
+    assert_eq!(expect(server.get("/v1/kv/note").await, 200).await, "later");
+    Ok(())
 }

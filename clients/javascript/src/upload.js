@@ -139,8 +139,16 @@ export class Uploader {
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
     const edits = batch.map(({ seq, isSent, mergedMs, name, ...edit }) => edit);
-    const sent = new Date();
-    const json = { now: sent.toISOString(), edits };
+        let sent = new Date();
+    const json = {
+      // Each attempt reads the clock. A node would take an old `now` for a slow clock, and give the
+      // edits a later time than they have.
+      get now() {
+        sent = new Date();
+        return sent.toISOString();
+      },
+      edits,
+    };
     const call = { json, repeatable: true, signal: this.#signal };
     /** @type {{ now: string, results: unknown[] }} */
     const { now, results } = await this.#client.request("POST", "/v1/merge", call);

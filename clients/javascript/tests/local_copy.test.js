@@ -203,6 +203,22 @@ test("a lost value is reported even if the first response was lost", async () =>
   assert.deepEqual([outcome.status, outcome.later?.[0].value], ["already_there", "Inventor"]);
 });
 
+test("an edit keeps its time if the request is sent again after a timeout", async () => {
+  const other = new Grapevine({ nodes: cluster.nodes[0].url });
+  await other.contacts.put("mary", { name: "Mary Jackson" });
+  const copy = await LocalCopy.open(new Grapevine({ nodes: links[0].url, timeoutMs: 4_000 }), { name: "retry" });
+  copies.push(copy);
+  await copy.sync();
+  links[0].set("silent");
+  await copy.edit({ collection: "contacts", key: "mary", op: "patch", patch: { title: "Teacher" } });
+  await later();
+  await other.contacts.patch("mary", { title: "Engineer" });
+  connect();
+  await until(() => copy.state.waiting === 0, "the retry has arrived");
+  assert.equal((await other.contacts.get("mary"))?.title, "Engineer");
+  assert.equal((await copy.outcomes())[0].later?.[0].value, "Engineer");
+});
+
 test("a copy has what the access token allows, and tells which edits it does not", async () => {
   const closed = await Cluster.start(1);
   const [{ url }] = closed.nodes;

@@ -43,6 +43,8 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
     ))
 )]
 pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+    // The body can take minutes on a slow link. That time is no difference between the clocks.
+    let arrival_ms = request.state.now_ms();
     let MergeBody { now, edits } = request.json().await?;
     let now = read_instant(&now).ok_or_else(|| {
         let detail =
@@ -55,9 +57,10 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         );
         return Err(Problem::too_large(detail).about("edits"));
     }
+    let ahead_ms = now.saturating_sub_unsigned(arrival_ms);
     let merged = request
         .state
-        .merge_offline(&request.caller, request.session, now, &edits);
+        .merge_offline(&request.caller, request.session, ahead_ms, &edits);
     let (results, token) = merged.await?;
     Ok(with_token(ok_json(&results)?, &token))
 }

@@ -67,13 +67,13 @@ impl Service {
         })
     }
 
-    /// Merges the edits of an offline client, whose clock shows `client_now_ms`. Returns their
-    /// results, and the new session token.
+    /// Merges the edits of an offline client, whose clock is `ahead_ms` ahead of ours. Returns
+    /// their results, and the new session token.
     pub async fn merge_offline(
         &self,
         caller: &Caller,
         session: Session,
-        client_now_ms: i64,
+        ahead_ms: i64,
         given: &[Value],
     ) -> Result<(MergeResults, String), ServiceError> {
         caller.require(Role::Write)?;
@@ -84,7 +84,6 @@ impl Service {
         }
         let _writing = self.begin_writing()?;
         let now_ms = self.now_ms();
-        let ahead_ms = client_now_ms.saturating_sub_unsigned(now_ms);
         let (mut results, edits) = read_edits(&self.features, caller, given);
         let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
         let partitions: PartitionSet = partitions.collect();
