@@ -293,13 +293,15 @@ fn claim_to_have_seen(cells: &mut [FieldCell]) {
     }
 }
 
-/// Sets one attribute and deletes all others.
+/// Sets one attribute and deletes all others. Like a real write, it leaves the traces of offline
+/// edits alone. Otherwise it would look like a duplicate of those edits.
 fn rewrite(edit: &Edit<'_>, name: &str, value: u32) -> Vec<FieldCell> {
     let map = LwwMapView::new(edit.entity);
     let mut cells = map.set(name, &value.to_be_bytes(), edit.dot, edit.time);
     for (key, _) in edit.entity.fields() {
         if let FieldKey::Attribute(other) = key
             && other != name
+            && !other.starts_with("edit/")
         {
             cells.extend(map.unset(other, edit.dot, edit.time));
         }

@@ -68,7 +68,7 @@ pub(crate) struct Read {
     pub(crate) version: EntityVersion,
     /// The same state for the checks of the simulation.
     pub(crate) seen: VersionVector,
-    /// The time of the latest value or increment of a key-value or a map.
+    /// The time of the latest value or increment of a key-value or a map, or of the map's creation.
     pub(crate) time: Timestamp,
 }
 
@@ -76,9 +76,11 @@ impl Read {
     pub(crate) fn from_entity(entity: &Entity) -> Self {
         let cells = entity.digested().map(|(_, cell)| cell);
         let dots = cells.flat_map(|cell| cell.seen.iter().chain([cell.dot]));
+        let creations = entity.attributes("/{");
+        let creation_times = creations.map(|(_, field)| field.winner().rank.time());
         Self {
             version: EntityVersion::from_entity(entity),
-            time: OrMapView::new(entity).updated(0),
+            time: creation_times.fold(OrMapView::new(entity).updated(0), Ord::max),
             seen: dots.map(|dot| (dot.replica, dot.seq)).collect(),
         }
     }
