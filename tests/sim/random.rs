@@ -59,6 +59,18 @@ fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read
     assert_eq!(run(335).err(), None);
 }
 
+#[test]
+fn a_position_from_a_node_that_was_catching_up_stays_valid() {
+    assert_eq!(run_with_clean_stops(420).err(), None);
+}
+
+/// Like [`run`], but most nodes that stop keep their replica ids.
+fn run_with_clean_stops(seed: u64) -> Result<u64, String> {
+    let mut world = World::new(seed, None, None);
+    world.settings.clean_stops = Some(0.9);
+    run_world(world)
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     run_world(World::new(seed, None, fault))
@@ -188,12 +200,7 @@ fn all_nodes_end_with_exactly_the_durable_writes() {
 
 #[test]
 fn nodes_that_keep_their_replica_ids_end_with_exactly_the_durable_writes() {
-    let run = |seed| {
-        let mut world = World::new(seed, None, None);
-        world.settings.clean_stops = Some(0.9);
-        run_world(world)
-    };
-    assert_seeds_pass(run, DEFAULT_SEEDS, "nodes_that_keep");
+    assert_seeds_pass(run_with_clean_stops, DEFAULT_SEEDS, "nodes_that_keep");
 }
 
 /// Runs the seeds that the environment names. `test` is the filter that repeats a failed one.

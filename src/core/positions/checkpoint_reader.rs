@@ -18,6 +18,8 @@ use crate::checkpoint_rows::{retains_deletions, stored_ids};
 
 /// Maximum number of checkpoints whose cuts are kept.
 const MAX_CUTS: usize = 8;
+/// The maximum number of checkpoints that are read to find the cut of one position.
+const MAX_TRIED_CHECKPOINTS: usize = 16;
 
 /// Reads checkpoints. It works on any rows, so the simulation uses it too.
 #[derive(Debug, Default)]
@@ -101,8 +103,8 @@ impl CheckpointReader {
         Ok(Some((cut, is_exact)))
     }
 
-    /// Returns the cut of the last checkpoint at or before `moment`. `None` if there is no such
-    /// checkpoint, or if later deletions may have been garbage-collected.
+    /// Returns the cut of the last usable checkpoint at or before `moment`. `None` if there is no
+    /// such checkpoint, or if later deletions may have been garbage-collected.
     pub fn cut_at(
         &self,
         rows: &dyn Rows,
@@ -111,13 +113,21 @@ impl CheckpointReader {
         horizon: &Horizon,
     ) -> Result<Option<Cut>, StoreError> {
         let [from, to] = Checkpoint::keys_upto(moment);
-        let Some(last) = stored_ids(rows, &from, &to)?.pop() else {
-            return Ok(None);
-        };
-        let cut = self
-            .read(rows, state, moment.origin, &last)?
-            .map(|(cut, _)| Arc::unwrap_or_clone(cut));
-        Ok(cut.filter(|cut| retains_deletions(state, horizon, cut)))
+        let ids = stored_ids(rows, &from, &to)?;
+        // A node that was catching up may have hashed only some writes of an ended incarnation.
+        // Then no reader can use that hash, and an earlier checkpoint can say more.
+        for id in ids.iter().rev().take(MAX_TRIED_CHECKPOINTS) {
+            let Some((cut, is_exact)) = self.read(rows, state, moment.origin, id)? else {
+                break;
+            };
+            if retains_deletions(state, horizon, &cut) {
+                return Ok(Some(Arc::unwrap_or_clone(cut)));
+            }
+            if is_exact {
+                break;
+            }
+        }
+        Ok(None)
     }
 
     /// Returns a cut that includes all writes of `moment`. It tries two of the checkpoints at or
