@@ -251,6 +251,36 @@ async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_ship_that_has_rejoined_gets_a_second_bundle_before_it_sends_one() {
+    let site = Site::new();
+    let home = start(forgetful(site.config("home", &[]))).await;
+    let ship = start(forgetful(site.config("ship", &[]))).await;
+    let id = create(&home, "Ada").await;
+    carry(&home, &ship).await.expect("the bundle is accepted");
+    carry(&ship, &home).await.expect("the bundle is accepted");
+    forget(&home, "ship").await;
+    carry(&home, &ship).await.expect("the ship rejoins");
+    let patch = json!({ "organization": "Navy" });
+    let patched = client(&ship).patch_contact(&id, patch).await;
+    patched.expect("the write is acknowledged");
+    delete(&home, &id).await;
+    carry(&home, &ship).await.expect("the bundle is accepted");
+    eventually("the collection", async || {
+        (!holds(&home, &id)).then_some(())
+    })
+    .await;
+    carry(&ship, &home).await.expect("the ship is a member");
+    let at_home = contacts(&home).await;
+    assert_eq!(at_home, contacts(&ship).await);
+    // The name is gone if the collection was faster than the second bundle.
+    assert!(
+        at_home == ["Ada Navy"] || at_home == [" Navy"],
+        "{at_home:?}"
+    );
+    close(vec![home, ship]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_sites_that_evicted_each_other_rejoin_and_bring_nothing_back() {
     let site = Site::new();
     let home = start(forgetful(site.config("home", &[]))).await;

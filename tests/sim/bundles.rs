@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_crdt::raw::FieldKey;
+use grapevine_crdt::raw::{FieldCell, FieldKey, Value};
 use grapevine_model::{Cut, EntityCells, PartitionId};
 use grapevine_store::{
-    bundle::{PartitionHead, PartitionImport},
+    bundle::{Admission, PartitionHead, PartitionImport},
     read_delta, read_entity,
 };
 use grapevine_sync::engine::{BundleMembership, BundleRelation, Event, EvictionId, KnownEvictions};
@@ -14,6 +14,7 @@ use rand::RngExt;
 use crate::{
     client::Change,
     fault::Fault,
+    history::was_removed,
     member_list::{entry_id, store_id},
     node::{Job, NodeView},
     world::{SimEvent, World},
@@ -144,24 +145,54 @@ impl World {
         let Some(jobs) = self.import_jobs(number, bundle) else {
             return false;
         };
+        if matches!(jobs.last(), Some(Job::ImportEnds(end)) if !end.returned.is_empty()) {
+            self.record_unsent_garbage(number, bundle);
+        }
         self.nodes[number].jobs.extend(jobs);
         self.imports += 1;
         self.kick(number);
         true
     }
 
+    /// Records the deletions that a node has collected, and that the writer of `bundle` never had.
+    fn record_unsent_garbage(&mut self, number: usize, bundle: &Bundle) {
+        let node = &self.nodes[number];
+        for (partition, writes) in &mut self.history.partitions {
+            let collected = &node.state.partition(*partition).frontier.vector;
+            let theirs = bundle.membership.cut.vector(*partition);
+            for (id, written) in &writes.entities {
+                let entity = read_entity(&node.rows, id).expect("rows in memory can be read");
+                let entity = entity.unwrap_or_default();
+                let is_unsent = |FieldCell { field, cell }: &&FieldCell| {
+                    collected.covers(cell.dot)
+                        && !theirs.covers(cell.dot)
+                        && (cell.value == Value::Tombstone || was_removed(written, cell.dot))
+                        && !entity.cells().any(|stored| stored == (field, cell))
+                };
+                let unsent = written.values().flatten().filter(is_unsent);
+                writes.unsent_garbage.extend(unsent.cloned());
+            }
+        }
+    }
+
     fn import_jobs(&self, number: usize, bundle: &Bundle) -> Option<Vec<Job>> {
         let node = Some(&self.nodes[number]).filter(|node| node.up && !node.is_importing())?;
         let ours = self.known_evictions(number);
         let theirs = &bundle.membership.evictions;
-        let returned = match ours.relation(store_id(node.store), theirs, store_id(bundle.store)) {
-            _ if self.fault == Some(Fault::ImportsFromTheEvicted) => BTreeSet::new(),
-            BundleRelation::Normal => BTreeSet::new(),
-            BundleRelation::ImporterRejoins(evictions) if bundle.is_full => evictions,
-            BundleRelation::ImporterRejoins(_)
-            | BundleRelation::ImporterWaits
-            | BundleRelation::ExporterRejoins => return None,
-        };
+        let (admission, returned) =
+            match ours.relation(store_id(node.store), theirs, store_id(bundle.store)) {
+                _ if self.fault == Some(Fault::ImportsFromTheEvicted) => {
+                    (Admission::Merge, BTreeSet::new())
+                }
+                BundleRelation::Normal => (Admission::Merge, BTreeSet::new()),
+                BundleRelation::ImporterHasReturned => (Admission::Returned, BTreeSet::new()),
+                BundleRelation::ImporterRejoins(evictions) if bundle.is_full => {
+                    (Admission::Rejoin, evictions)
+                }
+                BundleRelation::ImporterRejoins(_)
+                | BundleRelation::ImporterWaits
+                | BundleRelation::ExporterRejoins => return None,
+            };
         let is_returning = !returned.is_empty();
         let mut partitions: Vec<_> = bundle.partitions.iter().collect();
         // The member list comes first, and in a return last.
@@ -175,7 +206,7 @@ impl World {
             {
                 return None;
             }
-            let plan = head.plan(ours, is_returning).ok()?;
+            let plan = head.plan(ours, admission).ok()?;
             let Some(mut import) = PartitionImport::begin(head.clone(), plan, ours) else {
                 continue;
             };

@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use crate::{
     client::Change,
     directed::{ids_in_one_partition, world},
+    random::assert_seeds_pass,
     world::World,
 };
 
@@ -21,6 +22,14 @@ fn two_sites(contacts: usize) -> (World, Vec<EntityId>) {
     }
     world.agree();
     world.cut_off(&SITES[1]);
+    (world, ids)
+}
+
+/// The first site has evicted the second. That one has rejoined, but has sent no bundle since.
+fn returned_site(contacts: usize) -> (World, Vec<EntityId>) {
+    let (mut world, ids) = two_sites(contacts);
+    world.evict_for_long(0, &SITES[1]);
+    assert!(world.carry(0, 2));
     (world, ids)
 }
 
@@ -99,15 +108,52 @@ fn an_evicted_site_keeps_its_edit_whether_or_not_the_writer_has_collected() {
     }
 }
 
-/// Writes, removals, evictions and collections, with bundles that come late, twice or never.
-fn run(seed: u64) {
+#[test]
+fn a_returned_site_gets_a_removal_that_is_then_collected_without_its_edit() {
+    for is_full in [true, false] {
+        let (mut world, ids) = returned_site(1);
+        world.write_durably(3, &ids[0], Change::Set("note", 7));
+        world.write_durably(0, &ids[0], Change::Remove);
+        world.calm_down();
+        let token = world.current_token(2);
+        let bundle = world.export(0, &if is_full { Cut::default() } else { token });
+        assert!(world.import(2, &bundle));
+        for number in SITES[0] {
+            world.collect_at(number);
+            assert!(!world.holds(number, &ids[0]));
+        }
+        world.converge_by_bundles();
+        // Only the full bundle had the other fields.
+        let fields = [("name", 1), ("note", 7)];
+        assert!(world.all_show(&ids[0], &fields[usize::from(!is_full)..]));
+    }
+}
+
+#[test]
+fn a_value_that_an_evicted_site_has_removed_and_collected_does_not_come_back() {
+    let (mut world, ids) = two_sites(1);
+    world.write_durably(0, &ids[0], Change::Set("name", 2));
+    world.write_durably(0, &ids[0], Change::Remove);
+    world.write_durably(2, &ids[0], Change::Set("name", 3));
+    world.evict_for_long(0, &SITES[1]);
+    world.evict_for_long(2, &SITES[0]);
+    for number in SITES[0] {
+        world.collect_at(number);
+        assert!(!world.holds(number, &ids[0]));
+    }
+    world.converge_by_bundles();
+    assert!(world.all_show(&ids[0], &[("name", 3)]));
+}
+
+/// Writes, removals, evictions and collections, with bundles that come late, twice or never. Returns
+/// how long the last exchange took, in milliseconds.
+fn run((mut world, ids): (World, Vec<EntityId>), seed: u64) -> u64 {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-    let (mut world, ids) = two_sites(3);
     let mut bundles = Vec::new();
     for step in 0..24 {
         let site = rng.random_range(0..2);
         let number = SITES[site][rng.random_range(0..2)];
-        let id = &ids[rng.random_range(0..3)];
+        let id = &ids[rng.random_range(0..ids.len())];
         match rng.random_range(0..12) {
             0 | 1 => world.write_durably(number, id, Change::Set("note", step)),
             2 | 3 => world.write_durably(number, id, Change::Remove),
@@ -130,12 +176,18 @@ fn run(seed: u64) {
         }
         world.calm_down();
     }
+    let start_ms = world.now_ms;
     world.converge_by_bundles();
+    world.now_ms - start_ms
 }
 
 #[test]
 fn sites_agree_through_bundles_alone() {
-    let seeds = std::env::var("SEEDS").map_or(2, |seeds| seeds.parse().expect("a number"));
-    let fails = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).is_err();
-    assert_eq!((0..seeds).filter(fails).collect::<Vec<_>>(), [0; 0]);
+    assert_seeds_pass(|seed| Ok(run(two_sites(3), seed)), 2, "sites_agree_through");
+}
+
+#[test]
+fn sites_agree_although_one_has_not_heard_of_the_return_of_the_other() {
+    let run = |seed| Ok(run(returned_site(2), seed));
+    assert_seeds_pass(run, 2, "sites_agree_although");
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{Dot, Fence, FieldCell, ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, Fence, FieldCell, ReplicaId, Timestamp, Value, VersionVector};
 use grapevine_model::{Claim, EntityId, Op, PartitionId, Transition};
 use grapevine_store::State;
 use uuid::Uuid;
@@ -19,6 +19,9 @@ pub(crate) struct Writes {
     pub(crate) fences: BTreeMap<Dot, Option<Fence>>,
     /// For each write, what its writer had received of the partition.
     pub(crate) contexts: BTreeMap<Dot, VersionVector>,
+    /// The tombstones and removed values that an evicted site had collected before it returned by a
+    /// bundle. They never meet the edits of the other site, so they neither hide one nor come back.
+    pub(crate) unsent_garbage: BTreeSet<FieldCell>,
 }
 
 #[derive(Debug, Default)]
@@ -185,6 +188,21 @@ pub(crate) fn seen_by<'a>(
     cells
         .filter(move |by| by.field == cell.field && by.cell.seen.covers(dot))
         .map(|by| by.cell.dot)
+}
+
+/// Returns true if a removal or a clearing had seen the write `dot`.
+pub(crate) fn was_removed(written: &BTreeMap<Dot, Vec<FieldCell>>, dot: Dot) -> bool {
+    written
+        .values()
+        .flatten()
+        .any(|cell| match &cell.cell.value {
+            Value::Dots(dots) => dots.covers(dot),
+            Value::Bytes(_)
+            | Value::Tombstone
+            | Value::Counted
+            | Value::Request(_)
+            | Value::Part(_) => false,
+        })
 }
 
 /// Returns true if the operation is a write of this incarnation.

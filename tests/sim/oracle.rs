@@ -7,12 +7,12 @@ use std::{
     fmt::Write as _,
 };
 
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounterView, Seq, Timestamp, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, PnCounterView, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionId};
 
 use crate::{
     counts::CounterState,
-    history::{Writes, seen_by},
+    history::{Writes, seen_by, was_removed},
     partition_contents::PartitionContents,
     records,
     world::World,
@@ -25,6 +25,7 @@ fn fold(writes: &Writes, retain: impl Fn(Dot) -> bool) -> BTreeMap<EntityId, Ent
         // Merge backwards, because the writes hardly ever arrived in this order.
         for (dot, cells) in of.iter().rev().filter(|(dot, _)| retain(**dot)) {
             let cells = cells.iter().filter(|cell| !seen_by(of, cell).any(&retain));
+            let cells = cells.filter(|cell| !writes.unsent_garbage.contains(cell));
             entity.merge_under(writes.fences[dot].as_ref(), cells.cloned());
         }
         (id.clone(), entity)
@@ -43,21 +44,6 @@ fn visible_cells(entity: Option<&Entity>) -> Vec<FieldCell> {
         .collect();
     cells.sort();
     cells
-}
-
-/// Returns true if a removal or a clearing had seen the write `dot`.
-fn was_removed(written: &BTreeMap<Dot, Vec<FieldCell>>, dot: Dot) -> bool {
-    written
-        .values()
-        .flatten()
-        .any(|cell| match &cell.cell.value {
-            Value::Dots(dots) => dots.covers(dot),
-            Value::Bytes(_)
-            | Value::Tombstone
-            | Value::Counted
-            | Value::Request(_)
-            | Value::Part(_) => false,
-        })
 }
 
 impl World {

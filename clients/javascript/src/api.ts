@@ -445,7 +445,8 @@ export interface BundleImported {
   changes: number;
   /**
    * How many partitions were left out, because the other node lacks deletions that were
-   * garbage-collected here. Their data comes after it has imported a new bundle of this node.
+   * garbage-collected here, or does not know yet that this node has rejoined. Their data comes
+   * after it has imported a new bundle of this node.
    */
   deferred: number;
   /**

@@ -36,7 +36,8 @@ pub struct BundleImported {
     /// How many changes this node did not have yet.
     pub changes: u64,
     /// How many partitions were left out, because the other node lacks deletions that were
-    /// garbage-collected here. Their data comes after it has imported a new bundle of this node.
+    /// garbage-collected here, or does not know yet that this node has rejoined. Their data comes
+    /// after it has imported a new bundle of this node.
     pub deferred: u64,
     /// The partitions of the bundle that this node does not have. Import it on their replicas too.
     #[schema(value_type = Vec<u32>)]

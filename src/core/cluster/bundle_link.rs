@@ -92,7 +92,10 @@ impl BundleLink {
             let ours = self.member_list().read()?.known_evictions();
             match ours.relation(us, &theirs.evictions, header.store) {
                 BundleRelation::Normal if is_trusted => Ok(Admission::Merge),
-                BundleRelation::Normal => Ok(Admission::DataOnly),
+                BundleRelation::ImporterHasReturned if is_trusted => Ok(Admission::Returned),
+                BundleRelation::Normal | BundleRelation::ImporterHasReturned => {
+                    Ok(Admission::DataOnly)
+                }
                 BundleRelation::ImporterRejoins(evictions) if is_trusted => {
                     returned = Some(evictions);
                     Ok(Admission::Rejoin)

@@ -6,6 +6,23 @@ use grapevine_model::{PartitionId, PartitionState, RejoinCause};
 use super::{BundleError, format::PartitionHead};
 use crate::State;
 
+/// How this store takes the data of a bundle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// Both stores are members.
+    Merge,
+    /// This store is new, and is made from the bundle.
+    Restore,
+    /// This store was evicted, and rejoins from the bundle.
+    Rejoin,
+    /// This store has rejoined. The writer of the bundle does not know that yet, so it collects
+    /// garbage without waiting for this store.
+    Returned,
+    /// The bundle may be forged or foreign. The partitions of the system are left out, and none
+    /// is rejoined.
+    DataOnly,
+}
+
 /// The action of an import on a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plan {
@@ -18,6 +35,7 @@ pub enum Plan {
     Skip,
     /// Nothing yet: the writer lacks deletions that were garbage-collected here. It rejoins the
     /// partition from the next bundle of this node, and sends its own edits again after that.
+    /// Or the writer has to learn first that this node has returned.
     Defer,
     /// Nothing: this node does not have the partition.
     Absent,
@@ -48,19 +66,22 @@ impl PartitionHead {
     }
 
     /// Decides how the partition is imported into `ours`, the same partition of this node.
-    /// `is_returning` is true if this node was evicted, and rejoins from this bundle.
-    pub fn plan(&self, ours: &PartitionState, is_returning: bool) -> Result<Plan, BundleError> {
+    pub fn plan(&self, ours: &PartitionState, admission: Admission) -> Result<Plan, BundleError> {
         let is_member_list = self.partition == PartitionId::member_list();
         // A node without data cannot have anything that was garbage-collected on the other side.
         let is_empty = ours.vector.is_empty() && ours.unclaimed == 0;
         let cause = if is_empty {
             return Ok(Plan::Merge);
-        } else if is_returning && !is_member_list {
+        } else if admission == Admission::Rejoin && !is_member_list {
             RejoinCause::EvictedByBundle
         } else if !ours.vector.includes(&self.frontier.vector) {
             RejoinCause::Frontier
         } else if self.vector.includes(&ours.frontier.vector) {
-            return Ok(Plan::Merge);
+            return Ok(if admission == Admission::Returned && !is_member_list {
+                self.plan_after_return(ours)
+            } else {
+                Plan::Merge
+            });
         } else if ours.vector.includes(&self.vector) {
             return Ok(Plan::Skip);
         } else if is_member_list {
@@ -74,6 +95,19 @@ impl PartitionHead {
         } else {
             let partition = self.partition;
             Err(BundleError::Frontier { partition })
+        }
+    }
+
+    /// The bundle may bring a deletion that its writer collects before our concurrent edit arrives
+    /// there. After a merge, only we would have the fields that the edit revives. A rejoin writes
+    /// them again for the other side, but it needs the whole partition.
+    fn plan_after_return(&self, ours: &PartitionState) -> Plan {
+        if ours.vector.includes(&self.vector) || self.vector.includes(&ours.vector) {
+            Plan::Merge
+        } else if self.base.is_empty() {
+            Plan::Rejoin(RejoinCause::Frontier)
+        } else {
+            Plan::Defer
         }
     }
 }

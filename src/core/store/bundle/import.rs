@@ -14,7 +14,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section, damaged},
-    head::Plan,
+    head::{Admission, Plan},
     partition_import::PartitionImport,
     seal::{SEALED_MAGIC, verify_sealed},
     stats::ImportStats,
@@ -26,20 +26,6 @@ use crate::{Store, StoreError};
 const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 /// How many steps may wait for the store at once.
 const MAX_PENDING_OPS: usize = 8;
-
-/// How this store takes the data of a bundle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// Both stores are members.
-    Merge,
-    /// This store is new, and is made from the bundle.
-    Restore,
-    /// This store was evicted, and rejoins from the bundle.
-    Rejoin,
-    /// The bundle may be forged or foreign. The partitions of the system are left out, and none
-    /// is rejoined.
-    DataOnly,
-}
 
 /// Imports bundles into a store.
 #[derive(Clone, Debug)]
@@ -224,7 +210,7 @@ impl Importer {
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
-        match head.plan(ours, admission == Admission::Rejoin)? {
+        match head.plan(ours, admission)? {
             Plan::Rejoin(_) if is_untrusted => Err(BundleError::Untrusted),
             Plan::Rejoin(_) if omissions.contains(&partition) => {
                 Err(BundleError::Omission { partition })

@@ -14,7 +14,7 @@ pub struct ImportStats {
     pub entities: u64,
     /// The number of steps that changed something. 0 if this node already had everything.
     pub changes: u64,
-    /// The number of partitions that were left out until the writer has rejoined them.
+    /// The number of partitions that were left out until the writer has a new bundle of this node.
     pub deferred: u64,
     /// The partitions that the writer of the bundle has.
     pub listed: Vec<PartitionId>,

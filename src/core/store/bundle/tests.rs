@@ -386,7 +386,8 @@ fn the_side_that_lacks_collected_deletions_rejoins() {
         },
         clock: Timestamp::ZERO,
     };
-    let plan = |ours: &PartitionState, theirs: &PartitionHead| theirs.plan(ours, false).ok();
+    let plan =
+        |ours: &PartitionState, theirs: &PartitionHead| theirs.plan(ours, Admission::Merge).ok();
     let rejoin = Some(Plan::Rejoin(RejoinCause::Frontier));
     assert_eq!(plan(&ours(5, 2), &theirs(5, 3)), Some(Plan::Merge));
     assert_eq!(plan(&ours(3, 0), &theirs(5, 3)), Some(Plan::Merge));

@@ -66,6 +66,8 @@ pub struct KnownEvictions {
 pub enum BundleRelation {
     /// It merges the data.
     Normal,
+    /// It has returned from an eviction, but the exporter does not know that yet.
+    ImporterHasReturned,
     /// It rejoins from the bundle, and then clears these evictions.
     ImporterRejoins(BTreeSet<EvictionId>),
     /// Not at all: it has to rejoin from a newer bundle, or from that of another member.
@@ -89,7 +91,10 @@ impl KnownEvictions {
             < self.least_unknown(theirs).unwrap_or(exporter);
         // A bundle from before the eviction may lack what was collected without the importer.
         let is_known = |eviction: &EvictionId| theirs.records.contains_key(&(importer, *eviction));
+        let has_returned =
+            ours.is_empty() && theirs.records.keys().any(|(store, _)| *store == importer);
         match Evictions::new(evicted).between(importer, exporter, first) {
+            Relation::Normal if has_returned => BundleRelation::ImporterHasReturned,
             Relation::Normal => BundleRelation::Normal,
             Relation::WeRejoin if ours.iter().all(is_known) => {
                 BundleRelation::ImporterRejoins(ours)
@@ -238,7 +243,8 @@ mod tests {
         assert_eq!(unaware.relation(id(2), &aware, id(1)), rejoins);
         assert_eq!(aware.relation(id(2), &unaware, id(1)), ImporterWaits);
         assert_eq!(aware.relation(id(1), &returned, id(2)), Normal);
-        assert_eq!(returned.relation(id(2), &aware, id(1)), Normal);
+        assert_eq!(returned.relation(id(2), &aware, id(1)), ImporterHasReturned);
+        assert_eq!(returned.relation(id(2), &returned, id(1)), Normal);
     }
 
     #[test]
