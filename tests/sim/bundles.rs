@@ -164,9 +164,10 @@ impl World {
                 let entity = read_entity(&node.rows, id).expect("rows in memory can be read");
                 let entity = entity.unwrap_or_default();
                 let is_unsent = |FieldCell { field, cell }: &&FieldCell| {
+                    let is_removed_value = cell.bytes().is_some() && was_removed(written, cell.dot);
                     collected.covers(cell.dot)
                         && !theirs.covers(cell.dot)
-                        && (cell.value == Value::Tombstone || was_removed(written, cell.dot))
+                        && (cell.value == Value::Tombstone || is_removed_value)
                         && !entity.cells().any(|stored| stored == (field, cell))
                 };
                 let unsent = written.values().flatten().filter(is_unsent);
