@@ -60,6 +60,11 @@ fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read
 }
 
 #[test]
+fn an_offline_edit_is_later_than_a_copy_that_its_causal_context_cannot_cover() {
+    assert_eq!(run(206).err(), None);
+}
+
+#[test]
 fn a_position_from_a_node_that_was_catching_up_stays_valid() {
     assert_eq!(run_with_clean_stops(420).err(), None);
 }

@@ -149,14 +149,14 @@ impl OfflineOperation for Operation {
                 }
             }),
             Self::Patch(patch) => traced(offline, trace, dot, || {
-                patch.decide(offline, edit.at_ms, (dot, region))
+                patch.decide(offline, context.own, edit.at_ms, (dot, region))
             }),
             Self::Upsert(draft) => traced(offline, trace, dot, || {
                 let entity = offline.entity;
                 if entity.is_visible() {
                     let patch =
                         ContactPatch::setting(edits::draft_attributes(entity, draft, region));
-                    return patch.decide(offline, edit.at_ms, (dot, region));
+                    return patch.decide(offline, context.own, edit.at_ms, (dot, region));
                 }
                 // The contact was deleted after this edit.
                 if entity

@@ -142,7 +142,7 @@ mod tests {
             mark: 7,
         };
         let patch = ContactPatch::read(patch, base).expect("the patch is valid");
-        let (cells, _) = patch.decide(&offline, 0, (dot(3), None));
+        let (cells, _) = patch.decide(&offline, &[].into(), 0, (dot(3), None));
         read_contact("a", &merged(&entity, &cells)).expect("the contact is visible")
     }
 

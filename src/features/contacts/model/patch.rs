@@ -1,9 +1,11 @@
 //! Patches: they change single fields and elements of a contact, so concurrent edits of other
 //! fields stay.
 
+use std::collections::BTreeSet;
+
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, FieldOutcome, LwwMapView, OfflineWrite,
-    Value as CellValue,
+    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, FieldOutcome, LwwMapView,
+    OfflineWrite, Value as CellValue,
 };
 use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::bring_back, rfc3339};
 use serde_json::{Map, Value};
@@ -139,10 +141,12 @@ impl ContactPatch {
     }
 
     /// Applies the patch as the write `dot`, and returns the cells and the result. Phone numbers
-    /// are read as in `region`. New elements get the position `position`.
+    /// are read as in `region`. New elements get the position `position`. `own` has the writes that
+    /// the client knew although its version lacks them.
     pub(crate) fn decide(
         &self,
         offline: &OfflineWrite<'_>,
+        own: &BTreeSet<Dot>,
         position: i64,
         (dot, region): (Dot, Option<Region>),
     ) -> (Vec<FieldCell>, EditOutcome) {
@@ -152,7 +156,7 @@ impl ContactPatch {
             entity: &editable(entity, &entries),
             ..*offline
         };
-        let (mut cells, mut outcome) = self.decide_in_view(&view, position, (dot, region));
+        let (mut cells, mut outcome) = self.decide_in_view(&view, own, position, (dot, region));
         let read = StaleRead {
             seen: offline.seen,
             has_value: &|_, _| false,
@@ -175,6 +179,7 @@ impl ContactPatch {
     fn decide_in_view(
         &self,
         offline: &OfflineWrite<'_>,
+        own: &BTreeSet<Dot>,
         position: i64,
         (dot, region): (Dot, Option<Region>),
     ) -> (Vec<FieldCell>, EditOutcome) {
@@ -194,11 +199,19 @@ impl ContactPatch {
                 Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
             };
             any_set |= value != CellValue::Tombstone;
+            // `seen` cannot cover an own write that follows an unseen write of the same replica.
+            // The edit must still win over it.
+            let key = FieldKey::Attribute(name.clone());
+            let stored = entity.field(&key).into_iter().flat_map(Field::cells);
+            let own_ranks = stored
+                .filter(|cell| own.contains(&cell.dot))
+                .map(|cell| cell.rank);
             let offline = OfflineWrite {
                 seen: &seen,
+                frontier: own_ranks.fold(offline.frontier, Ord::max),
                 ..*offline
             };
-            match offline.decide(FieldKey::Attribute(name.clone()), value, dot) {
+            match offline.decide(key, value, dot) {
                 FieldOutcome::Written(cell) => cells.push(cell),
                 FieldOutcome::Beaten(cell, winner) => {
                     cells.push(cell);

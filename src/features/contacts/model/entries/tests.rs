@@ -89,7 +89,7 @@ fn decide(
         mark: 7,
     };
     let edit = ContactPatch::read(edit, base).expect("the patch is valid");
-    edit.decide(&offline, 1 << 30, (stamp.dot, None))
+    edit.decide(&offline, &[].into(), 1 << 30, (stamp.dot, None))
 }
 
 /// Like [`offline`], for a program that sends the whole card.
