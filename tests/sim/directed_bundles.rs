@@ -145,8 +145,8 @@ fn a_value_that_an_evicted_site_has_removed_and_collected_does_not_come_back() {
     assert!(world.all_show(&ids[0], &[("name", 3)]));
 }
 
-/// Writes, removals, evictions and collections, with bundles that come late, twice or never. Returns
-/// how long the last exchange took, in milliseconds.
+/// Writes, removals, evictions and collections, with bundles that come late, twice or never.
+/// Returns how long the last exchange took, in milliseconds.
 fn run((mut world, ids): (World, Vec<EntityId>), seed: u64) -> u64 {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut bundles = Vec::new();

@@ -22,7 +22,10 @@ use std::{
     convert::Infallible,
     future::{Future, poll_fn},
     net::SocketAddr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -38,8 +41,9 @@ use grapevine_util::future::BoxFuture;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{self, AsyncRead, AsyncWrite},
     net::TcpListener,
+    time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tower::ServiceExt as _;
@@ -55,6 +59,10 @@ use crate::{
 
 /// The maximum number of bytes that a connection buffers in each direction.
 const MAX_BUFFER_BYTES: usize = 128 * 1_024;
+
+/// How long a connection that has ended still reads and discards the body of its last request. A
+/// client that is refused while it sends then gets the response, not a reset (RFC 9112, 9.6).
+const LINGER: Duration = Duration::from_secs(2);
 
 /// The paths that a TLS port also serves without TLS. They need no token, and the health checks of
 /// containers know neither the certificate nor its name.
@@ -151,7 +159,9 @@ async fn serve_connection<S, A, F>(
 {
     let stream = WatchedStream::new(stream);
     let watched = stream.clone();
+    let has_body = &AtomicBool::new(false);
     let handler = move |request: Request<Incoming>| {
+        has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
         watched.begin_request(request.method().is_safe() && request.body().is_end_stream());
         handler(request)
     };
@@ -170,13 +180,16 @@ async fn serve_connection<S, A, F>(
         ended = connection.as_mut() => ended,
         () = poll_fn(|context| stream.poll_departure(context)) => return,
         // Polling a task costs less than polling a token.
-        _ = AbortOnDropHandle::new(tokio::spawn(closing.cancelled_owned())) => {
+        _ = AbortOnDropHandle::new(tokio::spawn(closing.clone().cancelled_owned())) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
+    } else if has_body.load(Ordering::Relaxed) {
+        let discard = async { io::copy(&mut stream.clone(), &mut io::sink()).await };
+        closing.run_until_cancelled(timeout(LINGER, discard)).await;
     }
 }
 
@@ -221,10 +234,7 @@ async fn handle_request(
 #[cfg(test)]
 mod tests {
     use grapevine_server::ReadDeadline;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        time::timeout,
-    };
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -257,6 +267,27 @@ mod tests {
             let response = response_to_half_closed(&request, Duration::from_millis(takes_ms)).await;
             assert_eq!(response.matches("done").count(), responses, "{request}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_is_refused_can_finish_its_body_and_read_the_response() -> io::Result<()>
+    {
+        let (near, mut far) = io::duplex(1_024);
+        let refuse = |_| async { Ok(StatusCode::FORBIDDEN.into_response()) };
+        let closing = CancellationToken::new();
+        tokio::spawn(serve_connection(
+            near,
+            refuse,
+            closing,
+            Duration::from_secs(60),
+        ));
+        let head = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 50000\r\n\r\n";
+        far.write_all(head).await?;
+        far.write_all(&vec![0; 50_000]).await?;
+        let mut response = String::new();
+        far.read_to_string(&mut response).await?;
+        assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+        Ok(())
     }
 
     #[tokio::test]
