@@ -139,7 +139,7 @@ export class Uploader {
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
     const edits = batch.map(({ seq, isSent, mergedMs, name, ...edit }) => edit);
-        let sent = new Date();
+    let sent = new Date();
     const json = {
       // Each attempt reads the clock. A node would take an old `now` for a slow clock, and give the
       // edits a later time than they have.
