@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::raw::{FieldCell, FieldKey, Value};
-use grapevine_model::{Cut, EntityCells, PartitionId};
+use grapevine_model::{Claim, Cut, EntityCells, PartitionId};
 use grapevine_store::{
     bundle::{Admission, PartitionHead, PartitionImport},
     read_delta, read_entity,
@@ -148,6 +148,14 @@ impl World {
         if matches!(jobs.last(), Some(Job::ImportEnds(end)) if !end.returned.is_empty()) {
             self.record_unsent_garbage(number, bundle);
         }
+        let is_repair = |job: &Job| {
+            matches!(job, Job::Import(op, _)
+                if op.claim == Claim::Repair && !op.entities.is_empty())
+        };
+        if !self.disturbed && jobs.iter().any(is_repair) {
+            self.errors
+                .push(format!("node {number} and a bundle diverged"));
+        }
         self.nodes[number].jobs.extend(jobs);
         self.imports += 1;
         self.kick(number);
@@ -213,7 +221,7 @@ impl World {
             };
             for entity in entities {
                 jobs.push(Job::Import(
-                    import.page(vec![entity.clone()]).ok()?,
+                    import.page(vec![entity.clone()], ours, &node.rows).ok()?,
                     head.clock,
                 ));
             }

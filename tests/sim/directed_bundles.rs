@@ -145,6 +145,27 @@ fn a_value_that_an_evicted_site_has_removed_and_collected_does_not_come_back() {
     assert!(world.all_show(&ids[0], &[("name", 3)]));
 }
 
+#[test]
+fn a_full_bundle_repairs_a_contact_that_only_one_site_has_revived() {
+    let (mut world, ids) = returned_site(1);
+    // The sites differ for a while.
+    world.disturbed = true;
+    world.write_durably(0, &ids[0], Change::Remove);
+    // Node 2 imports the removal before it has the edit of its neighbour.
+    world.network.split(vec![0, 0, 1, 2]);
+    world.disconnect_both(2, 3);
+    world.write_durably(3, &ids[0], Change::Set("note", 7));
+    assert!(world.carry(0, 2));
+    for number in SITES[0] {
+        world.collect_at(number);
+        assert!(!world.holds(number, &ids[0]));
+    }
+    world.cut_off(&SITES[1]);
+    world.connect(2, 3);
+    world.converge_by_bundles();
+    assert!(world.all_show(&ids[0], &[("name", 1), ("note", 7)]));
+}
+
 /// Writes, removals, evictions and collections, with bundles that come late, twice or never.
 /// Returns how long the last exchange took, in milliseconds.
 fn run((mut world, ids): (World, Vec<EntityId>), seed: u64) -> u64 {

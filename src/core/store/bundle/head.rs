@@ -19,7 +19,7 @@ pub enum Admission {
     /// garbage without waiting for this store.
     Returned,
     /// The bundle may be forged or foreign. The partitions of the system are left out, and none
-    /// is rejoined.
+    /// is rejoined or repaired.
     DataOnly,
 }
 
@@ -28,6 +28,8 @@ pub enum Admission {
 pub enum Plan {
     /// It merges the pages like a delta.
     Merge,
+    /// This node has the same writes. It merges the entities that differ nevertheless.
+    Repair,
     /// It takes over the whole state.
     Rejoin(RejoinCause),
     /// Nothing: the file is old, and this node has all its writes. Or the file may not change this
@@ -74,6 +76,8 @@ impl PartitionHead {
             return Ok(Plan::Merge);
         } else if admission == Admission::Rejoin && !is_member_list {
             RejoinCause::EvictedByBundle
+        } else if admission != Admission::DataOnly && self.is_comparable_with(ours) {
+            return Ok(Plan::Repair);
         } else if !ours.vector.includes(&self.frontier.vector) {
             RejoinCause::Frontier
         } else if self.vector.includes(&ours.frontier.vector) {
@@ -96,6 +100,12 @@ impl PartitionHead {
             let partition = self.partition;
             Err(BundleError::Frontier { partition })
         }
+    }
+
+    /// Returns true if the bundle has the whole partition, and `ours` has exactly the same writes.
+    pub(super) fn is_comparable_with(&self, ours: &PartitionState) -> bool {
+        let is_complete = ours.unclaimed == 0 && ours.damaged.is_empty();
+        is_complete && self.base.is_empty() && self.vector == ours.vector
     }
 
     /// The bundle may bring a deletion that its writer collects before our concurrent edit arrives

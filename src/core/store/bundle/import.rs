@@ -7,7 +7,8 @@ use std::{
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{
-    EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId, PartitionSet,
+    Claim, EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId,
+    PartitionSet,
 };
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -353,7 +354,17 @@ impl<'a> PendingOps<'a> {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let op = current.page(entities)?;
+        let snapshot = self.store.snapshot();
+        let ours = snapshot.state().partition(current.head().partition);
+        let op = current.page(entities, ours, &*snapshot)?;
+        drop(snapshot);
+        if op.claim == Claim::Repair && !op.entities.is_empty() {
+            tracing::warn!(
+                partition = %op.partition,
+                entities = op.entities.len(),
+                "entities differ from a bundle that has the same writes; merging them"
+            );
+        }
         let clock = current.head().clock;
         self.enqueue(op, clock)
     }

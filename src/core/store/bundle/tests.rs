@@ -4,8 +4,8 @@ use std::{convert::Infallible, io::Cursor, sync::Arc};
 
 use grapevine_crdt::raw::{Dot, LwwMapView, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
-    Collection, Cut, EntityCells, EntityId, Frontier, PartitionId, PartitionState, RejoinCause,
-    Root,
+    Claim, Collection, Cut, EntityCells, EntityId, Frontier, Op, PartitionId, PartitionState,
+    RejoinCause, Root,
 };
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use tokio::task::spawn_blocking;
@@ -17,7 +17,7 @@ use super::{
     verify,
 };
 use crate::tests::schema::SCHEMA;
-use crate::{Store, StoreOptions};
+use crate::{Store, StoreOptions, read_entity};
 
 fn open(directory: &tempfile::TempDir, name: &str) -> Store {
     let options = StoreOptions::new(directory.path().join(name), SCHEMA);
@@ -389,7 +389,8 @@ fn the_side_that_lacks_collected_deletions_rejoins() {
     let plan =
         |ours: &PartitionState, theirs: &PartitionHead| theirs.plan(ours, Admission::Merge).ok();
     let rejoin = Some(Plan::Rejoin(RejoinCause::Frontier));
-    assert_eq!(plan(&ours(5, 2), &theirs(5, 3)), Some(Plan::Merge));
+    assert_eq!(plan(&ours(5, 2), &theirs(5, 3)), Some(Plan::Repair));
+    assert_eq!(plan(&ours(6, 2), &theirs(5, 3)), Some(Plan::Merge));
     assert_eq!(plan(&ours(3, 0), &theirs(5, 3)), Some(Plan::Merge));
     assert_eq!(plan(&ours(0, 0), &theirs(5, 3)), Some(Plan::Merge));
     assert_eq!(plan(&ours(2, 0), &theirs(5, 3)), rejoin);
@@ -453,4 +454,46 @@ async fn an_evicted_store_rejoins_only_from_a_full_bundle_without_omissions() {
     let rejoined = import_as(&bob, &full, Admission::Rejoin).await;
     rejoined.expect("the bundle is accepted");
     assert_eq!(root(&bob), root(&ann));
+}
+
+/// Applies a claim without cells to the partition of `key`.
+async fn apply_claim(store: &Store, key: &str, claim: Claim) {
+    let op = Op::from_claim(id(key).partition(), claim);
+    let queued = store.enqueue(op, Timestamp::ZERO).await;
+    let outcome = queued.expect("the store is open").await;
+    outcome.expect("an outcome").expect("the claim is valid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trusted_full_bundle_repairs_an_entity_and_brings_no_garbage_back()
+-> Result<(), BundleError> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let ann = open(&directory, "ann");
+    let bob = open(&directory, "bob");
+    let vector = || current_cut(&ann).vector(id("a").partition()).clone();
+    write(&ann, "a", "ann").await;
+    let absorb = Claim::Absorb {
+        vector: vector(),
+        frontier: Frontier::default(),
+    };
+    apply_claim(&bob, "a", absorb).await;
+    let before_removal = exported(&ann, &Cut::default());
+    import_as(&bob, &before_removal, Admission::DataOnly).await?;
+    assert_ne!(root(&bob), root(&ann));
+    import(&bob, &before_removal).await?;
+    assert_eq!(root(&bob), root(&ann));
+
+    remove(&ann, "a").await;
+    let after_removal = exported(&ann, &Cut::default());
+    import(&bob, &after_removal).await?;
+    let collect = Claim::Collect {
+        stable: vector(),
+        ids: vec![id("a")],
+    };
+    apply_claim(&bob, "a", collect).await;
+    for bundle in [before_removal, after_removal] {
+        assert_eq!(import(&bob, &bundle).await?.changes, 0);
+        assert_eq!(read_entity(&*bob.snapshot(), &id("a"))?, None);
+    }
+    Ok(())
 }
