@@ -7,7 +7,7 @@ pub(super) mod authorized_body;
 pub(super) mod body_file;
 pub(super) mod client_address;
 pub(super) mod cors;
-mod departure;
+pub(super) mod departure;
 pub(super) mod headers;
 mod host;
 pub(super) mod http2;
@@ -160,9 +160,9 @@ async fn serve_connection<S, A, F>(
     let stream = WatchedStream::new(stream);
     let watched = stream.clone();
     let has_body = &AtomicBool::new(false);
-    let handler = move |request: Request<Incoming>| {
+    let handler = move |mut request: Request<Incoming>| {
         has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
-        watched.begin_request(request.method().is_safe() && request.body().is_end_stream());
+        watched.begin_request(&mut request);
         handler(request)
     };
     let connection = http1::Builder::new()

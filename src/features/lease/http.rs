@@ -128,6 +128,8 @@ async fn acquire(
     let id = key.map(|key| idempotency::digest("grapevine 2026 lease request", &[&name, &key]));
     let id = id.map_or_else(|| Uuid::now_v7().as_u128(), u128::from_be_bytes);
     let body: AcquireBody = request.json().await?;
+    // A waiter that has left would block the lease for its whole TTL.
+    request.cancel_on_disconnect();
     let acquired = leases.acquire(&request.caller, request.session, name, body, id);
     let acquired = acquired.await?;
     let mut response = ok_json(&acquired.lease)?;

@@ -7,6 +7,10 @@ use grapevine_cluster::{MemberStatus, Route, TransferStatus};
 use grapevine_lease::FencingToken;
 use grapevine_model::{FeatureSet, Origin, SessionToken};
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 use super::sites::{NAMES, Response, Site, Sites};
 use crate::support::{nodes::invented_session, wait::until};
@@ -208,6 +212,29 @@ async fn a_lost_member_with_the_last_writes_blocks_no_lease() {
         .await
         .assert_success();
     assert_eq!(written.body, json!({"second": 2}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_disconnects_leaves_the_queue() -> std::io::Result<()> {
+    let sites = Sites::start(2, 1).await;
+    let body = json!({"holder": "gone", "ttl": 600, "wait": 30}).to_string();
+    let request = format!(
+        "POST /v1/leases/job/acquire HTTP/1.1\r\nhost: localhost\r\n\
+         content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut lease = sites.nodes[0].acquire("job", 600, 0).await;
+    for node in &sites.nodes {
+        let mut waiter = TcpStream::connect(node.http.address).await?;
+        waiter.write_all(request.as_bytes()).await?;
+        waiter.shutdown().await?;
+        let mut response = String::new();
+        waiter.read_to_string(&mut response).await?;
+        assert_eq!(response, "");
+        release(node, &lease, None).await;
+        lease = node.acquire("job", 600, 5).await.assert_success();
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -162,7 +162,7 @@ pub(super) struct Site {
     pub(super) cluster: Arc<FakeCluster>,
     pub(super) lease_file: PathBuf,
     pub(super) leasing: Leasing,
-    http: HttpSide,
+    pub(super) http: HttpSide,
 }
 
 impl Site {

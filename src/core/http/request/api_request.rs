@@ -18,7 +18,7 @@ use super::{
     body, conditions, header_lookup, idempotency, json,
     query::{self, NoQuery},
 };
-use crate::{problem::Problem, state::HttpState};
+use crate::{problem::Problem, server::departure::Cancelable, state::HttpState};
 
 /// The result of a handler.
 pub type ApiResult = Result<Response, Problem>;
@@ -111,6 +111,14 @@ impl<Q> ApiRequest<Q> {
         let written = self.state.write(&self.caller, self.session, write);
         let (reply, token) = written.await?;
         self.state.respond(&reply, &token)
+    }
+
+    /// Drops the handler if the client disconnects. Otherwise, a write over HTTP/1 runs to its end.
+    /// Call it after reading the body.
+    pub fn cancel_on_disconnect(&self) {
+        if let Some(cancelable) = self.parts.extensions.get::<Cancelable>() {
+            cancelable.set(true);
+        }
     }
 
     /// Takes the body out of the request.

@@ -1,20 +1,28 @@
-//! Notices that the client of an HTTP/1 connection has left while its read request runs.
+//! Notices that the client of an HTTP/1 connection has left while its request runs.
 //!
 //! A client that closes its connection looks like one that closes only its sending side, and still
-//! waits for the response. So a write always runs to its end. A read ends if it sends nothing for
-//! [`GRACE`] after that: an export or a stream of events must not go on for nobody. If it sends
-//! something, a client that has left resets the connection.
+//! waits for the response. So a write runs to its end, unless its handler has marked it as
+//! [`Cancelable`]. A read ends if it sends nothing for [`GRACE`] after that: an export or a stream
+//! of events must not go on for nobody. If it sends something, a client that has left resets the
+//! connection.
 
 use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use grapevine_util::mutex::lock;
+use hyper::{
+    Request,
+    body::{Body as _, Incoming},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
@@ -23,14 +31,27 @@ use tokio::{
 /// The time for which a read may send nothing after its client has closed the sending side.
 const GRACE: Duration = Duration::from_secs(1);
 
+/// Says if the running request of a connection ends when its client leaves.
+#[derive(Clone, Default)]
+pub(crate) struct Cancelable(Arc<AtomicBool>);
+
+impl Cancelable {
+    pub(crate) fn set(&self, is_cancelable: bool) {
+        self.0.store(is_cancelable, Ordering::Relaxed);
+    }
+
+    fn get(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// A connection that hyper shares with the check for a departure. hyper does not read it while a
 /// request runs. All clones must be used by one task.
 pub(super) struct WatchedStream<S>(Arc<Mutex<SharedStream<S>>>);
 
 struct SharedStream<S> {
     stream: S,
-    /// True if the last request is a read without a body.
-    is_watched: bool,
+    cancelable: Cancelable,
     /// The first byte of the next request, if the check has read it.
     peeked: Option<u8>,
     /// True while a write waits for the client, which has its own time limit.
@@ -48,26 +69,32 @@ impl<S> WatchedStream<S> {
     pub(super) fn new(stream: S) -> Self {
         Self(Arc::new(Mutex::new(SharedStream {
             stream,
-            is_watched: false,
+            cancelable: Cancelable::default(),
             peeked: None,
             is_blocked: false,
             grace: None,
         })))
     }
 
-    /// Notes the beginning of a request.
-    pub(super) fn begin_request(&self, is_watched: bool) {
+    /// Notes the beginning of a request. A read without a body is cancelable at once. Any other
+    /// request gets the flag as an extension.
+    pub(super) fn begin_request(&self, request: &mut Request<Incoming>) {
         let mut state = lock(&self.0);
-        state.is_watched = is_watched;
+        let is_read = request.method().is_safe() && request.body().is_end_stream();
+        state.cancelable.set(is_read);
+        if !is_read {
+            request.extensions_mut().insert(state.cancelable.clone());
+        }
         state.grace = None;
     }
 }
 
 impl<S: AsyncRead + Unpin> WatchedStream<S> {
-    /// Is ready once the client of a read has left. Poll it after each poll of the connection.
+    /// Is ready once the client of a cancelable request has left. Poll it after each poll of the
+    /// connection.
     pub(super) fn poll_departure(&self, context: &mut Context<'_>) -> Poll<()> {
         let state = &mut *lock(&self.0);
-        if !state.is_watched || state.peeked.is_some() || state.is_blocked {
+        if !state.cancelable.get() || state.peeked.is_some() || state.is_blocked {
             return Poll::Pending;
         }
         let mut byte = [0];
