@@ -84,9 +84,10 @@ pub(super) async fn start(
         clock.clone(),
     );
     let member_list = MemberList::new(store.clone());
-    if let Some(replica) = handover.claim(&config.seeds).await {
+    if let Some(resumed) = handover.claim(&config.seeds).await {
+        settings.engine.last_report_serial = resumed.last_report_serial;
         // Otherwise a copy of this directory would remove the entry, as that of its earlier run.
-        member_list.restore(replica, &ourselves).await?;
+        member_list.restore(resumed.replica, &ourselves).await?;
     }
     let mut incarnations = OwnIncarnations::read(&config.data, &store).await?;
     let replica = incarnations.enter(&member_list, &ourselves).await?;

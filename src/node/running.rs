@@ -210,7 +210,9 @@ impl NodeCore {
         self.node.gossip.shutdown().await;
         let seeds = self.node.seeds.borrow().clone();
         let is_member = !self.node.is_leaving();
-        self.handover.close_and_deposit(&seeds, is_member).await;
+        self.handover
+            .close_and_deposit(&self.node.driver, &seeds, is_member)
+            .await;
     }
 
     /// Starts everything above the store.

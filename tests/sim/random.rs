@@ -69,6 +69,11 @@ fn a_position_from_a_node_that_was_catching_up_stays_valid() {
     assert_eq!(run_with_clean_stops(420).err(), None);
 }
 
+#[test]
+fn distant_hubs_accept_the_reports_of_a_node_that_restarts_with_an_earlier_clock() {
+    assert_eq!(run_with_clean_stops(523).err(), None);
+}
+
 /// Like [`run`], but most nodes that stop keep their replica ids.
 fn run_with_clean_stops(seed: u64) -> Result<u64, String> {
     let mut world = World::new(seed, None, None);

@@ -88,6 +88,7 @@ impl Settings {
             },
             engine: EngineConfig {
                 store: Uuid::nil(),
+                last_report_serial: 0,
                 metered: false,
                 report_period_ms: rng.random_range(200..=1_000),
                 metered_period_ms: 3_000,

@@ -155,7 +155,9 @@ impl World {
 
     /// Returns an engine for a node with this store.
     pub(crate) fn engine(&self, number: usize, store: u32) -> Engine {
+        let resumed = self.nodes.get(number).filter(|node| node.is_suspended);
         Engine::new(EngineConfig {
+            last_report_serial: resumed.map_or(0, |node| node.engine.last_report_serial()),
             store: store_id(store),
             metered: self.is_leaf(number),
             ..self.settings.engine.clone()

@@ -28,13 +28,15 @@ use super::{
 use crate::context::read_member_list;
 
 const FILE_NAME: &str = "handover";
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// The content of the file: the state that an incarnation has besides its store. The file gives no
 /// right to write, and the fingerprint of the permit covers it. So it may be lost, copied or damaged.
 #[derive(Serialize, Deserialize)]
-struct SavedIncarnation {
-    replica: ReplicaId,
+pub(crate) struct SavedIncarnation {
+    pub(crate) replica: ReplicaId,
+    /// Later reports must replace the last one, even if the clock has gone back.
+    pub(crate) last_report_serial: u64,
     /// With a layout, the known cut must not fall within an incarnation (invariant 23).
     known_cut: Cut,
     known_cut_number: u64,
@@ -85,9 +87,9 @@ impl IdHandover {
         }
     }
 
-    /// Continues the last incarnation if a hub has its permit, and returns its id. Call it before
+    /// Continues the last incarnation if a hub has its permit, and returns it. Call it before
     /// the first write.
-    pub(crate) async fn claim(&self, seeds: &[String]) -> Option<ReplicaId> {
+    pub(crate) async fn claim(&self, seeds: &[String]) -> Option<SavedIncarnation> {
         let path = self.path.clone();
         let saved = run_blocking(move || SavedIncarnation::take(&path))
             .await
@@ -118,7 +120,7 @@ impl IdHandover {
         }
         let known = self.checkpoints.positions().known();
         known.seed(&saved.known_cut, saved.known_cut_number);
-        Some(replica)
+        Some(saved)
     }
 
     /// Begins to keep the ids of other nodes.
@@ -130,13 +132,22 @@ impl IdHandover {
         }
     }
 
-    /// Closes the store, and gives all permits to one hub. Call it when sync has stopped.
+    /// Closes the store, and gives all permits to one hub. Call it when `driver` has stopped.
     /// `is_member` is false if this node has left its cluster.
-    pub(crate) async fn close_and_deposit(mut self, seeds: &[String], is_member: bool) {
+    pub(crate) async fn close_and_deposit(
+        mut self,
+        driver: &Driver,
+        seeds: &[String],
+        is_member: bool,
+    ) {
         self.server.shutdown().await;
         let addresses = self.hub_addresses(seeds).await;
         self.store.close().await;
-        let saved = if is_member { self.suspend() } else { None };
+        let saved = if is_member {
+            self.suspend(driver)
+        } else {
+            None
+        };
         if self.keeper.is_empty() || addresses.is_empty() {
             return;
         }
@@ -164,11 +175,12 @@ impl IdHandover {
     }
 
     /// Moves the permit of the closed store to the keeper.
-    fn suspend(&self) -> Option<SavedIncarnation> {
+    fn suspend(&self, driver: &Driver) -> Option<SavedIncarnation> {
         let suspended = self.store.take_suspended_incarnation()?;
         let (known, known_cut_number) = self.checkpoints.positions().known().state();
         let saved = SavedIncarnation {
             replica: suspended.replica,
+            last_report_serial: driver.last_report_serial(),
             known_cut: known.cut(),
             known_cut_number,
         };

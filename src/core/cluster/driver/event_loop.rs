@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -186,6 +186,10 @@ impl EventLoop {
         for link in self.peers.links() {
             link.sender.finish();
         }
+        let serial = self.engine.last_report_serial();
+        self.shared
+            .last_report_serial
+            .store(serial, Ordering::SeqCst);
         self.shared.stopped.cancel();
     }
 

@@ -120,6 +120,7 @@ impl Driver {
             stable: watch::Sender::default(),
             hub_calls: HubCalls::new(),
             partials: PartialPages::default(),
+            last_report_serial: AtomicU64::new(0),
             last_poll,
             polls: Guards::default(),
             imports: Guards::default(),
@@ -461,6 +462,12 @@ impl Driver {
         self.shared.stopping.cancel();
         self.shared.tasks.close();
         self.shared.tasks.wait().await;
+    }
+
+    /// Returns the serial of the last report of this node. Call it after [`Self::shutdown`].
+    #[must_use]
+    pub fn last_report_serial(&self) -> u64 {
+        self.shared.last_report_serial.load(Ordering::SeqCst)
     }
 
     /// Passes work to the event loop, unless it has stopped. Does not wait for the work.

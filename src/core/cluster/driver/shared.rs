@@ -136,6 +136,8 @@ pub(super) struct Shared {
     pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
     pub(super) hub_calls: HubCalls,
     pub(super) partials: PartialPages,
+    /// The event loop sets this when it stops.
+    pub(super) last_report_serial: AtomicU64,
     /// The number of the newest poll, and the callers that wait for a poll.
     pub(super) last_poll: AtomicU64,
     pub(super) polls: Guards,

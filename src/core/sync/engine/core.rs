@@ -48,8 +48,18 @@ impl Engine {
     #[must_use]
     pub fn new(config: EngineConfig) -> Self {
         Self {
+            reports: Reports {
+                serial: config.last_report_serial,
+                ..Reports::default()
+            },
             config,
             ..Self::default()
         }
+    }
+
+    /// Returns the serial of the newest report of this node.
+    #[must_use]
+    pub const fn last_report_serial(&self) -> u64 {
+        self.reports.serial
     }
 }

@@ -24,6 +24,8 @@ pub struct Now {
 pub struct EngineConfig {
     /// The id of the store. All incarnations share it.
     pub store: Uuid,
+    /// The serial of the last report before a restart that has kept the incarnation; otherwise 0.
+    pub last_report_serial: u64,
     /// True if this node is a leaf. The bytes on its link cost money.
     pub metered: bool,
     /// The least time between two reports on changed data. With more than five peers, the time is
@@ -60,6 +62,7 @@ impl Default for EngineConfig {
     fn default() -> Self {
         Self {
             store: Uuid::nil(),
+            last_report_serial: 0,
             metered: false,
             report_period_ms: 1_000,
             metered_period_ms: 60_000,

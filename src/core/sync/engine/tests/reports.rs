@@ -87,6 +87,16 @@ fn an_older_report_does_not_replace_a_newer_one() {
 }
 
 #[test]
+fn a_node_that_keeps_its_incarnation_reports_above_its_last_serial() {
+    let config = EngineConfig {
+        last_report_serial: 2 * UNIX_MS,
+        ..EngineConfig::default()
+    };
+    let bench = reported(config, &[ANN]);
+    assert!(bench.engine.last_report_serial() > 2 * UNIX_MS);
+}
+
+#[test]
 fn a_node_that_went_back_to_a_snapshot_reports_above_its_old_serial() {
     let mut bench = reported(EngineConfig::default(), &[ANN]);
     let old = Report {
