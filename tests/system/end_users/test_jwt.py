@@ -21,11 +21,10 @@ def status(node, token, path="/v1/tokens/self"):
 
 
 def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, issuer):
-    rsa_key = rsa.generate_private_key(65537, 2048)
+    with_rsa = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"]
     for algorithm, key in {
-        "RS256": rsa_key,
+        **{algorithm: rsa.generate_private_key(65537, 2048) for algorithm in with_rsa},
         "ES384": ec.generate_private_key(ec.SECP384R1()),
-        "PS512": rsa_key,
         "EdDSA": ed25519.Ed25519PrivateKey.generate(),
     }.items():
         old = issuer.token()
@@ -33,6 +32,8 @@ def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, is
         issuer.rotate(algorithm, algorithm, key)
         eventually(lambda: status(node, issuer.token()), 200)
         assert status(node, old) == 401
+        signed, _ = issuer.token("bob").rsplit(".", 1)
+        assert status(node, f"{signed}.{issuer.token().split('.')[2]}") == 401
 
 
 def test_forged_and_foreign_tokens_are_refused(node, issuer):
@@ -49,6 +50,8 @@ def test_forged_and_foreign_tokens_are_refused(node, issuer):
         "other issuer": issuer.token(iss="login2"),
         "two issuers": issuer.token(iss=["login", "other"]),
         "other audience": issuer.token(aud="mail"),
+        "other audiences": issuer.token(aud=["mail", "chat"]),
+        "unknown extension": issuer.token(header={"crit": ["x"], "x": 1}),
         "expired": issuer.token(exp=time.time() - 1),
         "not yet valid": issuer.token(nbf=time.time() + 300),
         "time as text": issuer.token(nbf="9999999999"),
@@ -57,7 +60,8 @@ def test_forged_and_foreign_tokens_are_refused(node, issuer):
         **{f"no {claim}": issuer.token(**{claim: None}) for claim in ["iss", "aud", "sub", "exp"]},
     }.items():
         assert status(node, token) == 401, name
-    assert status(node, issuer.token()) == 200
+    for audience in ["app", ["mail", "app"]]:
+        assert status(node, issuer.token(aud=audience)) == 200
     for path in ["/v1/tokens", "/v1/backup", "/v1/contacts", "/metrics"]:
         assert status(node, issuer.token(role="admin", roles=["_admin"]), path) == 403, path
 

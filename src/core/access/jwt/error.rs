@@ -1,7 +1,6 @@
 //! The reasons why a JWT is refused.
 
 use grapevine_model::MAX_RIGHTS;
-use jsonwebtoken::errors::{Error, ErrorKind};
 
 /// The reason why a JWT is refused. The message repeats nothing from the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,18 +24,4 @@ pub enum InvalidJwt {
     /// The claims have too many values.
     #[error("the claims of this JWT give more than {MAX_RIGHTS} rights")]
     TooManyRights,
-}
-
-impl From<Error> for InvalidJwt {
-    fn from(error: Error) -> Self {
-        match error.into_kind() {
-            ErrorKind::InvalidSignature => Self::Signature,
-            ErrorKind::InvalidIssuer => Self::Claim("iss".to_owned()),
-            ErrorKind::InvalidAudience => Self::Claim("aud".to_owned()),
-            ErrorKind::MissingRequiredClaim(name) | ErrorKind::InvalidClaimFormat(name) => {
-                Self::Claim(name)
-            }
-            _ => Self::Malformed,
-        }
-    }
 }

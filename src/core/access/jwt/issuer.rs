@@ -10,7 +10,6 @@ use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use grapevine_config::NodeConfig;
 use grapevine_model::{Grant, GrantDraft, GrantId, MAX_RIGHTS, Right, RightTemplate, Role, Scope};
 use grapevine_util::{codec, mutex::lock};
-use jsonwebtoken::crypto::{CryptoProvider, rust_crypto};
 use tokio::sync::{Notify, watch};
 
 use super::{InvalidJwt, KeySet, claims::Claims, keys::read_header};
@@ -86,10 +85,6 @@ impl Issuer {
     #[must_use]
     pub fn from_config(config: &NodeConfig) -> Option<Self> {
         let name = config.jwt_issuer.clone()?;
-        // The library chooses no provider if an embedding program has compiled in a second one.
-        if CryptoProvider::try_get_default().is_none() {
-            let _installed_meanwhile = rust_crypto::DEFAULT_PROVIDER.install_default();
-        }
         let write = config
             .jwt_write
             .iter()

@@ -1,9 +1,11 @@
 //! The public keys of an issuer, from a JSON Web Key Set (RFC 7517).
 
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use jsonwebtoken::{
-    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header, Validation,
+    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header,
     jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyOperations, PublicKeyUse},
 };
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde::{Deserialize, de::Error as _};
 use serde_json::Value;
 
@@ -68,29 +70,46 @@ impl KeySet {
         audience: &str,
     ) -> Result<(Value, String), InvalidJwt> {
         let header = read_header(token)?;
-        let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["iss", "aud"]);
-        validation.set_issuer(&[issuer]);
-        validation.set_audience(&[audience]);
-        // The library would read the system clock, and not the clock of the node.
-        validation.validate_exp = false;
-        let mut failure = InvalidJwt::UnknownKey;
-        for key in self.0.iter().filter(|key| key.fits(&header)) {
-            match jsonwebtoken::decode(token, &key.key, &validation).map_err(InvalidJwt::from) {
-                Ok(token) => return Ok((token.claims, key.fingerprint.clone())),
-                Err(InvalidJwt::Signature) => failure = InvalidJwt::Signature,
-                Err(error) => return Err(error),
-            }
+        if !self.has_key_for(&header) {
+            return Err(InvalidJwt::UnknownKey);
         }
-        Err(failure)
+        let (message, signature) = token.rsplit_once('.').ok_or(InvalidJwt::Malformed)?;
+        let (_, payload) = message.split_once('.').ok_or(InvalidJwt::Malformed)?;
+        let signature = decode_part(signature)?;
+        let key = self
+            .0
+            .iter()
+            .find(|key| key.fits(&header) && key.has_signed(message.as_bytes(), &signature))
+            .ok_or(InvalidJwt::Signature)?;
+
+        let claims: Value =
+            serde_json::from_slice(&decode_part(payload)?).map_err(|_| InvalidJwt::Malformed)?;
+        if claims["iss"] != issuer {
+            return Err(InvalidJwt::Claim("iss".to_owned()));
+        }
+        let is_for_us = match &claims["aud"] {
+            Value::Array(audiences) => audiences.iter().any(|name| name == audience),
+            name => name == audience,
+        };
+        if !is_for_us {
+            return Err(InvalidJwt::Claim("aud".to_owned()));
+        }
+        Ok((claims, key.fingerprint.clone()))
     }
+}
+
+fn decode_part(part: &str) -> Result<Vec<u8>, InvalidJwt> {
+    BASE64_URL_SAFE_NO_PAD
+        .decode(part)
+        .map_err(|_| InvalidJwt::Malformed)
 }
 
 /// Returns the header of a token, unless no key of any key set could make the token valid.
 pub(super) fn read_header(token: &str) -> Result<Header, InvalidJwt> {
-    let header = jsonwebtoken::decode_header(token)?;
+    let header = jsonwebtoken::decode_header(token).map_err(|_| InvalidJwt::Malformed)?;
     let token_type = header.typ.as_deref().unwrap_or("jwt").to_ascii_lowercase();
-    if !TOKEN_TYPES.contains(&token_type.as_str()) {
+    // `crit` lists extensions that a receiver must understand, and we know none (RFC 7515, 4.1.11).
+    if !TOKEN_TYPES.contains(&token_type.as_str()) || header.crit.is_some() {
         return Err(InvalidJwt::Malformed);
     }
     if header.alg.family() == AlgorithmFamily::Hmac {
@@ -121,6 +140,36 @@ impl PublicKey {
 
     fn fits(&self, header: &Header) -> bool {
         header.alg == self.algorithm && (header.kid.is_none() || header.kid == self.id)
+    }
+
+    fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
+        match self.key.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => {
+                let parameters = match self.algorithm {
+                    Algorithm::RS256 => &signature::RSA_PKCS1_2048_8192_SHA256,
+                    Algorithm::RS384 => &signature::RSA_PKCS1_2048_8192_SHA384,
+                    Algorithm::RS512 => &signature::RSA_PKCS1_2048_8192_SHA512,
+                    Algorithm::PS256 => &signature::RSA_PSS_2048_8192_SHA256,
+                    Algorithm::PS384 => &signature::RSA_PSS_2048_8192_SHA384,
+                    Algorithm::PS512 => &signature::RSA_PSS_2048_8192_SHA512,
+                    _ => return false,
+                };
+                // Some issuers put a zero byte before the modulus (RFC 7518, section 6.3.1.1).
+                let [n, e] = [n, e].map(|number| number.strip_prefix(&[0]).unwrap_or(number));
+                let key = RsaPublicKeyComponents { n, e };
+                key.verify(parameters, message, signature).is_ok()
+            }
+            DecodingKeyKind::SecretOrDer(point) => {
+                let algorithm: &dyn VerificationAlgorithm = match self.algorithm {
+                    Algorithm::ES256 => &signature::ECDSA_P256_SHA256_FIXED,
+                    Algorithm::ES384 => &signature::ECDSA_P384_SHA384_FIXED,
+                    Algorithm::EdDSA => &signature::ED25519,
+                    _ => return false,
+                };
+                let key = UnparsedPublicKey::new(algorithm, point);
+                key.verify(message, signature).is_ok()
+            }
+        }
     }
 }
 
