@@ -4,7 +4,7 @@
 
 use rust_embed::Embed;
 
-/// The modules of the folder `src`. A debug build reads them from the disk each time.
+/// The modules of the folder `src`.
 #[derive(Embed)]
 #[folder = "src/"]
 #[include = "*.js"]

@@ -6,7 +6,7 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     io::{self, Write as _},
-    sync::Mutex,
+    sync::{LazyLock, Mutex},
 };
 
 use axum::{
@@ -115,7 +115,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         _ => None,
     };
     let file = file.ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
-    let version = version(name == PAGE);
+    let version = VERSION.as_str();
     let plain = match file.data {
         data if name == PAGE => {
             let html = String::from_utf8_lossy(&data).replace(PRELOADS, &preloads());
@@ -214,16 +214,8 @@ fn compressed(plain: &Bytes) -> Bytes {
     file.clone()
 }
 
-/// Returns a text that changes with any of the files. Only a debug build has to look at them again,
-/// when `is_new_visit`.
-fn version(is_new_visit: bool) -> String {
-    static CURRENT: Mutex<String> = Mutex::new(String::new());
-    let mut current = CURRENT.lock().expect("no holder of the lock panics");
-    if current.is_empty() || (is_new_visit && cfg!(debug_assertions)) {
-        *current = hash_files();
-    }
-    current.clone()
-}
+/// A text that changes with any of the files.
+static VERSION: LazyLock<String> = LazyLock::new(hash_files);
 
 fn hash_files() -> String {
     let mut hasher = blake3::Hasher::new();
