@@ -1,4 +1,4 @@
-"""Turns the results of `fleet` into the tables and the chart of docs/performance.md."""
+"""Turns the results of `fleet` into the tables and the chart of docs/design/performance.md."""
 
 import json
 import math
@@ -102,7 +102,7 @@ def save(new):
     }
     if lines:
         (DOCS / "images/fleet.svg").write_text(chart(lines))
-    page = DOCS / "performance.md"
+    page = DOCS / "design/performance.md"
     place = r"(?s)(?<=<!-- fleet -->\n).*(?=<!-- end of fleet -->)"
     page.write_text(re.sub(place, f"\n{tables(results)}\n\n", page.read_text()))
 

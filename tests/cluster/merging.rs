@@ -1,4 +1,4 @@
-//! The examples of `docs/merging.md`, on two nodes that exchange data only when the test says so.
+//! The examples of `docs/reference/merging.md`, on two nodes that exchange data only when the test says so.
 
 use std::{sync::Arc, time::Duration};
 
@@ -116,7 +116,7 @@ impl Pair {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_examples_in_the_documentation_are_true() {
-    let rows = include_str!("../../docs/merging.md").lines();
+    let rows = include_str!("../../docs/reference/merging.md").lines();
     let rows: Vec<_> = rows
         .filter(|row| row.starts_with('|') && row.contains('`'))
         .collect();

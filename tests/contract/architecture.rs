@@ -1,4 +1,4 @@
-//! `docs/architecture.md` describes the code as it is.
+//! `docs/design/architecture.md` describes the code as it is.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../docs/architecture.md");
+const PAGE: &str = include_str!("../../docs/design/architecture.md");
 
 /// Each crate with those that it uses, without the prefix of their names.
 type Graph = BTreeMap<String, BTreeSet<String>>;

@@ -1,11 +1,12 @@
-//! `docs/invariants.md` names a test for each invariant, and these tests exist.
+//! `docs/design/invariants.md` names a test for each invariant, and these tests exist.
 
 use std::{fs, path::Path};
 
 #[test]
 fn each_invariant_names_tests_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("docs/invariants.md")).expect("the page can be read");
+    let page =
+        fs::read_to_string(root.join("docs/design/invariants.md")).expect("the page can be read");
     let sections: Vec<&str> = page.split("\n### ").skip(1).collect();
     let numbers = 1..=38;
     assert_eq!(sections.len(), numbers.clone().count());

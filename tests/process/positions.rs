@@ -22,7 +22,7 @@ use crate::support::{
 };
 
 const NAMES: [&str; 5] = ["ann", "bob", "cay", "dan", "eve"];
-/// The limit that `docs/limits.md` promises.
+/// The limit that `docs/reference/limits.md` promises.
 const MAX_POSITION_CHARS: usize = 100;
 
 /// The copies that a client holds, by collection and key.

@@ -1,4 +1,4 @@
-"""Turns results.json into the table of docs/performance.md and the chart of the README."""
+"""Turns results.json into the table of docs/design/performance.md and the chart of the README."""
 
 import json
 import math
@@ -77,7 +77,7 @@ def chart(rows):
 
 def publish(results):
     (DOCS / "images/speed.svg").write_text(chart(results["rows"]))
-    page = DOCS / "performance.md"
+    page = DOCS / "design/performance.md"
     page.write_text(
         re.sub(
             r"(?s)(?<=<!-- results -->\n).*(?=<!-- end -->)",

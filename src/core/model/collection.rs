@@ -3,7 +3,7 @@
 //! Each collection has one [`CollectionRules`] here. The store and the rest of the model ask these
 //! rules, and name no collection.
 //!
-//! `docs/architecture.md` says how to add a collection.
+//! `docs/design/architecture.md` says how to add a collection.
 
 use core::fmt;
 

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/fleet.md behind its firewall, with real nginx and a real proxy."""
+"""Runs the commands of docs/operations/fleet.md behind its firewall, with real nginx and a real proxy."""
 
 import contextlib
 import os
@@ -15,7 +15,7 @@ from support.tools import ROOT, require
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_root]
 
-GUIDE = (ROOT / "docs/fleet.md").read_text()
+GUIDE = (ROOT / "docs/operations/fleet.md").read_text()
 NAMES = ["hub1", "hub2", "office", "shop1", "shop2", "proxy"]
 IPS = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 2)}
 # The words of the guide's table of ports. shop2 reaches only its proxy.

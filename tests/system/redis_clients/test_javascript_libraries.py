@@ -1,4 +1,4 @@
-"""The JavaScript libraries of docs/redis.md. The assertions are in the scripts of this folder."""
+"""The JavaScript libraries of docs/guides/redis.md. The assertions are in the scripts of this folder."""
 
 from pathlib import Path
 

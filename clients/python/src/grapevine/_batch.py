@@ -4,7 +4,7 @@ from typing import Any, Literal, Required, TypedDict
 
 
 class Write(TypedDict, total=False):
-    """One write of a batch. `docs/api.md` lists the fields that each `op` takes."""
+    """One write of a batch. `docs/guides/api.md` lists the fields that each `op` takes."""
 
     collection: Required[Literal["contacts", "counters", "kv", "maps", "sets", "topics"]]
     op: Required[Literal["create", "delete", "increment", "patch", "post", "put", "reset"]]

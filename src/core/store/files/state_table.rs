@@ -29,7 +29,7 @@ pub(super) const MARK: &str = "mark";
 pub(super) const SEARCH: &str = "search";
 const FORMAT: u8 = 1;
 
-/// The first byte of a key. `docs/storage.md` describes the rows.
+/// The first byte of a key. `docs/design/storage.md` describes the rows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RowKind {
     Meta = 0,

@@ -3,7 +3,7 @@
 //! Each page comes from one snapshot, but the next page may come from a later one. The result is
 //! still exact: the reader of the pages advances its vector only after a whole pass over snapshots
 //! with the same content (the same stamp). Otherwise it makes another pass from the vector of the
-//! first one (`docs/protocol.md`).
+//! first one (`docs/design/protocol.md`).
 //!
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.

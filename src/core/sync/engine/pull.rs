@@ -5,7 +5,7 @@
 //! states. A pass whose pages all have the same stamp is *clean*: it shows one state. After a pass
 //! that is not clean, another pass follows. Its base includes the vector of the first page of the
 //! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
-//! `docs/protocol.md` has the proof.
+//! `docs/design/protocol.md` has the proof.
 //!
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
 //! bootstrap.

@@ -29,7 +29,7 @@
 //! * `members` chooses other nodes, `peers` calls them, and `messages`
 //!   has what they say.
 //!
-//! `docs/leases.md` has the promises, with their times. This crate must not know HTTP, what the
+//! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what the
 //! data means, or who may use which lease.
 
 mod board;

@@ -1,7 +1,7 @@
 //! Confirmations: an owner tells a former owner that it durably has all its data of a partition.
 //!
 //! Equal vectors prove this only if the former owner has no unclaimed cells (invariant 16 in
-//! `docs/invariants.md`). In all other cases, the owner pulls the partition from it first.
+//! `docs/design/invariants.md`). In all other cases, the owner pulls the partition from it first.
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LayoutId, PartitionId, PartitionSummary};
