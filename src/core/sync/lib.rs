@@ -1,7 +1,7 @@
 //! Sync: how all nodes get the same data.
 //!
 //! The [`engine`] is a pure state machine: events in, commands out. The crate `grapevine-cluster`
-//! runs it with real connections and the store. `docs/design/protocol.md` explains every message.
+//! runs it with real connections and the store. `docs/design/protocol.md` explains the design.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

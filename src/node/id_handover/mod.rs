@@ -1,4 +1,4 @@
-//! Keeps the replica id of a node across a clean restart (`docs/decisions/replica-ids.md`).
+//! Keeps the replica id of a node across a clean restart (`docs/design/membership.md`).
 //!
 //! A file cannot prove that no other process writes under an id, because files are copied. A running
 //! peer can. So a node that stops *deposits* its id at one hub, and *claims* it at its next start.

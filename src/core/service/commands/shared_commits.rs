@@ -52,7 +52,7 @@ impl SharedCommits {
     }
 
     /// Lets the task make small commits on its own thread, which then waits for the disk
-    /// (`docs/decisions/redis-commits.md`).
+    /// (`docs/design/requests.md`).
     #[must_use]
     pub const fn on_own_thread(mut self) -> Self {
         self.thread = CommitThread::Caller;

@@ -1,7 +1,7 @@
 //! Keeps an access token for one collection from hiding the keys of another.
 //!
 //! Some clients see key-values, maps, sets and counters as one key space, in which the latest of
-//! them hides the others (`docs/decisions/one-key-space.md`).
+//! them hides the others (`docs/design/requests.md`).
 
 use grapevine_crdt::raw::{FieldCell, OrMapView, PnCounterView, Timestamp};
 use grapevine_model::{Collection, EntityId, Role, Scope, merged, set::SetKey};

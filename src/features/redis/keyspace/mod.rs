@@ -4,7 +4,7 @@
 //! A [`KeysCommand`] takes effect as a whole, except that it shrinks large sets before it deletes
 //! them. Its operations run in order, and nothing comes between them. Those that only read also run
 //! on a snapshot, without a write. `lookup` looks for a key in all collections, `operation` changes
-//! it, and `query` reads it. `docs/decisions/one-key-space.md` has the rules.
+//! it, and `query` reads it. `docs/design/requests.md` has the rules.
 //!
 //! `shared_commits` commits the commands of all clients together.
 

@@ -3,8 +3,8 @@
 //! `scope` decides which partitions two nodes exchange, and `announcements` who gets which report.
 //! `bootstrap` copies the partitions that this node owns and lacks. `release` drops those that it
 //! has and does not own, and `confirmation` is the owner's side of that. Both wait for a pull of
-//! `barrier`. `docs/design/rebalancing.md` has the protocol, and `docs/design/invariants.md` the invariants 13
-//! to 21.
+//! `barrier`. `docs/design/sharding.md` has the protocol, and `docs/design/invariants.md` the
+//! invariants 13 to 21.
 //!
 //! Invariant: the layout and the presence of partitions come from the store. So this node acts on,
 //! and reports, only what is durable.
