@@ -118,22 +118,32 @@ fn every_path_on_the_page_exists() {
     }
 }
 
-#[test]
-fn the_tour_names_a_function_in_each_of_ten_files() {
-    let rows = (1..).map_while(|step| {
-        PAGE.lines()
-            .find(|line| line.starts_with(&format!("| {step} |")))
-    });
-    let mut files = BTreeSet::new();
-    for row in rows {
+/// Returns the file and the function of each step of a tour.
+fn steps(tour: &str) -> Vec<(&str, &str)> {
+    let rows = tour.lines().filter(|line| line.starts_with('|')).skip(2);
+    let steps = rows.enumerate().map(|(index, row)| {
+        assert!(row.starts_with(&format!("| {} |", index + 1)), "{row}");
         let mut names = quoted(row);
-        let (file, function) = names.next().zip(names.next()).expect("a step has both");
-        let code = fs::read_to_string(file).expect("the file exists");
-        let is_defined = ['(', '<']
-            .iter()
-            .any(|next| code.contains(&format!("fn {function}{next}")));
-        assert!(is_defined, "{file} has no function {function}");
-        files.insert(file);
+        names.next().zip(names.next()).expect("a step has both")
+    });
+    steps.collect()
+}
+
+#[test]
+fn each_step_of_the_three_tours_names_a_function_in_its_file() {
+    let sections = PAGE.split("\n## ");
+    let mut file_counts = Vec::new();
+    for tour in sections.filter(|section| section.starts_with("A tour: ")) {
+        let mut files = BTreeSet::new();
+        for (file, function) in steps(tour) {
+            let code = fs::read_to_string(file).unwrap_or_default();
+            let is_defined = ['(', '<']
+                .iter()
+                .any(|next| code.contains(&format!("fn {function}{next}")));
+            assert!(is_defined, "{file} has no function {function}");
+            files.insert(file);
+        }
+        file_counts.push(files.len());
     }
-    assert_eq!(files.len(), 10);
+    assert_eq!(file_counts, [10, 8, 10]);
 }
