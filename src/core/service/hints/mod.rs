@@ -4,9 +4,9 @@
 //! `hint` turns a write into a hint, `file` stores hints, `handoff` accepts and lists them, and
 //! `delivery` sends them to replicas.
 //!
-//! Invariants 27 to 30: only a write that no replica has run becomes
-//! a hint. A hint keeps its time. A hinted deletion writes its tombstone unless a later write is
-//! there. A hint is deleted only after a replica has merged it, or when the operator drops it.
+//! Invariants 27 to 30: only a write that no replica has run becomes a hint. A hint keeps its time.
+//! A hinted deletion writes its tombstone unless a later write is there. A hint is deleted only
+//! after a replica has merged it, or when the operator drops it.
 
 mod delivery;
 mod file;
