@@ -1,4 +1,5 @@
-//! Every collection follows the grammar in `docs/guides/api.md`. The table says where one differs.
+//! Every collection follows the grammar in `docs/reference/http.md`. The table says where one
+//! differs.
 
 use std::time::Duration;
 

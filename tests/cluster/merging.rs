@@ -1,4 +1,5 @@
-//! The examples of `docs/reference/merging.md`, on two nodes that exchange data only when the test says so.
+//! The examples of `docs/reference/merging.md`, on two nodes that exchange data only when the test
+//! says so.
 
 use std::{sync::Arc, time::Duration};
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 /// write may have happened.
 macro_rules! problem_kinds {
     ($($(#[$about:meta])+ $kind:ident: $status:ident, $slug:literal, $title:literal, $maybe:literal;)+) => {
-        /// The kind of a problem. `docs/guides/api.md` describes each kind.
+        /// The kind of a problem. `docs/reference/http.md` describes each kind.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum ProblemKind {

@@ -26,7 +26,7 @@ pub(crate) struct Import {
     #[arg(long)]
     format: Option<Format>,
     /// Mapping of CSV columns to fields: `Column=field;Column=field` (see
-    /// docs/guides/api-address-book.md)
+    /// docs/guides/import.md)
     #[arg(long)]
     map: Option<String>,
     /// Character set of text that does not declare one [default: detected]

@@ -415,7 +415,7 @@ mod tests {
 
     #[test]
     fn the_docs_and_the_api_description_list_the_same_problems() {
-        let documented: BTreeSet<&str> = include_str!("../../../docs/guides/api.md")
+        let documented: BTreeSet<&str> = include_str!("../../../docs/reference/http.md")
             .lines()
             .filter_map(|line| line.strip_prefix("| `")?.split_once("` | "))
             .filter(|(slug, _)| {

@@ -1,4 +1,5 @@
-//! Maps: JSON objects whose fields and nested members merge one by one (`docs/reference/merging.md`).
+//! Maps: JSON objects whose fields and nested members merge one by one
+//! (`docs/reference/merging.md`).
 //!
 //! A map is an [`OrMapView`](grapevine_crdt::raw::OrMapView), which knows the writes at each path,
 //! but no JSON. `tree` builds the visible value of a field from these writes, and finds the hidden

@@ -4,8 +4,8 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-/// The tables whose rows go through the memtable. `docs/design/storage.md` describes the key and the value
-/// of each.
+/// The tables whose rows go through the memtable. `docs/design/storage.md` describes the key and
+/// the value of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Table {
     /// (partition, collection, key) -> entity.

@@ -3,7 +3,8 @@
 //!
 //! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `dispatch` puts
 //! the commands that have arrived together on a `connection` into a `pipeline`, which shares one
-//! read or one durable commit. `docs/guides/redis.md` lists the commands, and says how they merge.
+//! read or one durable commit. `docs/reference/redis-commands.md` lists the commands, and says how
+//! they merge.
 //!
 //! [`keyspace`] says what a command does with the stored data. The other modules only translate.
 

@@ -1,4 +1,4 @@
-//! Invariant 33: an admin can undo what any token did. `docs/operations/security.md` has the list.
+//! Invariant 33: an admin can undo what any token did. `docs/operations/lock-out.md` has the list.
 
 use serde_json::{Value, json};
 

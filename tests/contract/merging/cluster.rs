@@ -85,8 +85,8 @@ pub(super) struct Cluster {
 
     /// The vectors after the rejoins that have written fields of a contact again.
     rewrites: VersionVector,
-    /// True in the case that "Limits" in `docs/reference/merging.md` names for such a rejoin. Then the nodes
-    /// are only compared with each other.
+    /// True in the case that "Limits" in `docs/reference/merging.md` names for such a rejoin. Then
+    /// the nodes are only compared with each other.
     pub(super) is_beyond_limits: bool,
 }
 
@@ -402,7 +402,8 @@ impl Cluster {
         let has_version = !client.observed.is_empty();
         let mut has_removed_last_field = false;
         for (at_ms, operation) in client.edits {
-            // "Limits" in `docs/reference/merging.md`: such a patch does not say that its map was absent.
+            // "Limits" in `docs/reference/merging.md`: such a patch does not say that its map was
+            // absent.
             if has_removed_last_field && matches!(operation, Operation::PatchCreatingAll(_)) {
                 continue;
             }
@@ -468,7 +469,8 @@ impl Cluster {
         }
     }
 
-    /// Returns false in the cases that "Limits" in `docs/reference/merging.md` names for offline edits.
+    /// Returns false in the cases that "Limits" in `docs/reference/merging.md` names for offline
+    /// edits.
     fn is_exact(&self, client: &OfflineClient, node: usize) -> bool {
         let mut events = self.history.events.iter().enumerate();
         let missed_renewal = events.any(|(id, event)| {

@@ -1,4 +1,5 @@
-//! The reference model of `docs/reference/merging.md`: the visible state that follows from a history.
+//! The reference model of `docs/reference/merging.md`: the visible state that follows from a
+//! history.
 //!
 //! It knows only operations, their timestamps, and which operations each one had observed. It
 //! forgets nothing, and it imports nothing from the product.

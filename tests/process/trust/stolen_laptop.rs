@@ -1,4 +1,4 @@
-//! Runs the steps of "Lock out a stolen machine" in `docs/operations/security.md`.
+//! Runs the steps of "Lock out a stolen machine" in `docs/operations/lock-out.md`.
 
 use std::{convert::Infallible, fs, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::support::{
     wait::{DEADLINE, until},
 };
 
-const PAGE: &str = include_str!("../../../docs/operations/security.md");
+const PAGE: &str = include_str!("../../../docs/operations/lock-out.md");
 const AUDIT: &str = r#""target":"audit""#;
 
 /// Runs the commands of the runbook on `node`.

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/fleet.md behind its firewall, with real nginx and a real proxy."""
+"""Runs the commands of docs/operations/fleet.md behind its firewall, with nginx and a proxy."""
 
 import contextlib
 import os

@@ -112,7 +112,7 @@ def test_dpkg_reads_the_control_files(package):
         "etc/grapevine/grapevine.toml",
         "lib/systemd/system/grapevine.service",
         "usr/share/bash-completion/completions/grapevine",
-        "usr/share/doc/grapevine/docs/operations/operations.md",
+        "usr/share/doc/grapevine/docs/reference/settings.md",
         "usr/share/man/man1/grapevine.1.gz",
         "usr/share/man/man1/grapevine-serve.1.gz",
     ],

@@ -1,4 +1,4 @@
-"""Runs the daily operations of docs/guides/api.md with common HTTP clients, without any configuration.
+"""Runs the daily operations of docs/guides/api.md with common HTTP clients and their defaults.
 
 Each client sends JSON in the way that its own documentation shows first.
 """

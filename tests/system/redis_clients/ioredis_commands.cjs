@@ -1,4 +1,5 @@
-// Sends the commands of docs/guides/redis.md with ioredis. The arguments are the URLs of two nodes.
+// Sends the commands of docs/reference/redis-commands.md with ioredis.
+// The arguments are the URLs of two nodes.
 const assert = require("node:assert/strict");
 const { readFileSync } = require("node:fs");
 const { Redis } = require("ioredis");

@@ -1,4 +1,4 @@
-"""The Python libraries of docs/guides/redis.md. Each writes through one node and reads through another."""
+"""The Python libraries of docs/guides/redis.md. Each writes on one node and reads on another."""
 
 import re
 import sys

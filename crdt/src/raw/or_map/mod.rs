@@ -1,4 +1,5 @@
-//! The observed-remove map: values and numbers that can expire. `docs/reference/merging.md` has its rules.
+//! The observed-remove map: values and numbers that can expire. `docs/reference/merging.md` has its
+//! rules.
 //!
 //! A key-value is such a map with one field, whose name is empty and whose value is in a register.
 //!

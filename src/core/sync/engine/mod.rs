@@ -12,8 +12,9 @@
 //! GC frontier, and `rejoin` brings such a node up to date. `evictions` tracks evicted stores, and
 //! `bundles` applies these rules to bundles. `divergence` and `repair` handle partitions that
 //! differ although they must not. `vector_encoding` encodes vectors for peers. `validate` and
-//! `hello` refuse invalid messages. `shards` moves partitions by a layout. `docs/design/protocol.md` is
-//! the contract between two engines. `barrier` tells a caller when all nodes have the earlier writes.
+//! `hello` refuse invalid messages. `shards` moves partitions by a layout.
+//! `docs/design/protocol.md` is the contract between two engines. `barrier` tells a caller when all
+//! nodes have the earlier writes.
 //!
 //! `leaves` has the reports between a hub and its leaves, and `stability` the garbage collection of
 //! a leaf.

@@ -29,8 +29,8 @@
 //! * `members` chooses other nodes, `peers` calls them, and `messages`
 //!   has what they say.
 //!
-//! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what the
-//! data means, or who may use which lease.
+//! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
+//! the data means, or who may use which lease.
 
 mod board;
 mod bootstrap;
