@@ -16,7 +16,7 @@ from support.tools import BUILD_TIMEOUT_S, LICENCES, ROOT, code_block, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
-PACKAGE = ["package", "--workspace", "--locked", "--allow-dirty"]
+PACKAGE = [ROOT / "deploy/crates", "package"]
 
 
 @pytest.fixture(scope="module")
@@ -34,16 +34,16 @@ def target():
 def crates(tmp_path_factory):
     """The path of each package, by the name of its crate."""
     directory = tmp_path_factory.mktemp("crates")
-    cargo(*PACKAGE, "--no-verify", "--target-dir", directory)
+    build(*PACKAGE, "--no-verify", "--target-dir", directory)
     paths = list(directory.glob("package/*.crate"))
     assert paths
     return {re.sub(r"-\d.*", "", path.name): path for path in paths}
 
 
-def cargo(*arguments):
+def build(*command):
     # The inner packages do not have the profiles of the workspace.
     profile = {"CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
-    run("cargo", *arguments, env=os.environ | profile)
+    run(*command, env=os.environ | profile)
 
 
 def read(crate, path):
@@ -93,8 +93,8 @@ def test_cargo_resolves_the_dependencies_that_the_guide_shows(tmp_path):
 
 def test_a_consumer_outside_the_workspace_builds_and_runs(target):
     shutil.copy(ROOT / "Cargo.lock", ROOT / "tests/consumer")
-    cargo("run", "--manifest-path", "tests/consumer/Cargo.toml", "--target-dir", target)
+    build("cargo", "run", "--manifest-path", "tests/consumer/Cargo.toml", "--target-dir", target)
 
 
 def test_each_package_builds_without_the_repository(target):
-    cargo(*PACKAGE, "--target-dir", target)
+    build(*PACKAGE, "--target-dir", target)
