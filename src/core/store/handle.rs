@@ -32,7 +32,6 @@ use super::{
     writing::{
         batch::Batch,
         handover::{ResumeIncarnation, StoreFingerprint, SuspendedIncarnation},
-        prefetch::Prefetcher,
         publication::Publication,
         queued_write::{EndIncarnation, Incarnation, PeerOperation, QueuedWrite, RenewIncarnation},
         writer::{OpenStorage, Storage, Writer},
@@ -69,7 +68,6 @@ struct Inner {
     queue_wait: Duration,
     writer: WriterThread,
     publication: Arc<Publication>,
-    prefetcher: Prefetcher,
     reads: Arc<DiskReads>,
     alarm: Arc<Alarm>,
     clock: Arc<WatchedClock>,
@@ -155,7 +153,6 @@ impl Store {
                 queue,
                 queue_wait,
                 writer,
-                prefetcher: Prefetcher::new(publication.clone(), reads.clone()),
                 reads,
                 alarm,
                 publication,
@@ -278,12 +275,6 @@ impl Store {
         }
     }
 
-    /// Announces writes to the entities `ids`. If the disk is busy, their rows are read in parallel
-    /// before the writer needs them. It returns at once.
-    pub fn prefetch(&self, ids: &mut dyn Iterator<Item = EntityId>) {
-        self.inner.prefetcher.begin(ids);
-    }
-
     /// Makes one local write and waits until it is durable. `edit` runs on the writer's thread,
     /// against the current state. It returns the cells to write, and a value for the caller.
     /// Without cells, nothing is written.
@@ -376,7 +367,6 @@ impl Store {
         op: Op,
         announced: Timestamp,
     ) -> Result<oneshot::Receiver<Result<Outcome, StoreError>>, StoreError> {
-        self.prefetch(&mut op.entities.iter().map(|entity| entity.id.clone()));
         let (reply, outcome) = oneshot::channel();
         let job = Job::QueuedWrite(Box::new(PeerOperation::new(op, announced, reply)));
         let sent = self.inner.queue.send(job).await;

@@ -252,13 +252,6 @@ impl Snapshot {
         }
     }
 
-    /// Brings the pack with the entity `key` into the caches, unless the memtable has the entity.
-    pub(super) fn load_pack(&self, key: &[u8]) {
-        if matches!(self.lookup(Table::Entities, key), Lookup::Absent) {
-            self.data.load_pack(key);
-        }
-    }
-
     fn check_access(&self) -> Result<(), StoreError> {
         match &self.access {
             Access::Normal | Access::SkipDamaged => Ok(()),

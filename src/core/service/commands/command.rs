@@ -136,16 +136,6 @@ impl Write {
         }
     }
 
-    /// Returns the entities that this write will probably read.
-    pub(super) fn entities(&self) -> impl Iterator<Item = EntityId> {
-        let named = self
-            .command
-            .feature()
-            .map(|command| command.entities(&self.id));
-        let own = named.is_none().then(|| self.id.clone());
-        named.into_iter().flatten().chain(own)
-    }
-
     /// Counts the writes that the client had read before this edit and that `snapshot` lacks.
     /// Without them, the client's own edit may be shown as a conflict.
     pub(crate) fn lacking(&self, snapshot: &Snapshot) -> u64 {

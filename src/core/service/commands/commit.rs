@@ -89,11 +89,6 @@ impl Service {
         Ok(Destination::Local)
     }
 
-    /// Lets the store read the entities of `writes` before the writer needs them.
-    pub(crate) fn prefetch<'a>(&self, writes: impl Iterator<Item = &'a Write>) {
-        self.store.prefetch(&mut writes.flat_map(Write::entities));
-    }
-
     /// Returns what the writer thread must know of a request.
     pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
         let request = RequestContext {
@@ -203,7 +198,6 @@ async fn commit_here(
     if let Some(tracker) = caller.tracker() {
         tracker.add_partitions(partitions(&writes));
     }
-    service.prefetch(writes.iter().flatten());
     let context = service.context(caller);
     if let Some(queue) = shared_commits {
         return queue.commit(writes, context).await;

@@ -48,12 +48,6 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
         caller.check_for(self.role(), id)
     }
 
-    /// Returns the entities that the command will probably read, so that the store can load them
-    /// before the commit.
-    fn entities<'a>(&'a self, id: &'a EntityId) -> Box<dyn Iterator<Item = EntityId> + 'a> {
-        Box::new(std::iter::once(id.clone()))
-    }
-
     /// Returns true if the command changes only its own key, and [`Self::share`] may succeed.
     fn can_share(&self) -> bool {
         false

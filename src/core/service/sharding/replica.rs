@@ -220,7 +220,6 @@ impl Service {
             results: writes.iter().map(|_| None).collect(),
             ..WriteResponse::default()
         };
-        self.prefetch(writes.iter());
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
         for _ in 0..MAX_COMMITS {
             let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();

@@ -84,13 +84,6 @@ impl DataView {
         decode(&value, pack.value()).map(Some)
     }
 
-    /// Brings the pack with the entity `key` into the caches. The next reader reports errors.
-    pub(crate) fn load_pack(&self, key: &[u8]) {
-        if self.may_have_entity(key).unwrap_or(false) {
-            let _pack = self.guard(|| self.table(Table::Entities).floor(key));
-        }
-    }
-
     /// Returns true for a row that is deleted, but still in its pack.
     fn is_deleted(
         &self,

@@ -77,7 +77,7 @@ impl DiskReads {
     }
 
     /// Returns true if reads have lately waited long for the disk.
-    pub(crate) fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         micros(self.began.elapsed()) < self.busy_until_us.load(Relaxed)
     }
 

@@ -2,7 +2,6 @@
 
 pub(crate) mod batch;
 pub(crate) mod handover;
-pub(crate) mod prefetch;
 pub(crate) mod publication;
 pub(crate) mod queued_write;
 pub(crate) mod writer;

@@ -14,7 +14,7 @@ use super::{
     KeyOperation, KeyReply, KeysCommand, KeysReply,
     command::id_in,
     copy::sets_too_large,
-    lookup::{KeyData as _, KeyEntities, LookupScope, SnapshotData, at},
+    lookup::{KeyData as _, KeyEntities, LookupScope, SnapshotData},
 };
 
 /// The tag under which a command on keys is sent to another node.
@@ -109,13 +109,6 @@ impl FeatureCommand for KeysCommand {
 
     fn authorize(&self, _id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
         self.check_access(caller)
-    }
-
-    fn entities<'a>(&'a self, _id: &'a EntityId) -> Box<dyn Iterator<Item = EntityId> + 'a> {
-        // The members of sets are left out.
-        let collections = [Collection::Kv, Collection::Maps, Collection::Counters];
-        let ids = self.0.iter().map(|(id, _)| id);
-        Box::new(ids.flat_map(move |id| collections.map(|collection| at(id, collection))))
     }
 
     fn can_share(&self) -> bool {
