@@ -8,8 +8,8 @@ use core::fmt::{Debug, Write};
 
 use bincode::{config::standard, serde::decode_from_slice, serde::encode_to_vec};
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Direction, Dot, Entity, Fence, Field, FieldCell, FieldKey, KeyedCount,
-    MergeRule, Rank, ReplicaId, RequestKey, Seq, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, Fence, Field, FieldCell, FieldKey, MergeRule, Rank,
+    ReplicaId, Seq, Timestamp, Value, VersionVector,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -113,20 +113,13 @@ fn values() {
         &Value::Dots([dot(B, 2)].into_iter().collect()),
         "020110bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb02",
     );
-    check(&Value::Counted, "03");
-    let count = KeyedCount {
-        direction: Direction::Decrement,
-        by: 300,
-        until: Timestamp::MAX,
-    };
-    check(&Value::Request(count), "04 01 fb2c01 fdffffffffffffffff");
 }
 
 #[test]
 fn cells() {
     check(
-        &cell(7, dot(A, 3), &[], Value::Counted),
-        "07 100191a2b3c4d57e6f8091a2b3c4d5e6f703 00 03",
+        &cell(7, dot(A, 3), &[], Value::Tombstone),
+        "07 100191a2b3c4d57e6f8091a2b3c4d5e6f703 00 00",
     );
     let bytes = Value::Bytes(b"vine".to_vec());
     check(
@@ -144,32 +137,8 @@ fn field_keys() {
         "0210bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
     );
     check(
-        &FieldKey::Increments(B),
-        "0310bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
-    );
-    check(
-        &FieldKey::Decrements(B),
-        "0410bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
-    );
-    check(
-        &FieldKey::IncrementsBaseline(B),
-        "0510bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
-    );
-    check(
-        &FieldKey::DecrementsBaseline(B),
-        "0610bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
-    );
-    let request = RequestKey::new([0xcc; 14], [0xcc; 2]);
-    check(
-        &FieldKey::Request(request, B),
-        "0710cccccccccccccccccccccccccccccccc 10bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
-    );
-    check(&FieldKey::Tally("kiosk".into()), "08056b696f736b");
-    check(&FieldKey::TallyBaseline("kiosk".into()), "09056b696f736b");
-    check(&FieldKey::ForgottenRequests, "0a");
-    check(
         &FieldKey::Clearing(B),
-        "0b10bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
+        "0310bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb",
     );
 }
 

@@ -82,15 +82,7 @@ impl World {
             let concerns = cells.iter().any(|cell| match &cell.field {
                 FieldKey::Attribute(other) => other == name,
                 FieldKey::Removal(_) | FieldKey::Clearing(_) => true,
-                FieldKey::Register(_)
-                | FieldKey::Increments(_)
-                | FieldKey::Decrements(_)
-                | FieldKey::Request(..)
-                | FieldKey::Tally(_)
-                | FieldKey::IncrementsBaseline(_)
-                | FieldKey::DecrementsBaseline(_)
-                | FieldKey::TallyBaseline(_)
-                | FieldKey::ForgottenRequests => false,
+                FieldKey::Register(_) => false,
             });
             let seen = self.history.seen.get(&(partition, *by));
             // A rejoin writes removed values again, together with their removal.

@@ -197,11 +197,7 @@ pub(crate) fn was_removed(written: &BTreeMap<Dot, Vec<FieldCell>>, dot: Dot) -> 
         .flatten()
         .any(|cell| match &cell.cell.value {
             Value::Dots(dots) => dots.covers(dot),
-            Value::Bytes(_)
-            | Value::Tombstone
-            | Value::Counted
-            | Value::Request(_)
-            | Value::Part(_) => false,
+            Value::Bytes(_) | Value::Tombstone | Value::Part(_) => false,
         })
 }
 

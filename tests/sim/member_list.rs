@@ -72,7 +72,7 @@ fn entry_state(entity: &Entity, is_whole: impl Fn(Dot) -> bool) -> Option<EntryS
             Some(EntryState::Store(store))
         }
         Value::Tombstone => (!is_whole(winner.dot)).then_some(EntryState::Deleting),
-        Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => None,
+        Value::Dots(_) | Value::Part(_) => None,
     }
 }
 

@@ -168,7 +168,6 @@ fn key(field: &FieldKey) -> String {
         FieldKey::Removal(replica) => format!("removal {}", short(*replica)),
         FieldKey::Clearing(replica) => format!("clearing {}", short(*replica)),
         FieldKey::Register(name) | FieldKey::Attribute(name) => name.clone(),
-        _ => format!("{field:?}"),
     }
 }
 
@@ -178,8 +177,6 @@ fn cell(cell: &Cell) -> String {
         Value::Tombstone => "gone".to_owned(),
         Value::Bytes(bytes) => format!("{bytes:?}"),
         Value::Part(part) => format!("{part:?}"),
-        Value::Counted => format!("{}", cell.rank.get()),
-        Value::Request(count) => format!("{count:?}"),
     };
     let seen = context(&cell.seen);
     format!(

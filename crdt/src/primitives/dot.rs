@@ -81,8 +81,6 @@ pub struct Origin([u8; 6]);
 impl Origin {
     /// Stands for the external writers of a counter.
     pub(crate) const EXTERNAL: Self = Self(*b"extern");
-    /// Stands for all writers of a counter of version 0.2.0.
-    pub(crate) const LEGACY: Self = Self(*b"legacy");
 }
 
 impl From<ReplicaId> for Origin {

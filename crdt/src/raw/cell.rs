@@ -4,12 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     primitives::RegisterWrite,
-    raw::{CausalContext, Dot, KeyedCount, Part, Timestamp, raw_bytes},
+    raw::{CausalContext, Dot, Part, Timestamp, raw_bytes},
 };
 
 /// The rank of a cell in its field. The field decides what it measures: a hybrid logical time
-/// (registers and attributes), a count (slots, baselines and requests of counters) or a `seq`
-/// (removals and clearings).
+/// (registers and attributes) or a `seq` (removals and clearings).
 ///
 /// ```
 /// use grapevine_crdt::raw::{Rank, Timestamp};
@@ -59,10 +58,6 @@ pub enum Value {
     Bytes(#[serde(with = "raw_bytes")] Vec<u8>),
     /// The dots that a removal or a clearing covers. No other field has this value.
     Dots(CausalContext),
-    /// No value: the rank is the count (slots and baselines of counters).
-    Counted,
-    /// The count of a request. The rank is the sum of the replica's slot afterwards.
-    Request(KeyedCount),
     /// A value, a slot or other state of an [`OrMapView`](crate::raw::OrMapView).
     Part(Part),
 }
@@ -76,7 +71,7 @@ impl Value {
         match self {
             Self::Bytes(bytes) => bytes.len(),
             Self::Part(part) => part.size(),
-            Self::Tombstone | Self::Dots(_) | Self::Counted | Self::Request(_) => 0,
+            Self::Tombstone | Self::Dots(_) => 0,
         }
     }
 }
@@ -160,7 +155,7 @@ impl Cell {
         match &self.value {
             Value::Bytes(bytes) => Some(bytes),
             Value::Part(part) => part.bytes(),
-            Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) => None,
+            Value::Tombstone | Value::Dots(_) => None,
         }
     }
 }

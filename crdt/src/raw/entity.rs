@@ -281,8 +281,7 @@ impl Entity {
         self.fields.totals().value_bytes
     }
 
-    /// Returns false if this map or counter has nothing to clean up, at any time. The result does
-    /// not include the cells of a counter of version 0.2.0: see [`Self::is_legacy_counter`].
+    /// Returns false if this map or counter has nothing to clean up, at any time.
     #[must_use]
     pub fn may_need_clean_up(&self) -> bool {
         let totals = self.fields.totals();

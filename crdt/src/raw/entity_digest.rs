@@ -5,10 +5,9 @@
 //!
 //! - the cells of a hidden entity;
 //! - removals and clearings;
-//! - tombstones, except one that hides a value;
-//! - records of idempotency keys that expire, unless the value of the counter depends on them.
+//! - tombstones, except one that hides a value.
 
-use crate::raw::{Cell, Entity, Field, FieldKey, Timestamp, Value};
+use crate::raw::{Cell, Entity, Field, FieldKey, Value};
 
 impl Entity {
     /// Returns the cells that the digest covers. Garbage collection does not change them.
@@ -20,18 +19,13 @@ impl Entity {
             .map(|(key, _, cell)| (key, cell))
     }
 
-    /// Returns a function that says if a cell is one of [`Self::digested`]. In a visible entity
-    /// that is no [legacy counter](Self::is_legacy_counter), that depends only on its field.
+    /// Returns a function that says if a cell is one of [`Self::digested`]. In a visible entity,
+    /// that depends only on its field.
     pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
         let is_visible = self.is_visible();
-        let needed = self.is_legacy_counter().then(|| self.needed_records());
         move |key, field, cell| match (key, &cell.value) {
             _ if !is_visible => false,
             (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
-            (_, Value::Request(count)) => {
-                count.until == Timestamp::MAX
-                    || needed.as_ref().is_some_and(|keys| keys.contains(key))
-            }
             (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
             _ => true,
         }

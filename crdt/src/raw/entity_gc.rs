@@ -85,11 +85,7 @@ impl Entity {
 fn is_stable(cell: &Cell, stable: &VersionVector) -> bool {
     let named: Option<&CausalContext> = match &cell.value {
         Value::Dots(dots) => Some(dots),
-        Value::Bytes(_)
-        | Value::Tombstone
-        | Value::Counted
-        | Value::Request(_)
-        | Value::Part(_) => None,
+        Value::Bytes(_) | Value::Tombstone | Value::Part(_) => None,
     };
     stable.covers(cell.dot)
         && cell

@@ -4,7 +4,7 @@
 //! not cover the dot of his edit. After the merge, the whole contact is visible again: it is
 //! *revived*.
 
-use crate::raw::{CausalContext, Cell, Entity, Field, FieldKey, Rank, ReplicaId, Value};
+use crate::raw::{CausalContext, Cell, Entity, Field, FieldKey, ReplicaId, Value};
 
 impl Entity {
     /// Returns all dots that a removal covers.
@@ -56,28 +56,8 @@ impl Entity {
             return totals.contents > 0;
         }
         self.cells().any(|(key, cell)| {
-            key.is_content()
-                && cell.value != Value::Tombstone
-                && !self.is_hidden(key, cell, &removed)
+            key.is_content() && cell.value != Value::Tombstone && !removed.covers(cell.dot)
         })
-    }
-
-    /// Returns true if the removals `removed` of this entity hide `cell`.
-    pub(crate) fn is_hidden(&self, key: &FieldKey, cell: &Cell, removed: &CausalContext) -> bool {
-        removed.covers(cell.dot) || (!removed.is_empty() && self.is_reset_external_count(key, cell))
-    }
-
-    /// Returns true if `cell` is an external count, and a reset covers all of it.
-    ///
-    /// For example, a device reports its total of 5, and somebody removes the counter. The device
-    /// then reports 5 again through another replica. That must not bring the counter back.
-    fn is_reset_external_count(&self, key: &FieldKey, cell: &Cell) -> bool {
-        let FieldKey::Tally(writer) = key else {
-            return false;
-        };
-        let baseline = self.field(&FieldKey::TallyBaseline(writer.clone()));
-        let reset = baseline.map_or(Rank::default(), |baseline| baseline.winner().rank);
-        cell.rank <= reset
     }
 
     /// Returns true if the entity is visible although somebody removed it: an edit that the remover

@@ -1,4 +1,4 @@
-//! A field: the cells of one key of an entity, and the four rules by which they merge.
+//! A field: the cells of one key of an entity, and the three rules by which they merge.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::{
     primitives::Register,
-    raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, RequestKey, Value},
+    raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, Value},
 };
 
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
@@ -24,50 +24,29 @@ pub enum MergeRule {
     /// A cell stays unless another cell had seen it. The cell with the greatest `(rank, dot)` is
     /// shown, and the others are the conflicts.
     LatestWithMemory,
-    /// The greatest `(rank, dot)` stays. Only one replica writes the field. `rank` is a count or a
-    /// `seq`.
+    /// The greatest `(rank, dot)` stays. Only one replica writes the field. `rank` is a `seq`.
     SingleWriterSlot,
-    /// The greatest `(rank, dot)` stays. Any replica may write the field. `rank` is a count.
-    Maximum,
 }
 
 /// The name of a field within its entity. The variant decides the merge rule, so that two replicas
 /// can never merge one field by different rules. The order of the variants is part of the stored
-/// encoding. Only counters of version 0.2.0 have the variants from `Increments` to
-/// `ForgottenRequests`.
+/// encoding.
 ///
 /// ```
 /// use grapevine_crdt::raw::{FieldKey, ReplicaId};
 ///
 /// let replica = ReplicaId::from_bytes([7; 16]);
-/// assert_eq!(FieldKey::Increments(replica).only_writer(), Some(replica));
-/// assert_eq!(FieldKey::IncrementsBaseline(replica).only_writer(), None);
+/// assert_eq!(FieldKey::Removal(replica).only_writer(), Some(replica));
+/// assert_eq!(FieldKey::Register("ttl".into()).only_writer(), None);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FieldKey {
     /// A value that keeps only its latest write (key-values, settings).
     Register(String),
-    /// A value that keeps its conflicts (fields of contacts).
+    /// A value that keeps its conflicts (fields of contacts and maps, slots of counters).
     Attribute(String),
     /// The removal of the entity by one replica, with the dots that the replica held then.
     Removal(ReplicaId),
-    /// The sum of what one replica has added to a counter.
-    Increments(ReplicaId),
-    /// The sum of what one replica has subtracted from a counter.
-    Decrements(ReplicaId),
-    /// The part of a replica's increments that was reset.
-    IncrementsBaseline(ReplicaId),
-    /// The part of a replica's decrements that was reset.
-    DecrementsBaseline(ReplicaId),
-    /// The record of one replica that it has counted a request.
-    Request(RequestKey, ReplicaId),
-    /// The external count of a writer that is not a replica.
-    Tally(String),
-    /// The part of an external count that was reset.
-    TallyBaseline(String),
-    /// The time up to which requests are forgotten: see
-    /// [`KeyedCount::until`](crate::raw::KeyedCount::until).
-    ForgottenRequests,
     /// The dots that were garbage-collected, as far as one replica knew when it wrote to the
     /// entity. Their cells must not come back.
     Clearing(ReplicaId),
@@ -80,16 +59,7 @@ impl FieldKey {
         match self {
             Self::Register(_) => MergeRule::Latest,
             Self::Attribute(_) => MergeRule::LatestWithMemory,
-            Self::Removal(_)
-            | Self::Increments(_)
-            | Self::Decrements(_)
-            | Self::Request(..)
-            | Self::Clearing(_) => MergeRule::SingleWriterSlot,
-            Self::IncrementsBaseline(_)
-            | Self::DecrementsBaseline(_)
-            | Self::Tally(_)
-            | Self::TallyBaseline(_)
-            | Self::ForgottenRequests => MergeRule::Maximum,
+            Self::Removal(_) | Self::Clearing(_) => MergeRule::SingleWriterSlot,
         }
     }
 
@@ -102,18 +72,8 @@ impl FieldKey {
     /// Returns true if the cells of this field are content that a user wrote, and not bookkeeping.
     pub(crate) const fn is_content(&self) -> bool {
         match self {
-            Self::Register(_)
-            | Self::Attribute(_)
-            | Self::Increments(_)
-            | Self::Decrements(_)
-            | Self::Tally(_) => true,
-            Self::Removal(_)
-            | Self::IncrementsBaseline(_)
-            | Self::DecrementsBaseline(_)
-            | Self::Request(..)
-            | Self::TallyBaseline(_)
-            | Self::ForgottenRequests
-            | Self::Clearing(_) => false,
+            Self::Register(_) | Self::Attribute(_) => true,
+            Self::Removal(_) | Self::Clearing(_) => false,
         }
     }
 
@@ -121,18 +81,8 @@ impl FieldKey {
     #[must_use]
     pub const fn only_writer(&self) -> Option<ReplicaId> {
         match self {
-            Self::Removal(replica)
-            | Self::Increments(replica)
-            | Self::Decrements(replica)
-            | Self::Request(_, replica)
-            | Self::Clearing(replica) => Some(*replica),
-            Self::Register(_)
-            | Self::Attribute(_)
-            | Self::IncrementsBaseline(_)
-            | Self::DecrementsBaseline(_)
-            | Self::Tally(_)
-            | Self::TallyBaseline(_)
-            | Self::ForgottenRequests => None,
+            Self::Removal(replica) | Self::Clearing(replica) => Some(*replica),
+            Self::Register(_) | Self::Attribute(_) => None,
         }
     }
 
@@ -141,34 +91,7 @@ impl FieldKey {
     pub fn attribute(&self) -> Option<&str> {
         match self {
             Self::Attribute(name) => Some(name),
-            Self::Register(_)
-            | Self::Removal(_)
-            | Self::Increments(_)
-            | Self::Decrements(_)
-            | Self::IncrementsBaseline(_)
-            | Self::DecrementsBaseline(_)
-            | Self::Request(..)
-            | Self::Tally(_)
-            | Self::TallyBaseline(_)
-            | Self::ForgottenRequests
-            | Self::Clearing(_) => None,
-        }
-    }
-
-    /// Returns the length of the external writer's name in the key, in bytes; 0 if there is none.
-    pub(crate) const fn writer_bytes(&self) -> usize {
-        match self {
-            Self::Tally(writer) | Self::TallyBaseline(writer) => writer.len(),
-            Self::Register(_)
-            | Self::Attribute(_)
-            | Self::Removal(_)
-            | Self::Increments(_)
-            | Self::Decrements(_)
-            | Self::IncrementsBaseline(_)
-            | Self::DecrementsBaseline(_)
-            | Self::Request(..)
-            | Self::ForgottenRequests
-            | Self::Clearing(_) => 0,
+            Self::Register(_) | Self::Removal(_) | Self::Clearing(_) => None,
         }
     }
 }
@@ -284,7 +207,7 @@ impl Field {
     /// Merges `cell` by `rule`. Returns true if the field changed.
     pub fn merge(&mut self, rule: MergeRule, cell: Cell) -> bool {
         match rule {
-            MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum => {
+            MergeRule::Latest | MergeRule::SingleWriterSlot => {
                 let wins = cell.register_order() > self.winner().register_order();
                 if wins {
                     *self = Self::new(cell);
@@ -295,6 +218,3 @@ impl Field {
         }
     }
 }
-
-/// The maximum length of the name of an external writer, in bytes.
-pub const MAX_WRITER_BYTES: usize = 128;

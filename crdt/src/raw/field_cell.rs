@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::raw::{Cell, FieldKey, MAX_WRITER_BYTES, Malformed, Seq, Value};
+use crate::raw::{Cell, FieldKey, Malformed, Seq, Value};
 
 /// One cell with the field it belongs to: the unit of a delta.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,9 +40,6 @@ impl FieldCell {
         {
             return Err(Malformed::ForeignSlot);
         }
-        if field.writer_bytes() > MAX_WRITER_BYTES {
-            return Err(Malformed::LongWriter);
-        }
         let cancels_one_value = matches!(
             (field, &cell.value),
             (FieldKey::Register(_), Value::Tombstone)
@@ -68,27 +65,10 @@ impl FieldCell {
                 FieldKey::Register(_) | FieldKey::Attribute(_),
                 Value::Bytes(_) | Value::Part(_) | Value::Tombstone,
             )
-            | (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_))
-            | (
-                FieldKey::Increments(_)
-                | FieldKey::Decrements(_)
-                | FieldKey::IncrementsBaseline(_)
-                | FieldKey::DecrementsBaseline(_)
-                | FieldKey::Tally(_)
-                | FieldKey::TallyBaseline(_)
-                | FieldKey::ForgottenRequests,
-                Value::Counted,
-            )
-            | (FieldKey::Request(..), Value::Request(_)) => Ok(()),
-            (
-                _,
-                Value::Bytes(_)
-                | Value::Tombstone
-                | Value::Dots(_)
-                | Value::Counted
-                | Value::Request(_)
-                | Value::Part(_),
-            ) => Err(Malformed::ForeignValue),
+            | (FieldKey::Removal(_) | FieldKey::Clearing(_), Value::Dots(_)) => Ok(()),
+            (_, Value::Bytes(_) | Value::Tombstone | Value::Dots(_) | Value::Part(_)) => {
+                Err(Malformed::ForeignValue)
+            }
         }
     }
 }

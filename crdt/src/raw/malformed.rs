@@ -27,8 +27,6 @@ pub enum Malformed {
     OwnWriteSeen,
     /// A removal or a clearing whose rank is not its `seq`.
     ForeignRank,
-    /// The name of an external writer that is longer than the limit.
-    LongWriter,
     /// The name of a lease that is longer than the limit.
     LongLease,
 }
@@ -46,7 +44,6 @@ impl fmt::Display for Malformed {
             Self::UnwantedMemory => "a cell has a causal context, but its field keeps none",
             Self::OwnWriteSeen => "a cell claims to have seen its own write",
             Self::ForeignRank => "the rank of a removal or a clearing is not its sequence number",
-            Self::LongWriter => "the name of an external writer is too long",
             Self::LongLease => "the name of a lease is too long",
         })
     }

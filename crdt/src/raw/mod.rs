@@ -4,7 +4,7 @@
 //! once. The types at the root of the crate do both for you. This module may change in any release.
 //!
 //! A [`Dot`] names a write. A write consists of [`Cell`]s, the smallest things that merge. Cells
-//! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of four merge rules
+//! are in the [`Field`]s of an [`Entity`], and the [`FieldKey`] selects one of three merge rules
 //! ([`MergeRule`]). Three typed views give an entity its meaning: [`LwwMapView`] (contacts),
 //! [`OrMapView`] (key-values, maps) and [`PnCounterView`] (counters; a G-counter is one that is
 //! never decremented). A [`VersionVector`] says which writes a replica has received.
@@ -32,14 +32,12 @@ mod entity_removal;
 mod fence;
 mod field;
 mod field_cell;
-mod legacy_counter;
 mod lww_map;
 mod malformed;
 mod observation;
 mod offline_write;
 mod or_map;
 mod pn_counter;
-mod request_key;
 mod shared_fields;
 mod tree;
 mod version_vector;
@@ -47,7 +45,6 @@ mod version_vector;
 pub use cell::{Cell, Rank, Value};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
-pub use field::MAX_WRITER_BYTES;
 pub use field::{Field, FieldKey, MergeRule};
 pub use field_cell::FieldCell;
 pub use lww_map::LwwMapView;
@@ -59,10 +56,9 @@ pub use or_map::{
     SharedLifetimes,
 };
 pub use pn_counter::{
-    Acceptance, CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, PnCounterView,
-    TallyCount,
+    Acceptance, CounterError, Direction, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES,
+    MAX_WRITER_BYTES, PnCounterView, TallyCount,
 };
-pub use request_key::{Direction, KeyedCount, RequestKey};
 pub use shared_fields::LARGE_ENTITY_FIELDS;
 pub use version_vector::VersionVector;
 

@@ -130,9 +130,7 @@ impl<'a> OfflineWrite<'a> {
         match (winner.beats(&written.cell), written.field.rule()) {
             (false, _) => FieldOutcome::Written(written),
             (true, MergeRule::LatestWithMemory) => FieldOutcome::Beaten(written, winner),
-            (true, MergeRule::Latest | MergeRule::SingleWriterSlot | MergeRule::Maximum) => {
-                FieldOutcome::Lost(winner)
-            }
+            (true, MergeRule::Latest | MergeRule::SingleWriterSlot) => FieldOutcome::Lost(winner),
         }
     }
 

@@ -15,11 +15,9 @@ fn check(entity: &Entity) {
         return;
     }
     assert!(OrMapView::new(entity).clean_up_times().is_empty());
-    if !entity.is_legacy_counter() {
-        let counter = PnCounterView::new(entity, 0);
-        assert!(counter.clean_up_times().is_empty());
-        assert_eq!(counter.deleted_tallies().next(), None);
-    }
+    let counter = PnCounterView::new(entity, 0);
+    assert!(counter.clean_up_times().is_empty());
+    assert_eq!(counter.deleted_tallies().next(), None);
 }
 
 /// Returns the cells of one `kind` of write to a map or a counter.
@@ -71,7 +69,7 @@ proptest! {
     }
 
     #[test]
-    fn an_upgraded_counter_that_needs_no_clean_up_has_nothing_due(steps in counter_steps()) {
+    fn a_counter_that_needs_no_clean_up_has_nothing_due(steps in counter_steps()) {
         World::run(&steps, |_, replica| check(&replica.entities[COUNTER]));
     }
 }

@@ -1,5 +1,4 @@
-//! A counter counts each request once, and a reset removes only what it had seen. The random
-//! histories begin with version 0.2.0, and go on after an upgrade.
+//! A counter counts each request once, and a reset removes only what it had seen.
 
 use grapevine_crdt::raw::{
     Acceptance, CounterError, Deadline, Dot, Entity, FieldCell, MAX_DELETED_TALLIES, MAX_TALLIES,
@@ -9,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::{
     cases,
-    world::{COUNTER, Step, UserAction, World, counter_steps, dot},
+    world::{COUNTER, World, counter_steps, dot},
 };
 
 proptest! {
@@ -72,26 +71,6 @@ proptest! {
             let digits = node.value().to_string();
             prop_assert!(digits.len() == 4 && digits.chars().all(|digit| "123".contains(digit)), "{}", digits);
         }
-    }
-}
-
-#[test]
-fn a_conversion_brings_a_count_along_that_has_not_arrived_yet() {
-    let steps = [
-        Step::Write(0, UserAction::Add(1), 0),
-        Step::Upgrade,
-        Step::Gather,
-        Step::Write(0, UserAction::Tell(0, 1), 0),
-        Step::Pull(0, 2),
-        Step::Write(2, UserAction::CleanUp, 0),
-        Step::Push(2, 1),
-    ];
-    let mut world = World::run(&steps, |_, _| ());
-    for _ in 0..2 {
-        let replica = &world.replicas[1];
-        let value = PnCounterView::new(&replica.entities[COUNTER], 0).value();
-        assert_eq!((value, world.count(replica)), (2, 2));
-        world.settle();
     }
 }
 

@@ -114,9 +114,7 @@ proptest! {
     fn the_digest_ignores_everything_that_can_be_collected(steps in steps()) {
         let world = World::run(&steps, |_, _| ());
         for entity in world.replicas.iter().flat_map(|replica| &replica.entities) {
-            // Another law checks which records of requests go.
-            let is_record = |key: &FieldKey| matches!(key, FieldKey::Request(..));
-            let digested: Vec<_> = entity.digested().filter(|(key, _)| !is_record(key)).collect();
+            let digested: Vec<_> = entity.digested().collect();
             let lasting = |value: &Value| !matches!(value, Value::Tombstone | Value::Dots(_));
             let hides = |key: &FieldKey| {
                 let field = entity.field(key).expect("the key has a cell");
@@ -124,7 +122,7 @@ proptest! {
             };
             let winner = |key: &FieldKey| entity.field(key).expect("the key has a cell").winner().dot;
             let retained = entity.cells().filter(|(key, cell)| {
-                (lasting(&cell.value) && !is_record(key))
+                lasting(&cell.value)
                     || (cell.value == Value::Tombstone && cell.dot == winner(key) && hides(key))
             });
             let retained = retained.filter(|_| entity.is_visible());

@@ -1,13 +1,11 @@
 //! Replicas that merge the same cells must hold the same field, or they would differ for ever.
 
-use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Field, FieldKey, MergeRule, Rank, RequestKey, Value,
-};
+use grapevine_crdt::raw::{CausalContext, Cell, Dot, Field, FieldKey, MergeRule, Rank, Value};
 use proptest::prelude::*;
 
 use crate::{
     cases,
-    world::{CONTACTS, COUNTER, ENTITIES, REGISTER, World, dot, steps},
+    world::{CONTACTS, ENTITIES, REGISTER, World, dot, steps},
 };
 
 /// Generates a history, and returns the cells, as written, of its most written field that merges by
@@ -16,8 +14,7 @@ fn history(rule: MergeRule) -> impl Strategy<Value = Vec<Cell>> {
     (steps(), 0..ENTITIES).prop_map(move |(steps, entity)| {
         let entity = match rule {
             MergeRule::Latest => REGISTER,
-            MergeRule::LatestWithMemory => entity % CONTACTS.len(),
-            MergeRule::SingleWriterSlot | MergeRule::Maximum => COUNTER,
+            MergeRule::LatestWithMemory | MergeRule::SingleWriterSlot => entity % CONTACTS.len(),
         };
         let world = World::run(&steps, |_, _| ());
         let mut cells = std::collections::BTreeMap::<FieldKey, Vec<Cell>>::new();
@@ -39,7 +36,7 @@ fn any_cells() -> impl Strategy<Value = Vec<Cell>> {
             rank: Rank::new((salt >> (seq * 3 + u64::from(id))) % 3),
             dot: dot(id, seq),
             seen: CausalContext::default(),
-            value: Value::Counted,
+            value: Value::Tombstone,
         };
         dots.into_iter().map(cell).collect()
     })
@@ -116,16 +113,10 @@ proptest! {
     }
 
     #[test]
-    fn a_maximum_converges_in_any_order(cells in history(MergeRule::Maximum), shuffle in shuffle()) {
-        agree(MergeRule::Maximum, &cells, &shuffle)?;
-    }
-
-    #[test]
     fn the_dot_decides_between_equal_ranks(cells in any_cells(), shuffle in shuffle()) {
         for rule in [
             MergeRule::Latest,
             MergeRule::SingleWriterSlot,
-            MergeRule::Maximum,
             MergeRule::LatestWithMemory,
         ] {
             agree(rule, &cells, &shuffle)?;
@@ -177,49 +168,13 @@ fn the_key_decides_the_rule_and_the_writer() {
             Some(replica),
         ),
         (
-            FieldKey::Increments(replica),
-            MergeRule::SingleWriterSlot,
-            false,
-            Some(replica),
-        ),
-        (
-            FieldKey::Decrements(replica),
-            MergeRule::SingleWriterSlot,
-            false,
-            Some(replica),
-        ),
-        (
-            FieldKey::IncrementsBaseline(replica),
-            MergeRule::Maximum,
-            false,
-            None,
-        ),
-        (
-            FieldKey::DecrementsBaseline(replica),
-            MergeRule::Maximum,
-            false,
-            None,
-        ),
-        (
-            FieldKey::Request(RequestKey::new([7; 14], [7; 2]), replica),
-            MergeRule::SingleWriterSlot,
-            false,
-            Some(replica),
-        ),
-        (
             FieldKey::Clearing(replica),
             MergeRule::SingleWriterSlot,
             false,
             Some(replica),
         ),
     ];
-    let of_any_writer = [
-        FieldKey::Tally("kiosk".into()),
-        FieldKey::TallyBaseline("kiosk".into()),
-        FieldKey::ForgottenRequests,
-    ];
-    let of_any_writer = of_any_writer.map(|key| (key, MergeRule::Maximum, false, None));
-    for (key, rule, is_timed, writer) in keys.into_iter().chain(of_any_writer) {
+    for (key, rule, is_timed, writer) in keys {
         assert_eq!(key.rule(), rule, "{key:?}");
         assert_eq!(key.is_timed(), is_timed, "{key:?}");
         assert_eq!(key.only_writer(), writer, "{key:?}");

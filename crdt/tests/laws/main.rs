@@ -11,7 +11,6 @@ mod entity;
 mod fence;
 mod field;
 mod garbage_collection;
-mod legacy;
 mod map;
 mod removal;
 mod truth;

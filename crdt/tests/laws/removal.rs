@@ -23,8 +23,6 @@ proptest! {
                     let is_content = !matches!(
                         key,
                         FieldKey::Removal(_)
-                            | FieldKey::IncrementsBaseline(_)
-                            | FieldKey::DecrementsBaseline(_)
                             | FieldKey::Clearing(_)
                     );
                     let covered = is_content && state.removed().covers(cell.dot);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{Direction, Dot, FieldKey, Value};
+use grapevine_crdt::raw::{Dot, FieldKey, Value};
 
 use crate::world::{COUNTER, REGISTER, Replica, UserAction, World, Write};
 
@@ -133,8 +133,7 @@ impl World {
     }
 
     /// Returns the sum of everything counted that `replica` has received, without what a reset had
-    /// received. A request counts once, unless a reset had received it. Of an external writer, the
-    /// greatest count counts.
+    /// received. Of an external writer, the greatest count counts.
     pub(crate) fn count(&self, replica: &Replica) -> i128 {
         let had = &replica.had[COUNTER];
         let cancelled = |had: &BTreeSet<Dot>| -> BTreeSet<Dot> {
@@ -156,13 +155,7 @@ impl World {
                 ) => dot.replica == write.dot.replica,
                 _ => false,
             };
-            if write
-                .cells
-                .iter()
-                .any(|change| change.field.attribute().is_some())
-            {
-                forgotten.extend(cancelled(&write.had).into_iter().filter(shares_slot));
-            }
+            forgotten.extend(cancelled(&write.had).into_iter().filter(shares_slot));
         }
         let each: i128 = had
             .difference(&forgotten)
@@ -173,24 +166,7 @@ impl World {
         let reported = reported
             .iter()
             .map(|(writer, max)| i128::from(max.saturating_sub(*reset.get(writer).unwrap_or(&0))));
-        let mut requests: BTreeMap<u8, Vec<(Dot, i128)>> = BTreeMap::new();
-        for dot in had {
-            if let UserAction::CountOnce(key, direction, by) = self.writes[dot].deed {
-                let by = match direction {
-                    Direction::Increment => i128::from(by),
-                    Direction::Decrement => -i128::from(by),
-                };
-                requests.entry(key).or_default().push((*dot, by));
-            }
-        }
-        let retained = requests
-            .values()
-            .filter(|counts| counts.iter().all(|(dot, _)| !forgotten.contains(dot)));
-        let once = retained.filter_map(|counts| {
-            let counts = counts.iter().map(|(_, by)| *by);
-            counts.max_by_key(|by| (by.unsigned_abs(), *by))
-        });
-        each + reported.sum::<i128>() + once.sum::<i128>()
+        each + reported.sum::<i128>()
     }
 
     /// Returns the greatest count of each external writer.
@@ -230,8 +206,7 @@ impl UserAction {
         match self {
             Self::Add(by) => i128::from(*by),
             Self::Take(by) => -i128::from(*by),
-            Self::CountOnce(..)
-            | Self::CleanUp
+            Self::CleanUp
             | Self::Tell(..)
             | Self::Reset
             | Self::Discard

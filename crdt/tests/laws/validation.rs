@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bincode::{config::standard, serde::decode_from_slice, serde::encode_to_vec};
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Direction, Entity, Field, FieldCell, FieldKey, KeyedCount,
-    MAX_WRITER_BYTES, Malformed, Rank, ReplicaId, RequestKey, Seq, Timestamp, Value, VersionVector,
+    CausalContext, Cell, Entity, Field, FieldCell, FieldKey, Malformed, Rank, ReplicaId, Seq,
+    Value, VersionVector,
 };
 use proptest::prelude::*;
 
@@ -95,7 +95,7 @@ fn cells_that_no_honest_writer_makes_are_refused() {
     let register = FieldKey::Register("a".into());
     let attribute = FieldKey::Attribute("a".into());
     let removal = FieldKey::Removal(owner);
-    let slot = FieldKey::Increments(owner);
+    let slot = FieldKey::Clearing(owner);
     let having_seen = |seq| Cell {
         seen: [dot(1, seq)].into_iter().collect(),
         ..cell(1, 5, 9, Value::Tombstone)
@@ -106,10 +106,10 @@ fn cells_that_no_honest_writer_makes_are_refused() {
         Err(Malformed::ZeroSeq)
     );
     assert_eq!(
-        check(&slot, cell(2, 5, 9, Value::Counted)),
+        check(&slot, cell(2, 5, 5, dots(4))),
         Err(Malformed::ForeignSlot)
     );
-    assert_eq!(check(&slot, cell(1, 5, 9, Value::Counted)), Ok(()));
+    assert_eq!(check(&slot, cell(1, 5, 5, dots(4))), Ok(()));
     // In a register, only a tombstone has a causal context: the one value that it cancels.
     assert_eq!(check(&register, having_seen(4)), Ok(()));
     let mut value = having_seen(4);
@@ -138,42 +138,7 @@ fn cells_that_no_honest_writer_makes_are_refused() {
         Err(Malformed::ForeignValue)
     );
     assert_eq!(
-        check(&removal, cell(1, 5, 5, Value::Counted)),
-        Err(Malformed::ForeignValue)
-    );
-    let baseline = FieldKey::IncrementsBaseline(owner);
-    assert_eq!(
-        check(&baseline, cell(2, 5, 9, Value::Tombstone)),
-        Err(Malformed::ForeignValue)
-    );
-    assert_eq!(check(&baseline, cell(2, 5, 9, Value::Counted)), Ok(()));
-    let writer = |length| FieldKey::Tally("x".repeat(length));
-    let counted = || cell(2, 5, 9, Value::Counted);
-    assert_eq!(check(&writer(MAX_WRITER_BYTES), counted()), Ok(()));
-    assert_eq!(
-        check(&writer(MAX_WRITER_BYTES + 1), counted()),
-        Err(Malformed::LongWriter)
-    );
-    let request = FieldKey::Request(RequestKey::new([1; 14], [1; 2]), owner);
-    let count = KeyedCount {
-        direction: Direction::Increment,
-        by: 1,
-        until: Timestamp::MAX,
-    };
-    assert_eq!(
-        check(&request, cell(1, 5, 9, Value::Request(count))),
-        Ok(())
-    );
-    assert_eq!(
-        check(&request, cell(2, 5, 9, Value::Request(count))),
-        Err(Malformed::ForeignSlot)
-    );
-    assert_eq!(
-        check(&request, cell(1, 5, 9, Value::Counted)),
-        Err(Malformed::ForeignValue)
-    );
-    assert_eq!(
-        check(&slot, cell(1, 5, 9, Value::Request(count))),
+        check(&removal, cell(1, 5, 5, Value::Tombstone)),
         Err(Malformed::ForeignValue)
     );
 }

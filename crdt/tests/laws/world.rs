@@ -7,12 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Direction, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMapView,
-    PnCounterView, Rank, ReplicaId, Seq, Value, VersionVector,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, HybridClock, LwwMapView, PnCounterView,
+    Rank, ReplicaId, Seq, Value, VersionVector,
 };
 use proptest::prelude::*;
-
-use crate::legacy;
 
 pub(crate) const REPLICAS: usize = 4;
 pub(crate) const CONTACTS: [usize; 2] = [0, 1];
@@ -32,9 +30,7 @@ pub(crate) enum UserAction {
     Remove(usize),
     Add(u64),
     Take(u64),
-    /// Counts once for a request, before the upgrade.
-    CountOnce(u8, Direction, u64),
-    /// Cleans up the counter, and converts its cells from before the upgrade.
+    /// Cleans up the counter.
     CleanUp,
     /// Reports the count of an external writer.
     Tell(usize, u64),
@@ -58,8 +54,6 @@ pub(crate) enum Step {
     Peek(usize, usize, usize),
     /// The replica starts a new incarnation.
     Restart(usize),
-    /// All replicas restart, and no longer write counters as version 0.2.0 did.
-    Upgrade,
     /// Every replica pulls from every other.
     Gather,
     /// A replica that has everything collects the garbage of one entity.
@@ -90,7 +84,6 @@ pub(crate) struct Replica {
     pub(crate) had: [BTreeSet<Dot>; ENTITIES],
     pub(crate) seen: BTreeMap<(usize, FieldKey), BTreeSet<Dot>>,
     clock: HybridClock,
-    is_upgraded: bool,
     /// The writes collected here, and those collected by replicas whose vector was received.
     pub(crate) frontier: VersionVector,
 }
@@ -132,7 +125,6 @@ impl World {
                 had: Default::default(),
                 seen: BTreeMap::new(),
                 clock: HybridClock::default(),
-                is_upgraded: false,
                 frontier: VersionVector::default(),
             };
             world.replicas.push(replica);
@@ -182,21 +174,6 @@ impl World {
             Step::Collect(index, entity) => {
                 self.collect(*index, *entity);
                 *index
-            }
-            Step::Upgrade => {
-                // The old records of one request are exact only if they meet before a new reset.
-                if self
-                    .writes
-                    .values()
-                    .any(|write| matches!(write.deed, UserAction::CountOnce(..)))
-                {
-                    self.settle();
-                }
-                for index in 0..REPLICAS {
-                    self.replicas[index].id = self.mint();
-                    self.replicas[index].is_upgraded = true;
-                }
-                0
             }
             Step::Restart(index) => {
                 self.replicas[*index].id = self.mint();
@@ -267,19 +244,14 @@ impl World {
         let replica = &mut self.replicas[index];
         let stored = &mut replica.entities[entity];
         let all_covered = stored.dots().iter().all(|dot| replica.vector.covers(*dot));
-        let is_legacy = entity == COUNTER && stored.is_legacy_counter();
-        let Some(stable) = stable.filter(|_| all_covered && !is_legacy) else {
+        let Some(stable) = stable.filter(|_| all_covered) else {
             return Vec::new();
         };
         let gone = stored.collect(&stable);
         for cell in &gone {
             let named = match &cell.cell.value {
                 Value::Dots(dots) => dots.clone(),
-                Value::Bytes(_)
-                | Value::Tombstone
-                | Value::Counted
-                | Value::Request(_)
-                | Value::Part(_) => CausalContext::default(),
+                Value::Bytes(_) | Value::Tombstone | Value::Part(_) => CausalContext::default(),
             };
             let dots = cell.cell.seen.iter().chain(named.iter());
             for dot in dots.chain([cell.cell.dot]) {
@@ -326,11 +298,6 @@ impl Replica {
     fn take(&mut self, write: &Write) {
         self.vector.advance(write.dot.replica, write.dot.seq);
         self.had[write.entity].insert(write.dot);
-        // The conversion of an old counter writes all its slots, so it brings their counts along.
-        let clears = |cell: &FieldCell| matches!(cell.field, FieldKey::Clearing(_));
-        if matches!(write.deed, UserAction::CleanUp) && write.cells.iter().any(clears) {
-            self.had[write.entity].extend(&write.had);
-        }
         for cell in &write.cells {
             if cell.field.is_timed() {
                 self.clock.observe(cell.cell.rank.time());
@@ -354,15 +321,7 @@ impl Replica {
         let entity = &self.entities[deed.entity()];
         let map = LwwMapView::new(entity);
         let counter = PnCounterView::new(entity, 0);
-        let add = |direction: Direction, by| {
-            if self.is_upgraded {
-                counter
-                    .add(direction.signed(by), None, dot, time)
-                    .expect("small counts")
-            } else {
-                legacy::count(entity, direction, by, dot)
-            }
-        };
+        let add = |by| counter.add(by, None, dot, time).expect("small counts");
         match deed {
             UserAction::Edit(_, values) => {
                 let edit = |(name, value): (&usize, &Option<u8>)| match value {
@@ -387,26 +346,14 @@ impl Replica {
                 set.into_iter().chain(others).chain(clearing).collect()
             }
             UserAction::Remove(_) => map.remove(dot),
-            UserAction::Add(by) => add(Direction::Increment, *by),
-            UserAction::Take(by) => add(Direction::Decrement, *by),
-            UserAction::CountOnce(key, direction, by) if !self.is_upgraded => {
-                legacy::count_once(entity, *key, (*direction, *by), dot)
-            }
-            UserAction::CleanUp if self.is_upgraded => counter.clean_up(stable, 0, dot, time),
-            UserAction::CountOnce(..) | UserAction::CleanUp => Vec::new(),
-            UserAction::Tell(writer, count) if self.is_upgraded => counter
+            UserAction::Add(by) => add(i128::from(*by)),
+            UserAction::Take(by) => add(-i128::from(*by)),
+            UserAction::CleanUp => counter.clean_up(stable, 0, dot, time),
+            UserAction::Tell(writer, count) => counter
                 .raise_tally(WRITERS[*writer], *count, dot, time)
                 .expect("few writers"),
-            UserAction::Tell(writer, count) => legacy::raise(
-                entity,
-                FieldKey::Tally(WRITERS[*writer].to_owned()),
-                *count,
-                dot,
-            ),
-            UserAction::Reset if self.is_upgraded => counter.reset(dot, time),
-            UserAction::Reset => legacy::reset(entity, dot),
-            UserAction::Discard if self.is_upgraded => counter.delete(dot, time),
-            UserAction::Discard => [legacy::reset(entity, dot), map.remove(dot)].concat(),
+            UserAction::Reset => counter.reset(dot, time),
+            UserAction::Discard => counter.delete(dot, time),
             UserAction::Put(value) => vec![FieldCell {
                 field: FieldKey::Register(String::new()),
                 cell: Cell {
@@ -426,7 +373,6 @@ impl UserAction {
             Self::Edit(entity, _) | Self::Replace(entity, _) | Self::Remove(entity) => *entity,
             Self::Add(_)
             | Self::Take(_)
-            | Self::CountOnce(..)
             | Self::CleanUp
             | Self::Tell(..)
             | Self::Reset
@@ -449,8 +395,6 @@ fn counter_deed() -> impl Strategy<Value = UserAction> {
     prop_oneof![
         2 => (0..5_u64).prop_map(UserAction::Add),
         2 => (0..5_u64).prop_map(UserAction::Take),
-        2 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Increment, by)),
-        1 => (0..4_u8, 1..4_u64).prop_map(|(key, by)| UserAction::CountOnce(key, Direction::Decrement, by)),
         1 => Just(UserAction::CleanUp),
         2 => (0..WRITERS.len(), 0..9_u64).prop_map(|(writer, count)| UserAction::Tell(writer, count)),
         1 => Just(UserAction::Reset),
@@ -490,14 +434,11 @@ pub(crate) fn collecting_steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..60)
 }
 
-/// Generates histories of up to 60 steps over a counter that is upgraded.
+/// Generates histories of up to 60 steps over a counter.
 pub(crate) fn counter_steps() -> impl Strategy<Value = Vec<Step>> {
     let collect = (0..REPLICAS).prop_map(|index| Step::Collect(index, COUNTER));
     let step = prop_oneof![6 => step_of(counter_deed()), 1 => collect, 1 => Just(Step::Gather)];
-    (prop::collection::vec(step, 1..60), 0..30_usize).prop_map(|(mut steps, index)| {
-        steps.insert(index.min(steps.len()), Step::Upgrade);
-        steps
-    })
+    prop::collection::vec(step, 1..60)
 }
 
 fn steps_of(deed: impl Strategy<Value = UserAction>) -> impl Strategy<Value = Vec<Step>> {

@@ -64,7 +64,7 @@ pub(super) const SET_RULES: IndexRules = IndexRules {
 /// The rules of the index for counters.
 pub(super) const COUNTER_RULES: IndexRules = IndexRules {
     rows: |key, entity| {
-        if !entity.may_need_clean_up() && !entity.is_legacy_counter() {
+        if !entity.may_need_clean_up() {
             return BTreeSet::new();
         }
         let counter = PnCounterView::new(entity, 0);

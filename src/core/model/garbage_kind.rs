@@ -8,7 +8,7 @@
 
 use grapevine_crdt::raw::{Cell, Entity};
 
-use super::{Collection, Deletions, EntityId};
+use super::{Deletions, EntityId};
 
 /// The approximate size of a deletion on disk, without its key. It was measured in files without
 /// free space.
@@ -31,9 +31,6 @@ impl GarbageKind {
     #[must_use]
     pub fn new(id: &EntityId, entity: &Entity) -> Option<Self> {
         let deletions = id.collection().rules().deletions;
-        if id.collection() == Collection::Counters && entity.is_legacy_counter() {
-            return entity.has_forgotten_requests().then_some(Self::Passing);
-        }
         if !entity.is_garbage() {
             return None;
         }

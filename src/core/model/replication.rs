@@ -347,9 +347,7 @@ impl EntityCells {
         }
         for field_cell in cells {
             field_cell.check().map_err(malformed)?;
-            let is_time =
-                field_cell.field.is_timed() || field_cell.field == FieldKey::ForgottenRequests;
-            if is_time && field_cell.cell.rank.time() > announced {
+            if field_cell.field.is_timed() && field_cell.cell.rank.time() > announced {
                 return Err(Invalid::Time(id.clone()));
             }
         }
@@ -359,10 +357,10 @@ impl EntityCells {
 
 #[cfg(test)]
 mod tests {
-    use grapevine_crdt::raw::{Dot, Value};
+    use grapevine_crdt::raw::Dot;
 
     use super::*;
-    use crate::{AccessTokenEpoch, Collection, register_cell};
+    use crate::AccessTokenEpoch;
 
     #[test]
     fn a_peer_cannot_hide_the_epoch_of_the_tokens() {
@@ -377,18 +375,5 @@ mod tests {
             .remove(Dot::new(dot.replica, Seq::new(2)));
         let refused = EntityCells::check_cells(&id, None, &removal, now);
         assert_eq!(refused, Err(Invalid::Token(id)));
-    }
-
-    #[test]
-    fn a_peer_cannot_make_a_counter_forget_future_requests() {
-        let id = EntityId::new(Collection::Counters, "a").expect("the key is valid");
-        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
-        let now = Timestamp::from_unix_ms(9);
-        let check = |until| {
-            let cell = register_cell(FieldKey::ForgottenRequests, Value::Counted, dot, until);
-            EntityCells::check_cells(&id, None, &[cell], now)
-        };
-        assert_eq!(check(now), Ok(()));
-        assert_eq!(check(Timestamp::MAX), Err(Invalid::Time(id.clone())));
     }
 }

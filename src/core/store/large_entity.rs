@@ -45,18 +45,16 @@ impl LargeEntity {
         copied_bytes: usize,
         change: Option<&FieldChange>,
     ) -> Result<Self, StoreError> {
-        // A hidden entity has no digested cells, and those of a legacy counter depend on other
-        // fields.
-        let is_plain = |entity: &Entity| entity.is_visible() && !entity.is_legacy_counter();
         let mut stored = StoredEntity {
             entity: entity.clone(),
             copied_bytes,
             ..StoredEntity::default()
         };
         let mut encoded = Vec::new();
+        // A hidden entity has no digested cells.
         if let Some(FieldChange { before, keys }) = change
-            && is_plain(&before.entity)
-            && is_plain(entity)
+            && before.entity.is_visible()
+            && entity.is_visible()
         {
             let encode = |entity: &Entity, bytes: &mut Vec<u8>| {
                 let fields = keys

@@ -166,11 +166,11 @@ impl OrMapView<'_> {
         });
         for stored in self.single_slots(None) {
             let mut slot = Slot::clone(&stored.slot);
-            let is_raised = slot.cancel(slot.prefix(|run| has_ended(&stored.key, run.generation)));
-            if slot.is_unused() && is_stable(&stored.key) {
-                write.replace(FieldKey::clone(&stored.key), Value::Tombstone);
+            let is_raised = slot.cancel(slot.prefix(|run| has_ended(stored.key, run.generation)));
+            if slot.is_unused() && is_stable(stored.key) {
+                write.replace(stored.key.clone(), Value::Tombstone);
             } else if is_raised || stored.is_dirty {
-                write.replace_slot(&stored.key, slot);
+                write.replace_slot(stored.key, slot);
             }
         }
     }

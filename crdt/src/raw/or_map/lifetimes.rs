@@ -55,15 +55,6 @@ pub(crate) struct Generation {
 }
 
 impl Generation {
-    /// The generation of the counts of version 0.2.0.
-    pub(crate) const LEGACY: Self = Self {
-        deadline: Deadline::Never,
-        id: GenerationId {
-            time: Timestamp::ZERO,
-            origin: Origin::LEGACY,
-        },
-    };
-
     pub(crate) fn is_live(self, now_ms: u64) -> bool {
         self.deadline > Deadline::At(now_ms)
     }

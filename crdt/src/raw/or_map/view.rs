@@ -81,7 +81,7 @@ pub(crate) struct Mask {
 #[derive(Clone, Debug)]
 pub(crate) struct StoredSlot<'a> {
     pub(crate) name: &'a str,
-    pub(crate) key: Cow<'a, FieldKey>,
+    pub(crate) key: &'a FieldKey,
     /// The latest cell.
     pub(crate) cell: &'a Cell,
     pub(crate) slot: Cow<'a, Slot>,
@@ -96,7 +96,7 @@ impl<'a> StoredSlot<'a> {
     fn new(key: &'a FieldKey, cell: &'a Cell, slot: &'a Slot) -> Self {
         Self {
             name: field_name(key),
-            key: Cow::Borrowed(key),
+            key,
             cell,
             slot: Cow::Borrowed(slot),
             is_dirty: false,
@@ -133,7 +133,6 @@ impl<'a> OrMapView<'a> {
     pub fn new(entity: &'a Entity) -> Self {
         if let Some(root) = entity.fields.root()
             && entity.is_large()
-            && !entity.is_legacy_counter()
         {
             let mut selection = Self::selection(entity);
             selection.add(root, &mut |_| false);
@@ -245,7 +244,7 @@ impl<'a> OrMapView<'a> {
             }
             Some(content @ (Content::Slot(slot) | Content::EditSlot(slot))) => {
                 match self.slots.last_mut() {
-                    Some(stored) if *stored.key == *key => {
+                    Some(stored) if stored.key == key => {
                         stored.slot.to_mut().merge(slot);
                         stored.creates_map &= !content.is_edit();
                     }

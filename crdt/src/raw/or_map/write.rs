@@ -239,7 +239,7 @@ impl<'a> OrMapWrite<'a> {
         if self.generation.is_none() || !self.map.exists(self.now_ms) {
             slot.cancel(slot.end());
         }
-        (FieldKey::clone(&stored.key), slot)
+        (stored.key.clone(), slot)
     }
 
     /// Sets the deadline of the live generations.
@@ -360,7 +360,7 @@ impl<'a> OrMapWrite<'a> {
                 Some(_) | None => slot.end(),
             };
             if slot.cancel(prefix) {
-                self.replace_slot(&stored.key, slot);
+                self.replace_slot(stored.key, slot);
             }
         }
     }

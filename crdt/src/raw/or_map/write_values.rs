@@ -78,7 +78,7 @@ impl<'a> OrMapWrite<'a> {
         for stored in self.map.single_slots(None) {
             let mut slot = stored.slot.into_owned();
             if slot.cancel(slot.prefix(|run| !run.generation.is_live(now_ms))) {
-                self.replace_slot(&stored.key, slot);
+                self.replace_slot(stored.key, slot);
             }
         }
         self

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{PnCounterView, upgrade, view::corrections_key};
+use super::{PnCounterView, view::corrections_key};
 use crate::raw::{Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl PnCounterView<'_> {
@@ -11,7 +11,7 @@ impl PnCounterView<'_> {
     #[must_use]
     pub fn clean_up_times(&self) -> BTreeMap<u64, usize> {
         let mut times = self.map.clean_up_times();
-        if self.map.entity.is_legacy_counter() || self.has_unused_corrections() {
+        if self.has_unused_corrections() {
             times.entry(0).or_default();
         }
         times
@@ -20,11 +20,11 @@ impl PnCounterView<'_> {
     /// Returns the external counts that were deleted or have expired: their fields, and the times of
     /// that. Those of a counter that was reset stay until it is deleted, because their writers go on.
     pub fn deleted_tallies(&self) -> impl Iterator<Item = (&FieldKey, u64)> {
-        let may_be_reset = !self.map.entries.is_empty() || upgrade::has_legacy_data(&self.map);
+        let may_be_reset = !self.map.entries.is_empty();
         let slots = self.map.slots.iter().filter(move |stored| {
             stored.slot.owner == Origin::EXTERNAL && stored.slot.runs.is_empty() && !may_be_reset
         });
-        slots.map(|stored| (&*stored.key, stored.cell.rank.time().unix_ms()))
+        slots.map(|stored| (stored.key, stored.cell.rank.time().unix_ms()))
     }
 
     /// Like [`OrMapView::clean_up`](crate::raw::OrMapView::clean_up), before the time of this view.
@@ -38,9 +38,6 @@ impl PnCounterView<'_> {
         time: Timestamp,
     ) -> Vec<FieldCell> {
         let mut write = self.map.write(dot, time, self.now_ms);
-        if self.map.entity.is_legacy_counter() {
-            return upgrade::convert(&self.map, stable, self.now_ms, dot, time);
-        }
         for (key, _) in self
             .deleted_tallies()
             .filter(|(_, at_ms)| *at_ms < forgotten_ms)

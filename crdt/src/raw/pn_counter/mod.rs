@@ -10,10 +10,11 @@
 
 mod clean_up;
 mod correction;
-mod upgrade;
+mod direction;
 mod view;
 mod write;
 
 pub use correction::Acceptance;
+pub use direction::Direction;
 pub use view::{PnCounterView, TallyCount};
-pub use write::{CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES};
+pub use write::{CounterError, MAX_COUNT, MAX_DELETED_TALLIES, MAX_TALLIES, MAX_WRITER_BYTES};

@@ -1,6 +1,5 @@
 //! Reads a counter.
 
-use super::upgrade::add_legacy_slots;
 use crate::raw::{
     Entity, Field, FieldKey, OrMapView, Origin,
     or_map::{Content, Correction, Corrections, Generation, Slot, content},
@@ -43,10 +42,7 @@ impl<'a> PnCounterView<'a> {
     /// Creates the counter that `entity` shows at `now_ms` (milliseconds since 1970).
     #[must_use]
     pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
-        let mut map = OrMapView::new(entity);
-        if entity.is_legacy_counter() {
-            add_legacy_slots(&mut map);
-        }
+        let map = OrMapView::new(entity);
         Self { map, now_ms }
     }
 

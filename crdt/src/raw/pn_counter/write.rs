@@ -16,6 +16,8 @@ pub const MAX_TALLIES: usize = 1_024;
 /// The number of cancelled external counts at which a counter accepts no unknown writers. They are
 /// remembered, so that a repeated count does not count again.
 pub const MAX_DELETED_TALLIES: usize = 8 * MAX_TALLIES;
+/// The maximum length of the name of an external writer, in bytes.
+pub const MAX_WRITER_BYTES: usize = 128;
 
 /// The reason why a counter could not be changed. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -130,8 +130,6 @@ pub(super) fn field() -> FieldKey {
 pub(super) fn bytes_of(entity: &Entity) -> Option<&Vec<u8>> {
     match &entity.field(&field())?.winner().value {
         Value::Bytes(bytes) => Some(bytes),
-        Value::Tombstone | Value::Dots(_) | Value::Counted | Value::Request(_) | Value::Part(_) => {
-            None
-        }
+        Value::Tombstone | Value::Dots(_) | Value::Part(_) => None,
     }
 }

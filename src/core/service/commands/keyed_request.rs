@@ -63,22 +63,20 @@ impl KeyedCount {
         let id = IdempotencyRecord::id(counter, entity.epoch(), token, key);
         let record = new_record(scope, writer.context);
         let first = find_record(&id, &record, writer)?.and_then(|first| first.count);
-        let amount = first.as_ref().map(|first| first.acceptance.by);
-        match amount.or_else(|| entity.legacy_request(key)) {
+        match first {
             None => Ok(Lookup::New(Self {
                 counter: counter.key().to_owned(),
                 by,
                 id,
                 record,
             })),
-            Some(amount) if amount != by => Err(key_reused()),
-            Some(_) => Ok(Lookup::Retry(first.and_then(|first| {
-                let (value, expires_at) = first.response?;
-                Some(Counter {
+            Some(first) if first.acceptance.by != by => Err(key_reused()),
+            Some(first) => Ok(Lookup::Retry(first.response.map(|(value, expires_at)| {
+                Counter {
                     key: first.counter,
                     value,
                     expires_at,
-                })
+                }
             }))),
         }
     }

@@ -45,7 +45,7 @@ impl WriteBatch<'_> {
                 }
                 continue;
             }
-            if old.deleted.is_none() || entity.has_forgotten_requests() {
+            if old.deleted.is_none() {
                 continue;
             }
             let gone = entity.collect(&stable);
@@ -72,11 +72,7 @@ impl WriteBatch<'_> {
 fn add(frontier: &mut Frontier, id: &EntityId, FieldCell { field, cell }: &FieldCell) {
     let named = match &cell.value {
         Value::Dots(dots) => Some(dots),
-        Value::Bytes(_)
-        | Value::Tombstone
-        | Value::Counted
-        | Value::Request(_)
-        | Value::Part(_) => None,
+        Value::Bytes(_) | Value::Tombstone | Value::Part(_) => None,
     };
     let named = named.into_iter().flat_map(CausalContext::iter);
     for dot in cell.seen.iter().chain(named).chain([cell.dot]) {

@@ -22,8 +22,7 @@ impl GcStats {
         let number = match cell.value {
             Value::Tombstone => &mut self.tombstones,
             Value::Dots(_) => &mut self.removals,
-            Value::Bytes(_) | Value::Part(_) | Value::Counted => &mut self.values,
-            Value::Request(_) => &mut self.requests,
+            Value::Bytes(_) | Value::Part(_) => &mut self.values,
         };
         *number += 1;
     }

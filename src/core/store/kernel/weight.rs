@@ -36,7 +36,7 @@ fn entity_bytes(entity: &EntityCells) -> usize {
         let value = match &cell.value {
             Value::Bytes(_) | Value::Part(_) => cell.value.size(),
             Value::Dots(dots) => dots.len() * DOT_BYTES,
-            Value::Tombstone | Value::Counted | Value::Request(_) => 0,
+            Value::Tombstone => 0,
         };
         CELL_BYTES + cell.seen.len() * DOT_BYTES + value
     });
