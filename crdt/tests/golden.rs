@@ -203,12 +203,11 @@ fn entity() {
 fn entity_with_a_fence() {
     let mut entity = Entity::default();
     entity.merge_fence(Some(&Fence::new("report", 300)));
-    check(&entity, "01 fb2c01 067265706f7274 00");
+    check(&entity, "01 00 fb2c01 067265706f7274 00");
 }
 
 #[test]
 fn fences_of_later_epochs() {
-    check(&Fence::unbound(2), "00 023209");
-    check(&Fence::new("a", 7).in_epoch(2), "07 03320961");
-    check(&Fence::new("2\ta", 7), "07 053009320961");
+    check(&Fence::unbound(2), "02 00 00");
+    check(&Fence::new("a", 7).in_epoch(2), "02 07 0161");
 }

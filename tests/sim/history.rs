@@ -118,7 +118,6 @@ impl History {
                 Claim::Transition(Transition::Release(_)) => *vector = VersionVector::default(),
                 Claim::Nothing
                 | Claim::Repair
-                | Claim::Recount
                 | Claim::Restore
                 | Claim::Collect { .. }
                 | Claim::Transition(_) => {}

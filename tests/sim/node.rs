@@ -478,7 +478,6 @@ impl Node {
                 Claim::Nothing
                 | Claim::Absorb { .. }
                 | Claim::Repair
-                | Claim::Recount
                 | Claim::Restore
                 | Claim::Collect { .. }
                 | Claim::Rejoin(_)

@@ -55,7 +55,6 @@ impl World {
                 }
                 Claim::Repair => "repair".to_owned(),
                 Claim::Transition(transition) => format!("{transition:?}"),
-                Claim::Recount => "recount".to_owned(),
                 Claim::Restore => "restore".to_owned(),
                 Claim::Collect { stable, ids } => {
                     format!("collect {} {}", vector_text(stable), ids.contains(id))

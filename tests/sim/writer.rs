@@ -246,7 +246,6 @@ impl World {
             | Claim::Advance { .. }
             | Claim::Absorb { .. }
             | Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => None,
@@ -322,7 +321,6 @@ impl World {
                 | Claim::Advance { .. }
                 | Claim::Absorb { .. }
                 | Claim::Repair
-                | Claim::Recount
                 | Claim::Restore
                 | Claim::Rejoin(_)
                 | Claim::Transition(_) => &[],

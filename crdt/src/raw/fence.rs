@@ -31,7 +31,6 @@ pub const MAX_LEASE_BYTES: usize = 256;
 /// assert!(Some(Fence::unbound(1)) > fence(u64::MAX));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(from = "EncodedFence", into = "EncodedFence")]
 pub struct Fence {
     /// 0 until the entity is unbound for the first time.
     pub epoch: u64,
@@ -78,40 +77,5 @@ impl Fence {
             return Err(Malformed::LongLease);
         }
         Ok(())
-    }
-}
-
-/// The encoding of a fence. A later epoch than the first stands before the name of the lease, with
-/// a tab between them. So the fences of version 0.2.0 keep their bytes and their digests.
-#[derive(Serialize, Deserialize)]
-#[serde(rename = "Fence")]
-struct EncodedFence {
-    token: u64,
-    lease: String,
-}
-
-impl From<Fence> for EncodedFence {
-    fn from(
-        Fence {
-            epoch,
-            token,
-            mut lease,
-        }: Fence,
-    ) -> Self {
-        if epoch > 0 || lease.contains('\t') {
-            lease = format!("{epoch}\t{lease}");
-        }
-        Self { token, lease }
-    }
-}
-
-impl From<EncodedFence> for Fence {
-    fn from(EncodedFence { token, lease }: EncodedFence) -> Self {
-        if let Some((epoch, name)) = lease.split_once('\t')
-            && let Ok(epoch) = epoch.parse()
-        {
-            return Self::new(name, token).in_epoch(epoch);
-        }
-        Self::new(lease, token)
     }
 }

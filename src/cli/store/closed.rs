@@ -26,7 +26,8 @@ pub(crate) fn cannot_open(error: StoreError) -> anyhow::Error {
         | StoreError::Directory { .. }
         | StoreError::FileMissing { .. }
         | StoreError::ForeignFile { .. }
-        | StoreError::OtherVersion { .. }
+        | StoreError::OlderVersion(_)
+        | StoreError::NewerVersion(_)
         | StoreError::UnknownTable { .. } => {
             eprintln!("grapevine: {error}");
             Exit(CANNOT_OPEN).into()

@@ -178,23 +178,7 @@ impl IdempotencyRecord {
     /// Reads the result of [`Self::encode`].
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        if let Ok(record) = codec::decode_versioned(FORMAT, bytes) {
-            return Some(record);
-        }
-        // The format of version 0.3.0.
-        let (counter, acceptance, pool, expires_ms, _): (_, Acceptance, _, _, Timestamp) =
-            codec::decode_versioned(1, bytes).ok()?;
-        Some(Self {
-            pool,
-            requested_ms: acceptance.time.unix_ms(),
-            expires_ms,
-            fingerprint: None,
-            count: Some(RecordedCount {
-                counter,
-                acceptance,
-                response: None,
-            }),
-        })
+        codec::decode_versioned(FORMAT, bytes).ok()
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the record.

@@ -57,8 +57,6 @@ pub enum Claim {
     /// No change. The cells are merged even if the vector covers their dots, because the stored
     /// ones differ from those of a peer. This only adds cells.
     Repair,
-    /// Does nothing. Only the write-ahead logs of versions up to 0.3.0 have it.
-    Recount,
     /// No change. Deletes the garbage of these entities that every member has received.
     Collect {
         /// The writes to the partition that every member has received.

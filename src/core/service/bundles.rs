@@ -189,8 +189,8 @@ impl From<BundleError> for ServiceError {
         let detail = error.to_string();
         match error {
             BundleError::NotABundle
-            | BundleError::Version(_)
-            | BundleError::SealVersion(_)
+            | BundleError::OlderVersion
+            | BundleError::NewerVersion
             | BundleError::CutOff
             | BundleError::Damaged(_)
             | BundleError::Impossible(_) => Self::malformed("body", detail),

@@ -79,6 +79,6 @@ pub(super) fn stored_hash(row: &[u8]) -> u128 {
 }
 
 /// Returns false if the entity is in no digest, because each node deletes it on its own.
-pub(super) fn is_compared(id: &EntityId) -> bool {
+fn is_compared(id: &EntityId) -> bool {
     id.collection().rules().deletions != Deletions::Local
 }

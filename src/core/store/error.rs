@@ -121,16 +121,21 @@ pub enum StoreError {
         /// The first group that does not follow.
         group: u64,
     },
-    /// Another version of the program wrote the data directory, in another format.
+    /// This data directory has a format that this version no longer reads.
     #[error(
-        "{} was written by another version of Grapevine; start that version. To leave a newer \
-         one, restore a backup of this one. For a build before 0.2.0, use `dump` and `load`",
-        directory.display()
+        "{} was written by an older version of Grapevine, and was not changed. To move the data, \
+         start the old program and run its `dump`; then start this program with an empty \
+         directory and run its `load`",
+        .0.display()
     )]
-    OtherVersion {
-        /// The data directory.
-        directory: PathBuf,
-    },
+    OlderVersion(PathBuf),
+    /// This data directory has a format that this version does not know.
+    #[error(
+        "{} was written by a newer version of Grapevine, and was not changed; start that version, \
+         or restore a backup that this version made",
+        .0.display()
+    )]
+    NewerVersion(PathBuf),
     /// A file has a table that this version does not know.
     #[error("{file} has the table {table}, which this version does not know")]
     UnknownTable {

@@ -37,7 +37,6 @@ fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
         | Claim::Advance { .. }
         | Claim::Absorb { .. }
         | Claim::Repair
-        | Claim::Recount
         | Claim::Restore
         | Claim::Collect { .. }
         | Claim::Transition(_) => None,
@@ -59,7 +58,6 @@ fn claim(partition: PartitionId, mut vector: VersionVector, group: &CommitGroup)
             Claim::Transition(Transition::Release(_)) => vector = VersionVector::default(),
             Claim::Nothing
             | Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}

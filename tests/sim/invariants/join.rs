@@ -62,7 +62,6 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, group: &CommitGr
             Claim::Transition(Transition::Release(_)) => vector = VersionVector::default(),
             Claim::Nothing
             | Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}

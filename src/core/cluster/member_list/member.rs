@@ -12,9 +12,7 @@ use uuid::Uuid;
 use crate::{build_version, driver::LocalPeer};
 
 const FIELD: &str = "member";
-pub(super) const FORMAT: u8 = 4;
-/// The format of an ephemeral member. The fields are the same, so older entries need no conversion.
-pub(super) const EPHEMERAL_FORMAT: u8 = 5;
+pub(super) const FORMAT: u8 = 6;
 
 /// An entry of the member list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,9 +25,7 @@ pub struct Member {
     pub peer: String,
     /// True if it pays for every byte. Other members do not dial it.
     pub metered: bool,
-    /// True if it leaves when it stops, and is evicted soon when it vanishes. The format byte of the
-    /// entry stores this.
-    #[serde(skip)]
+    /// True if it leaves when it stops, and is evicted soon when it vanishes.
     pub ephemeral: bool,
     /// Its zone; empty for the default zone.
     pub zone: String,
@@ -61,7 +57,7 @@ impl Member {
         }
     }
 
-    /// Returns the version of its program, such as `0.3.0`.
+    /// Returns the version of its program, such as `1.2.3`.
     #[must_use]
     pub fn version_number(&self) -> &str {
         build_version::decode(&self.version).0
@@ -104,22 +100,11 @@ impl Member {
     }
 
     pub(super) fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        let format = if self.ephemeral {
-            EPHEMERAL_FORMAT
-        } else {
-            FORMAT
-        };
-        codec::encode_versioned(format, self)
+        codec::encode_versioned(FORMAT, self)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let ephemeral = bytes.first() == Some(&EPHEMERAL_FORMAT);
-        let format = if ephemeral { EPHEMERAL_FORMAT } else { FORMAT };
-        let member: Self = codec::decode_versioned(format, bytes)?;
-        Ok(Self {
-            ephemeral,
-            ..member
-        })
+        codec::decode_versioned(FORMAT, bytes)
     }
 }
 

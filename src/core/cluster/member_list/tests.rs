@@ -7,10 +7,7 @@ use grapevine_store::StoreOptions;
 use grapevine_util::{clock::SystemClock, codec};
 use tempfile::TempDir;
 
-use super::{
-    member::{EPHEMERAL_FORMAT, FORMAT},
-    *,
-};
+use super::{member::FORMAT, *};
 
 fn opened(directory: &TempDir) -> Store {
     let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
@@ -145,10 +142,7 @@ async fn an_unreadable_entry_hides_no_other_member() {
     let replica = member_list.enter(&ann).await.expect("the entry is written");
     let later = entry_id(ReplicaId::from_bytes([9; 16]));
     let no_uuid = EntityId::new(Collection::Members, "no-uuid").expect("a valid key");
-    for (id, bytes) in [
-        (later, vec![EPHEMERAL_FORMAT + 1]),
-        (no_uuid, vec![FORMAT, 0, 0, 0]),
-    ] {
+    for (id, bytes) in [(later, vec![FORMAT + 1]), (no_uuid, vec![FORMAT, 0, 0, 0])] {
         let write = move |edit: Edit<'_>| {
             Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
         };

@@ -38,8 +38,5 @@ pub fn has_trace(entity: &Entity, dot: Dot) -> bool {
 }
 
 pub(super) fn find<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {
-    // Up to 0.3.0, the traces of key-values were registers.
-    [FieldKey::Attribute, FieldKey::Register]
-        .iter()
-        .find_map(|key| entity.field(&key(name.to_owned())))
+    entity.field(&FieldKey::Attribute(name.to_owned()))
 }

@@ -47,10 +47,10 @@ pub struct CellRewrite {
 /// The reason why cells are written again. The order of the variants is part of the stored encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RewriteKind {
-    /// A rejoin in a write-ahead log of version 0.2.0. That version chose other cells to rewrite,
-    /// and peers may already have them. The replay rewrites no cells, because it would use the same
-    /// dots for different cells.
-    Legacy,
+    /// A rejoin that only drops the cells that the peer has collected, and rewrites none. The
+    /// replay of a rejoin uses it if an entity was damaged since, because the same dots would then
+    /// go to different cells.
+    DropOnly,
     /// The repair of a clock, with the earliest and the latest valid time. Cells with a time
     /// outside this range get a new one.
     ClockRepair(Timestamp, Timestamp),
@@ -70,27 +70,5 @@ impl Rejoin {
             rewrite: Some(rewrite),
             ..Self::default()
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use grapevine_util::codec;
-
-    use super::*;
-
-    #[test]
-    fn the_rejoins_in_a_log_of_the_first_release_can_be_read() -> Result<(), codec::CodecError> {
-        let read = |old: Option<(Timestamp, Timestamp)>| {
-            codec::decode::<RewriteKind>(&codec::encode(&old)?)
-        };
-        let earliest = Timestamp::ZERO;
-        let latest = Timestamp::MAX;
-        assert_eq!(read(None)?, RewriteKind::Legacy);
-        assert_eq!(
-            read(Some((earliest, latest)))?,
-            RewriteKind::ClockRepair(earliest, latest)
-        );
-        Ok(())
     }
 }

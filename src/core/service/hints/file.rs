@@ -106,7 +106,9 @@ impl HintFile {
         }
         let mut totals = Totals::default();
         let transaction = begin_write(&database)?;
-        create_tables(&transaction)?;
+        // Opening a table creates it.
+        transaction.open_table(LATEST)?;
+        transaction.open_table(REFUSALS)?;
         for row in transaction.open_table(HINTS)?.iter()? {
             let (_, value) = row?;
             let (partition, entity, write) = value.value();
@@ -317,30 +319,6 @@ fn set_latest(latest: &mut LatestTable<'_>, entity: &str, id: HintId) -> Result<
 /// Returns what the checksum of a hint covers besides its write.
 fn hint_key(id: u128, partition: u8, entity: &str) -> Vec<u8> {
     [&id.to_be_bytes()[..], &[partition], entity.as_bytes()].concat()
-}
-
-/// Creates the tables, and moves the hints of versions up to 0.3.0 into them. Those have no
-/// checksums. A refused hint gets its reason back when it is sent again.
-fn create_tables(transaction: &redb::WriteTransaction) -> Result<(), HintFileError> {
-    let mut hints = transaction.open_table(HINTS)?;
-    let mut latest = transaction.open_table(LATEST)?;
-    transaction.open_table(REFUSALS)?;
-    let old_table = TableDefinition::<u128, (u8, &str, &[u8])>::new;
-    for row in transaction.open_table(old_table("hints_v1"))?.iter()? {
-        let (id, value) = row?;
-        let (partition, entity, write) = value.value();
-        let write = with_checksum(
-            HINTS.name(),
-            &hint_key(id.value(), partition, entity),
-            write,
-        );
-        hints.insert(id.value(), (partition, entity, write.as_slice()))?;
-        set_latest(&mut latest, entity, HintId(Uuid::from_u128(id.value())))?;
-    }
-    for name in ["hints_v1", "latest_v1", "refusals_v1"] {
-        transaction.delete_table(old_table(name))?;
-    }
-    Ok(())
 }
 
 fn size(entity: &str, write: &[u8]) -> u64 {

@@ -5,7 +5,10 @@
 //! for each partition in order, a [`Section::Partition`] and its [`Section::Page`]s.
 //! [`Section::End`] is the last. The checksum is the BLAKE3 hash of everything before it.
 
-use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::{
+    cmp::Ordering,
+    io::{self, ErrorKind, Read, Seek, Write},
+};
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{EntityCells, EntityId, Frontier, Invalid, PartitionId, PartitionSet};
@@ -20,10 +23,7 @@ use crate::StoreError;
 pub(super) const MAGIC: &[u8; 8] = b"GVBUNDLE";
 
 /// The version of the format.
-pub(crate) const BUNDLE_VERSION: u8 = 10;
-
-/// The version of 0.2.0 and 0.3.0. It has no compressed sections.
-const OLDEST_VERSION: u8 = 9;
+pub(crate) const BUNDLE_VERSION: u8 = 11;
 
 /// Maximum number of bytes of a section without its length: 112 MiB, as for a frame between peers.
 /// One entity must fit, because it is never split.
@@ -62,8 +62,6 @@ pub(super) enum Section {
         partitions: u64,
         entities: u64,
     },
-    /// Like [`Self::Omitted`], without the name. Versions up to 0.3.0 wrote it.
-    Omission,
     /// The pages of this partition lack an entity, because it is damaged in the store.
     Omitted(EntityId),
 }
@@ -78,14 +76,15 @@ pub enum BundleError {
     /// The file does not begin like a bundle.
     #[error("this file is not a bundle")]
     NotABundle,
-    /// The bundle has another version.
+    /// The bundle or its seal has a format that this version no longer reads.
     #[error(
-        "this bundle has version {0}, but this program reads only {OLDEST_VERSION} to {BUNDLE_VERSION}"
+        "this file was written by an older version of Grapevine. To move the data, run `restore` \
+         (or `bundle import`) and `dump` of the old program, and then `load` of this one"
     )]
-    Version(u8),
-    /// The seal has another version.
-    #[error("this file has a seal of version {0}, which this program cannot read")]
-    SealVersion(u8),
+    OlderVersion,
+    /// The bundle or its seal has a format that this version does not know.
+    #[error("this file was written by a newer version of Grapevine; upgrade this program")]
+    NewerVersion,
     /// The file has no seal, but the cluster has a secret.
     #[error(
         "the file is not sealed with a cluster secret, so anyone could have changed it; \
@@ -202,6 +201,14 @@ pub(super) fn damaged(why: &str) -> BundleError {
     BundleError::Damaged(why.to_owned())
 }
 
+pub(super) fn check_version(found: u8, supported: u8) -> Result<(), BundleError> {
+    match found.cmp(&supported) {
+        Ordering::Less => Err(BundleError::OlderVersion),
+        Ordering::Equal => Ok(()),
+        Ordering::Greater => Err(BundleError::NewerVersion),
+    }
+}
+
 /// Writes a bundle.
 pub(super) struct BundleWriter<W> {
     out: W,
@@ -287,10 +294,7 @@ impl<R: Read> BundleReader<R> {
         if reader.take(MAGIC.len())? != MAGIC {
             return Err(BundleError::NotABundle);
         }
-        match reader.take(1)?[0] {
-            OLDEST_VERSION..=BUNDLE_VERSION => {}
-            other => return Err(BundleError::Version(other)),
-        }
+        check_version(reader.take(1)?[0], BUNDLE_VERSION)?;
         let Section::Header(header) = reader.section()? else {
             return Err(damaged("it has no header"));
         };
@@ -386,7 +390,7 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = "475642554e444c450a000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c7565031007070707070707070707070707070707010001017800000003030101a592b24c1da45db085b4d0216235aa8da62e614bec1192216dee219babd61c82";
+    const GOLDEN: &str = "475642554e444c450b000000450005666c656574047368697010080808080808080808080808080808080501fdfffffffffffffffffdfffffffffffffffffdfffffffffffffffffdffffffffffffffff01090000001d01bb00011007070707070707070707070707070707010000fc000005000000002502010301610001000576616c75650310070707070707070707070707070707070100010178000000030301016dd74d19528fe2ad8a21bb60618f81ed4eca7346f4b33fa3dccfa3a5778e4a49";
 
     fn sections() -> Vec<Section> {
         let replica = ReplicaId::from_bytes([7; 16]);
@@ -504,11 +508,15 @@ mod tests {
         assert!(matches!(read(&longer), Err(BundleError::Damaged(_))));
         assert!(matches!(read(b"GVBUNDL?"), Err(BundleError::NotABundle)));
         assert!(matches!(
-            read(b"GVBUNDLE\x06"),
-            Err(BundleError::Version(6))
+            read(b"GVBUNDLE\x0a"),
+            Err(BundleError::OlderVersion)
         ));
         assert!(matches!(
-            read(b"GVBUNDLE\x09\xff\xff\xff\xff"),
+            read(b"GVBUNDLE\xff"),
+            Err(BundleError::NewerVersion)
+        ));
+        assert!(matches!(
+            read(b"GVBUNDLE\x0b\xff\xff\xff\xff"),
             Err(BundleError::Damaged(_))
         ));
     }

@@ -258,16 +258,10 @@ fn walk(
                 imported.entities += entities.len() as u64;
                 visit(Piece::Page(entities))?;
             }
-            section @ (Section::Omission | Section::Omitted(_)) => {
+            Section::Omitted(id) => {
                 let head = current.as_ref();
                 let head = head.ok_or_else(|| damaged("an omission belongs to no partition"))?;
-                imported
-                    .omitted
-                    .push(if let Section::Omitted(id) = section {
-                        id.to_string()
-                    } else {
-                        format!("an entity of partition {}", head.partition)
-                    });
+                imported.omitted.push(id.to_string());
                 visit(Piece::Omission(head.partition))?;
             }
             Section::End {

@@ -34,11 +34,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ImportStats,
-    format::{BundleError, BundleReader, BundleWriter, MAGIC},
+    format::{BundleError, BundleReader, BundleWriter, MAGIC, check_version},
 };
 
 pub(super) const SEALED_MAGIC: &[u8; 8] = b"GVSEALED";
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// Maximum number of bytes of the bundle in one segment.
 const SEGMENT_BYTES: usize = 64 * 1024;
@@ -84,9 +84,7 @@ impl Seal {
             _ => return Err(BundleError::NotABundle),
         }
         let [version] = reader.array()?;
-        if version != VERSION {
-            return Err(BundleError::SealVersion(version));
-        }
+        check_version(version, VERSION)?;
         Ok(Some(Self {
             fingerprint: Fingerprint::from_bytes(reader.array()?),
             salt: reader.array()?,

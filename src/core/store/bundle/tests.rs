@@ -441,7 +441,7 @@ async fn an_evicted_store_rejoins_only_from_a_full_bundle_without_omissions() {
     let mut writer = BundleWriter::begin(&mut omitting, full).expect("memory");
     for section in [
         Section::Partition(head.expect("a write")),
-        Section::Omission,
+        Section::Omitted(id("a")),
         end,
     ] {
         writer.section(&section).expect("memory");

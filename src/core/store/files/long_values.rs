@@ -33,7 +33,7 @@ const COMPRESSION_LEVEL: i32 = 1;
 
 /// Returns the key of a piece: the number of the table, the key of the row, and the number of the
 /// piece.
-pub(super) fn piece_key(table: Table, row: &[u8], piece: usize) -> Vec<u8> {
+fn piece_key(table: Table, row: &[u8], piece: usize) -> Vec<u8> {
     let table = u8::try_from(table.index()).expect("there are few tables");
     let piece = u32::try_from(piece).expect("a value has at most 96 MiB");
     [&[table], row, &piece.to_be_bytes()].concat()

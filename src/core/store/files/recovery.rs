@@ -13,8 +13,9 @@ use super::{
     data::{Data, Mark},
     disk::{Disk, create_directory, sync_directory},
     memtable::Generation,
-    rebuild::{Losses, Rebuild, find_damage, is_old_format},
+    rebuild::{Losses, Rebuild},
     wal::Wal,
+    wal_format::check_format,
 };
 use crate::{
     Snapshot, State, StoreError, StoreOptions, WriteBatch, integrity::catch_corruption,
@@ -24,9 +25,6 @@ use crate::{
 /// The names of the store's files. The write-ahead log comes last, because a store does not open
 /// without it.
 pub(crate) const STORE_FILES: [&str; 2] = [DATA, WAL];
-
-/// The write-ahead logs of earlier versions.
-const EARLIER_WALS: [&str; 2] = ["wal.redb", "journal.redb"];
 
 /// The size of a batch while the disk is nearly full. A start writes two of them at once. Writing
 /// takes new pages before it gives the old ones free, so smaller batches need less space.
@@ -69,18 +67,10 @@ impl Opener {
     /// two processes.
     pub(crate) fn open(&self) -> Result<Files, StoreError> {
         let directory = &self.options.directory;
+        self.check_format()?;
         create_directory(directory).map_err(|source| self.directory_error(source))?;
         let wal_exists = self.exists(WAL)?;
         let data_exists = self.exists(DATA)?;
-        if !wal_exists {
-            for name in EARLIER_WALS {
-                if self.exists(name)? {
-                    return Err(StoreError::OtherVersion {
-                        directory: directory.clone(),
-                    });
-                }
-            }
-        }
         if data_exists && !wal_exists {
             return Err(StoreError::FileMissing {
                 missing: WAL,
@@ -104,6 +94,14 @@ impl Opener {
         sync_directory(directory).map_err(|source| self.directory_error(source))?;
         check_same_store(wal.store_id(), &data)?;
         Ok(Files { wal, data })
+    }
+
+    /// Refuses the directory of another version. This must be the first step, because redb writes
+    /// to a file as soon as it opens it.
+    pub(crate) fn check_format(&self) -> Result<(), StoreError> {
+        let directory = &self.options.directory;
+        // The later steps create a missing log, or say why it cannot be opened.
+        fs::File::open(directory.join(WAL)).map_or(Ok(()), |wal| check_format(wal, directory))
     }
 
     /// Returns an error if one of the files does not exist.
@@ -267,18 +265,16 @@ impl Opener {
             kind if is_access_error(kind) => self.directory_error(error),
             _ => StoreError::storage(error),
         })?;
-        Wal::new(file, new_store_id, directory)
+        Wal::new(file, new_store_id)
     }
 
-    /// Opens `data.redb`. Rebuilds it first if it is damaged, or in an old format.
+    /// Opens `data.redb`. Rebuilds it first if it is damaged.
     fn open_intact(&self) -> Result<Database, StoreError> {
         let mut database = self.open_database()?;
         let rebuild = self.rebuild();
         let file = self.options.directory.join(DATA).metadata();
         let is_small = file.is_ok_and(|file| file.len() <= MAX_CHECKED_BYTES);
-        if catch_corruption(|| is_old_format(&database))? {
-            check_old_file(&mut database).map_err(StoreError::into_unrepairable)?;
-        } else if !rebuild.is_pending() && (!is_small || is_intact(&mut database)?) {
+        if !rebuild.is_pending() && (!is_small || is_intact(&mut database)?) {
             return Ok(database);
         }
         let result = rebuild.run(&database, Losses::Known);
@@ -341,22 +337,6 @@ pub(crate) fn is_intact(database: &mut Database) -> Result<bool, StoreError> {
             Ok(false)
         }
         Err(error) => Err(error),
-    }
-}
-
-/// Refuses a file of an old format with damage that its hashes do not show. They leave out
-/// deletions, so a conversion could give a damaged deletion a valid checksum.
-fn check_old_file(database: &mut Database) -> Result<(), StoreError> {
-    let mut is_explained = is_intact(database)?;
-    if !is_explained {
-        find_damage(database, &mut |_, _| is_explained = true)?;
-    }
-    if is_explained {
-        Ok(())
-    } else {
-        Err(StoreError::Corrupted(
-            "a page has a wrong checksum".to_owned(),
-        ))
     }
 }
 

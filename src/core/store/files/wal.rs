@@ -12,7 +12,7 @@
 //! record, which was never acknowledged, and the log ends before it. If a later group is readable
 //! all the same, the file is damaged, and the store refuses it.
 
-use std::{ops::Range, path::Path};
+use std::ops::Range;
 
 use redb::StorageBackend;
 use uuid::Uuid;
@@ -20,8 +20,8 @@ use uuid::Uuid;
 use super::{
     data::Mark,
     wal_format::{
-        DIRECTORY_FORMAT, Marker, RECORD_HEADER_BYTES, Record, encode_header, encode_record,
-        parse_header, record_length, record_number,
+        Marker, RECORD_HEADER_BYTES, Record, encode_header, encode_record, parse_header,
+        record_length, record_number,
     },
 };
 use crate::{CommitGroup, StoreError};
@@ -59,11 +59,10 @@ pub(crate) struct Wal {
 
 impl Wal {
     /// Reads the header of `file`, and finds its records. A new file gets a header with
-    /// `new_store_id`; without that id, it is an error. `directory` is only for error messages.
+    /// `new_store_id`; without that id, it is an error.
     pub(crate) fn new(
         file: Box<dyn StorageBackend>,
         new_store_id: Option<Uuid>,
-        directory: &Path,
     ) -> Result<Self, StoreError> {
         let length = file.len().map_err(StoreError::storage)?;
         let mut length = usize::try_from(length).map_err(|_| StoreError::Exhausted)?;
@@ -71,15 +70,13 @@ impl Wal {
         if length >= HEADER_BYTES {
             file.read(0, &mut header).map_err(StoreError::storage)?;
         }
-        let (store_id, marker) = match (parse_header(&header, directory)?, new_store_id) {
+        let (store_id, marker) = match (parse_header(&header), new_store_id) {
             (Some(identity), _) => identity,
             // Segments are only added to a finished file.
             (None, Some(store_id)) if length <= HEADER_BYTES => {
                 let marker = rand::random();
                 file.set_len(HEADER_BYTES as u64)
-                    .and_then(|()| {
-                        file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, &marker))
-                    })
+                    .and_then(|()| file.write(0, &encode_header(store_id, &marker)))
                     .and_then(|()| file.sync_data())
                     .map_err(StoreError::storage)?;
                 length = HEADER_BYTES;
@@ -139,7 +136,7 @@ impl Wal {
         if marker == Marker::default() {
             marker = rand::random();
         }
-        file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, &marker))?;
+        file.write(0, &encode_header(store_id, &marker))?;
         file.sync_data()
     }
 
@@ -205,7 +202,7 @@ impl Wal {
     /// bytes that the disk does not have, and never write them. All earlier records are durable,
     /// because each was synced before the next one was written.
     pub(crate) fn rewrite_tail(&self) -> Result<(), StoreError> {
-        let header = encode_header(DIRECTORY_FORMAT, self.store_id, &self.marker);
+        let header = encode_header(self.store_id, &self.marker);
         self.file.write(0, &header).map_err(StoreError::storage)?;
         let mut last = vec![0; self.last_record.len()];
         self.read(self.last_record.start, &mut last)?;

@@ -7,7 +7,7 @@
 //! `data.redb` stores the chain of its last group. So the chain proves that a record is undamaged,
 //! and that it was written on top of that state.
 
-use std::{ops::Range, path::Path};
+use std::{cmp::Ordering, io::Read, ops::Range, path::Path};
 
 use grapevine_model::short_hash;
 use grapevine_util::codec;
@@ -17,13 +17,9 @@ use crate::{CommitGroup, StoreError};
 
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
-/// The format of the whole data directory. Raise it whenever the format of the data in either file
+/// The format of the whole data directory. Raise it whenever the format of the data in any file
 /// changes, so that the store refuses directories of other versions.
-pub(super) const DIRECTORY_FORMAT: u8 = 16;
-/// The format of version 0.2.0. A start converts such a directory.
-const OLDEST_FORMAT: u8 = 13;
-/// The formats of 0.2.0, of 0.3.0 and of this version. No release has used another.
-const READABLE_FORMATS: [u8; 3] = [OLDEST_FORMAT, 14, DIRECTORY_FORMAT];
+const DIRECTORY_FORMAT: u8 = 17;
 
 // The fields of the header of the file.
 const FORMAT: usize = MAGIC.len();
@@ -101,31 +97,33 @@ pub(crate) fn encode_record(
 
 /// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
 /// a hash.
-///
-/// The hash is always that of the oldest format. So an upgrade changes one byte, and a power
-/// failure cannot leave half of the change.
-pub(super) fn encode_header(format: u8, store_id: Uuid, marker: &Marker) -> Vec<u8> {
-    let mut header = [MAGIC, &[OLDEST_FORMAT][..], store_id.as_bytes(), marker].concat();
+pub(super) fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
+    let mut header = [MAGIC, &[DIRECTORY_FORMAT][..], store_id.as_bytes(), marker].concat();
     let hash = short_hash(&header);
     header.extend_from_slice(&hash.to_be_bytes());
-    header[FORMAT] = format;
     header
 }
 
 /// Decodes a header. Returns `None` if it is damaged or was never written.
-pub(super) fn parse_header(
-    header: &[u8],
-    directory: &Path,
-) -> Result<Option<(Uuid, Marker)>, StoreError> {
-    if header.starts_with(MAGIC) && !READABLE_FORMATS.contains(&header[FORMAT]) {
-        return Err(StoreError::OtherVersion {
-            directory: directory.to_owned(),
-        });
-    }
+pub(super) fn parse_header(header: &[u8]) -> Option<(Uuid, Marker)> {
     let store_id = Uuid::from_bytes(field(header, STORE_ID));
     let marker = field(header, FILE_MARKER);
-    let is_valid = header.starts_with(&encode_header(header[FORMAT], store_id, &marker));
-    Ok(is_valid.then_some((store_id, marker)))
+    let is_valid = header.starts_with(&encode_header(store_id, &marker));
+    is_valid.then_some((store_id, marker))
+}
+
+/// Returns an error if the header of `wal` names another format. A missing or damaged header names
+/// none. `directory` is only for the error message.
+pub(super) fn check_format(mut wal: impl Read, directory: &Path) -> Result<(), StoreError> {
+    let mut header = [0; FORMAT + 1];
+    if wal.read_exact(&mut header).is_err() || !header.starts_with(MAGIC) {
+        return Ok(());
+    }
+    match header[FORMAT].cmp(&DIRECTORY_FORMAT) {
+        Ordering::Less => Err(StoreError::OlderVersion(directory.to_owned())),
+        Ordering::Equal => Ok(()),
+        Ordering::Greater => Err(StoreError::NewerVersion(directory.to_owned())),
+    }
 }
 
 fn field<const N: usize>(bytes: &[u8], range: Range<usize>) -> [u8; N] {

@@ -42,7 +42,7 @@ impl WriteBatch<'_> {
             }
             // This is a replay, and an entity was damaged after the original rejoin. Without that
             // entity, the same dots would go to different cells. So the replay rewrites no cells.
-            rewrite.kind = RewriteKind::Legacy;
+            rewrite.kind = RewriteKind::DropOnly;
         }
         let ours = state.clone();
         self.claim(partition, state, &rejoin.vector)?;
@@ -80,7 +80,7 @@ impl WriteBatch<'_> {
                 ours: &ours,
             };
             match rewrite.kind {
-                RewriteKind::Legacy => comparison.drop_collected(&mut entity),
+                RewriteKind::DropOnly => comparison.drop_collected(&mut entity),
                 RewriteKind::ClockRepair(earliest, latest) => {
                     replace_wrong_times(
                         &mut entity,

@@ -49,7 +49,6 @@ impl WriteBatch<'_> {
             | Claim::Advance { .. }
             | Claim::Absorb { .. }
             | Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_) => presence.is_present(),

@@ -189,7 +189,6 @@ impl<'a> WriteBatch<'a> {
             Claim::Absorb { .. }
             | Claim::Nothing
             | Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
@@ -300,7 +299,7 @@ impl<'a> WriteBatch<'a> {
         let before = self.state.partition(id).clone();
         let mut state = PartitionState::clone(&before);
         let mut changed = match &op.claim {
-            Claim::Nothing | Claim::Recount => false,
+            Claim::Nothing => false,
             Claim::Advance { replica, upto, .. } if state.unclaimed == 0 => {
                 state.advance(*replica, *upto);
                 false
@@ -335,7 +334,6 @@ impl<'a> WriteBatch<'a> {
                 changed |= self.merge_all(id, &before, &mut state, &op.entities, loaded)?;
             }
             Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)

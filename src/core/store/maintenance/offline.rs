@@ -19,7 +19,7 @@ use crate::{
         data::{Data, Mark},
         disk::{FileSystem, WAL},
         memtable::Generation,
-        rebuild::{Losses, find_damage, is_old_format},
+        rebuild::{Losses, find_damage},
         recovery::{
             Opener, RecoveredState, STORE_FILES, check_same_store, close_damaged, is_intact,
         },
@@ -58,6 +58,7 @@ fn opener(directory: &Path, schema: &'static Schema) -> Result<Opener, StoreErro
         disk: Box::<FileSystem>::default(),
         alarm: Arc::new(Alarm::new(|| ())),
     };
+    opener.check_format()?;
     opener.require_files()?;
     Ok(opener)
 }
@@ -79,18 +80,18 @@ pub fn verify(
     let opener = opener(directory, schema)?;
     let wal = opener.open_wal(None)?;
     let mut database = opener.open_database()?;
-    if !is_intact(&mut database)? {
-        find(Finding::new(
-            None,
-            "a page of data.redb has a wrong checksum".to_owned(),
-        ));
-    } else if !is_old_format(&database)? {
+    if is_intact(&mut database)? {
         let data = opener.use_data(database, wal.store_id())?;
         match check_files(&data, wal, find, progress, schema) {
             Err(StoreError::Corrupted(what)) => find(Finding::new(None, what)),
             result => return result,
         }
         database = data.database;
+    } else {
+        find(Finding::new(
+            None,
+            "a page of data.redb has a wrong checksum".to_owned(),
+        ));
     }
     let entities = report_damage(&database, find);
     close_damaged(database);

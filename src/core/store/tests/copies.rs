@@ -232,14 +232,15 @@ async fn a_table_of_a_later_version_is_refused() -> TestResult {
 }
 
 #[tokio::test]
-async fn a_directory_of_an_earlier_version_is_refused_and_not_changed() -> TestResult {
+async fn a_directory_of_a_newer_version_is_refused_and_not_changed() -> TestResult {
     let directory = tempdir()?;
     live(directory.path(), "a", 3).await?;
-    let new = directory.path().join("wal.log");
-    let old = directory.path().join("wal.redb");
-    std::fs::rename(&new, old)?;
+    let path = directory.path().join("wal.log");
+    let mut wal = std::fs::read(&path)?;
+    wal[b"GRAPEWAL".len()] += 1;
+    std::fs::write(&path, &wal)?;
     let why = refusal(directory.path())?;
-    assert!(matches!(why, StoreError::OtherVersion { .. }), "{why}");
-    assert!(!new.exists());
+    assert!(matches!(why, StoreError::NewerVersion(_)), "{why}");
+    assert!(std::fs::read(&path)? == wal);
     Ok(())
 }

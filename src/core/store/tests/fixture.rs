@@ -305,7 +305,7 @@ fn check_vectors(state: &State) {
 /// Opens the write-ahead log of a closed store.
 pub(super) fn open_wal(directory: &Path) -> Result<Wal, Box<dyn std::error::Error>> {
     let file = FileSystem::default().open_wal(&directory.join("wal.log"))?;
-    Ok(Wal::new(file, None, directory)?)
+    Ok(Wal::new(file, None)?)
 }
 
 /// Copies both files as they are at this moment, as a crash would leave them.

@@ -44,11 +44,7 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
     let directory = tempdir()?;
     let path = directory.path().join("wal.log");
     let id = uuid::Uuid::now_v7();
-    let mut wal = Wal::new(
-        FileSystem::default().open_wal(&path)?,
-        Some(id),
-        directory.path(),
-    )?;
+    let mut wal = Wal::new(FileSystem::default().open_wal(&path)?, Some(id))?;
     let mark = |number, chain| Mark {
         number,
         chain,

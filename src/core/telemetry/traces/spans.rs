@@ -193,7 +193,6 @@ impl ApplySpans {
         let brings = match &op.claim {
             Claim::Nothing | Claim::Advance { .. } | Claim::Absorb { .. } => true,
             Claim::Repair
-            | Claim::Recount
             | Claim::Restore
             | Claim::Collect { .. }
             | Claim::Rejoin(_)

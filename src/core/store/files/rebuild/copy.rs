@@ -11,10 +11,7 @@ use grapevine_model::{KeyCounts, PartitionId, PartitionSet, PartitionState, Sche
 use redb::Database;
 use uuid::Uuid;
 
-use super::{
-    old_format::is_old_format,
-    source::{Item, Source},
-};
+use super::source::{Item, Source};
 use crate::{
     Snapshot, State, StoreError, StoreOptions, WriteBatch,
     files::{
@@ -112,9 +109,7 @@ impl Rebuild {
             return Err(StoreError::Corrupted(reason));
         }
         target.flush()?;
-        if !is_old_format(database)? || !target.state.damaged().is_empty() {
-            self.alarm.corruptions.fetch_add(1, Ordering::Relaxed);
-        }
+        self.alarm.corruptions.fetch_add(1, Ordering::Relaxed);
         Ok(incomplete)
     }
 

@@ -1,5 +1,5 @@
 //! Rebuilds `data.redb`: copies the rows that pass their checks into a new file, which then
-//! replaces the old one. This removes all damage, and converts the files of earlier versions.
+//! replaces the old one. This removes all damage.
 //!
 //! Only the entities, their history and the state are copied. All indexes are computed again. The
 //! old log names the writes of each entity, so it tells which entities are lost. The state lists
@@ -9,10 +9,8 @@
 //! file does not change. While the file `data.rebuild` exists, each start tries the rebuild again.
 
 mod copy;
-mod old_format;
 mod reader;
 mod source;
 
 pub(crate) use copy::{Losses, Rebuild};
-pub(crate) use old_format::is_old_format;
 pub(crate) use source::find_damage;

@@ -7,7 +7,6 @@ use std::{borrow::Cow, collections::VecDeque, ops::Bound};
 use grapevine_model::{PartitionId, PartitionSet};
 use redb::{ReadTransaction, ReadableTable, StorageError};
 
-use super::old_format;
 use crate::{
     StoreError, Table,
     files::{
@@ -17,7 +16,7 @@ use crate::{
         long_values::{self, LONG_VALUES},
         packs::{PackIndex, Value, checked_row},
     },
-    integrity::{catch_corruption, checked, corrupted},
+    integrity::{catch_corruption, checked},
     layout,
 };
 
@@ -30,21 +29,15 @@ pub(super) struct SourceTable {
     packs: ReadOnlyTable,
     long_values: ReadOnlyTable,
     log_deletions: ReadOnlyTable,
-    is_old_format: bool,
 }
 
 impl SourceTable {
-    pub(super) fn open(
-        transaction: &ReadTransaction,
-        table: Table,
-        is_old_format: bool,
-    ) -> Result<Self, StoreError> {
+    pub(super) fn open(transaction: &ReadTransaction, table: Table) -> Result<Self, StoreError> {
         Ok(Self {
             table,
             packs: transaction.open_table(definition(table))?,
             long_values: transaction.open_table(LONG_VALUES)?,
             log_deletions: transaction.open_table(LOG_DELETIONS)?,
-            is_old_format,
         })
     }
 
@@ -58,34 +51,21 @@ impl SourceTable {
         if self.table == Table::Log && self.is_deleted(key)? {
             return Ok(None);
         }
-        let stored = if !value.is_long() {
-            pack[value.range.clone()].to_vec()
-        } else if self.is_old_format {
-            old_format::read_long_value(&self.long_values, self.table, key)?
-        } else {
+        let stored = if value.is_long() {
             long_values::read(&self.long_values, self.table, key, value.length)?
+        } else {
+            pack[value.range.clone()].to_vec()
         };
-        if !self.is_old_format {
-            return Ok(Some(
-                checked_row(self.table, key, Cow::Owned(stored))?.into_owned(),
-            ));
-        }
-        if self.table == Table::Entities && !old_format::matches_hash(key, &stored) {
-            return Err(corrupted(self.table.name(), "a wrong hash"));
-        }
-        Ok(Some(stored))
+        Ok(Some(
+            checked_row(self.table, key, Cow::Owned(stored))?.into_owned(),
+        ))
     }
 
     fn is_deleted(&self, key: &[u8]) -> Result<bool, StorageError> {
         let Some((row, chunk_key)) = key.split_last() else {
             return Ok(false);
         };
-        let chunk = if self.is_old_format {
-            let stored = self.log_deletions.get(chunk_key)?;
-            stored.and_then(|stored| Chunk::decode(stored.value()))
-        } else {
-            Chunk::read(&self.log_deletions, chunk_key)?
-        };
+        let chunk = Chunk::read(&self.log_deletions, chunk_key)?;
         Ok(chunk.is_some_and(|chunk| chunk.marked.contains(*row)))
     }
 }
@@ -184,9 +164,7 @@ impl<'a> TableReader<'a> {
 
     fn open_pack(&mut self, key: &[u8], stored: &[u8]) {
         let table = self.source.table;
-        let pack = if self.source.is_old_format {
-            stored
-        } else if let Ok(pack) = checked(table.name(), key, stored) {
+        let pack = if let Ok(pack) = checked(table.name(), key, stored) {
             pack
         } else {
             self.has_skipped = true;

@@ -8,10 +8,7 @@ use grapevine_model::{
 };
 use redb::{Database, ReadableDatabase};
 
-use super::{
-    old_format::{self, is_old_format},
-    reader::{Row, SourceTable, TableReader},
-};
+use super::reader::{Row, SourceTable, TableReader};
 use crate::{
     State, StoreError, Table,
     files::state_table::{IDENTITY, Mark, STATE_TABLES, StateRows, StoredIdentity},
@@ -53,18 +50,14 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn open(database: &Database) -> Result<Self, StoreError> {
         let transaction = database.begin_read()?;
-        let is_old_format = is_old_format(database)?;
         let read_copy = |table| {
             catch_corruption(|| {
                 decode_state(&StateRows::read(&transaction.open_table(table)?, &[])?)
             })
         };
-        let (identity, renewed_id, mark, state) = if is_old_format {
-            decode_state(&old_format::read_state(&transaction)?)?
-        } else {
-            read_copy(STATE_TABLES[0]).or_else(|_| read_copy(STATE_TABLES[1]))?
-        };
-        let open = |table| SourceTable::open(&transaction, table, is_old_format);
+        let (identity, renewed_id, mark, state) =
+            read_copy(STATE_TABLES[0]).or_else(|_| read_copy(STATE_TABLES[1]))?;
+        let open = |table| SourceTable::open(&transaction, table);
         Ok(Self {
             identity,
             renewed_id,

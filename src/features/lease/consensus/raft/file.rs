@@ -12,9 +12,7 @@ use std::{collections::BTreeMap, ops::RangeBounds, path::Path, sync::Arc};
 
 use grapevine_store::integrity::{begin_write, checked, open_small_file, with_checksum};
 use grapevine_util::codec::{self, CodecError};
-use redb::{
-    Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle, WriteTransaction,
-};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -75,11 +73,10 @@ impl LeaseFile {
     pub(crate) fn open(path: &Path) -> Result<(Self, Record), LeaseFileError> {
         let file = Self(Arc::new(open_small_file(path).map_err(file_error)?));
         let transaction = begin_write(&file.0).map_err(file_error)?;
-        create_tables(&transaction).map_err(file_error)?;
+        // Opening a table creates it.
+        transaction.open_table(LOG).map_err(file_error)?;
+        transaction.open_table(META).map_err(file_error)?;
         transaction.commit().map_err(file_error)?;
-        // Only files of earlier formats have this row. For them, the read fails with an error that
-        // names their version.
-        file.read::<()>("voter")?;
         let mut record: Record = file.read(RECORD)?.unwrap_or_default();
         let inode = inode(path);
         if file.read(INODE)? != Some(inode) {
@@ -202,27 +199,6 @@ fn encode_meta(key: &str, value: &impl Serialize) -> Result<Vec<u8>, LeaseFileEr
 fn decode<T: DeserializeOwned>(table: &str, key: &[u8], row: &[u8]) -> Result<T, LeaseFileError> {
     let encoded = checked(table, key, row).map_err(file_error)?;
     Ok(codec::decode_versioned(FORMAT, encoded)?)
-}
-
-/// Creates the tables, and moves the rows of versions up to 0.3.0 into them, adding checksums.
-fn create_tables(transaction: &WriteTransaction) -> Result<(), redb::Error> {
-    let mut log = transaction.open_table(LOG)?;
-    let old_log = transaction.open_table(TableDefinition::<u64, &[u8]>::new("log_v1"))?;
-    for row in old_log.iter()? {
-        let (index, entry) = row?;
-        let row = with_checksum(LOG.name(), &index.value().to_be_bytes(), entry.value());
-        log.insert(index.value(), row.as_slice())?;
-    }
-    let mut meta = transaction.open_table(META)?;
-    let old_meta = transaction.open_table(TableDefinition::<&str, &[u8]>::new("meta_v1"))?;
-    for row in old_meta.iter()? {
-        let (key, value) = row?;
-        let row = with_checksum(META.name(), key.value().as_bytes(), value.value());
-        meta.insert(key.value(), row.as_slice())?;
-    }
-    transaction.delete_table(old_log)?;
-    transaction.delete_table(old_meta)?;
-    Ok(())
 }
 
 /// Returns the number by which the file system knows the file.

@@ -5,7 +5,7 @@ export const REFUSAL_PHRASES = {
   notABundle: ["is not a bundle"],
   cutOff: ["the bundle is incomplete"],
   damaged: ["the bundle is damaged", "has impossible content"],
-  version: ["this bundle has version", "has a seal of version"],
+  version: ["by an older version", "by a newer version"],
   otherSecret: ["is sealed with the cluster secret", "no current cluster secret"],
   unsealed: ["is not sealed"],
   otherCluster: ["comes from the cluster"],
