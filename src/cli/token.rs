@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::bail;
 use clap::{Args, Subcommand, ValueEnum};
 use grapevine_client::{AccessRight, Client, ClientError, NewToken, TokenDraft, TokenInfo};
 use grapevine_model as model;
@@ -24,7 +23,7 @@ use tokio::task::spawn_blocking;
 use super::{
     nodes::NodeArgs,
     store::closed::cannot_open,
-    terminal::{Column, ListLimit, NewFile, Output, or_dash, printable, prompt, unquoted},
+    terminal::{Column, ListLimit, NewFile, Output, or_dash, printable, unquoted},
 };
 
 /// Create, list and revoke access tokens
@@ -84,8 +83,7 @@ enum Action {
     RevokeAll(RevokeAll),
     /// Make suspended tokens valid again, after `revoke-all`
     ///
-    /// It first shows the rights of each token. A thief can have changed the rights of a token from
-    /// version 0.2.0, so it asks you whether they are right.
+    /// It first shows the rights of each token.
     #[command(after_help = "Example:\n  grapevine token confirm 0123456789abcdef0123456789abcdef")]
     Confirm {
         /// Ids of the tokens, from your own records
@@ -107,7 +105,7 @@ struct RevokeAll {
 }
 
 fn token_id(text: &str) -> Result<GrantId, &'static str> {
-    GrantId::parse(text).ok_or("the id of a token has 32 or 16 digits of 0-9 and a-f")
+    GrantId::parse(text).ok_or("the id of a token has 32 digits of 0-9 and a-f")
 }
 
 #[derive(Debug, Args)]
@@ -270,13 +268,6 @@ async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
 /// Confirms a token with exactly the rights that the operator has seen.
 async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let token = show_rights(client, id).await?;
-    let question = "A thief can have changed this token. Did you create it with these rights?";
-    if matches!(GrantId::parse(id), Some(GrantId::Legacy(_))) && !prompt(question).await? {
-        bail!(
-            "the token was not confirmed; it is from version 0.2.0, so check its rights and \
-             enter yes on standard input"
-        );
-    }
     Ok(client.tokens().confirm(id, &token.into()).await?)
 }
 

@@ -468,7 +468,7 @@ async fn every_wrong_json_body_gets_a_valid_example() {
     let http = url(&here);
     let description = described(&client, &http).await;
     let known = BTreeMap::from(
-        ["id", "conflict"].map(|name| (name.to_owned(), "0123456789abcdef".to_owned())),
+        ["id", "conflict"].map(|name| (name.to_owned(), "0123456789abcdef".repeat(2))),
     );
     for operation in operations(&description) {
         let name = operation.name();

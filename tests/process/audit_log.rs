@@ -117,7 +117,12 @@ async fn secrets_are_in_no_log_and_no_response_even_at_the_level_trace() {
             json!({"writes": [
             {"collection": "kv", "op": "put", "key": "b", "text": VALUE}]}),
         ),
-        (&till, "DELETE", "/v1/tokens/0123456789abcdef", Value::Null),
+        (
+            &till,
+            "DELETE",
+            "/v1/tokens/0123456789abcdef0123456789abcdef",
+            Value::Null,
+        ),
         (&till, "GET", "/v1/nowhere", Value::Null),
         (&wrong, "GET", "/v1/kv", Value::Null),
         (&admin, "GET", "/v1/cluster", Value::Null),
@@ -188,7 +193,12 @@ async fn the_audit_log_shows_who_changed_what_from_where() {
     let batch = json!({"writes": [{"collection": "kv", "op": "put", "key": "c", "text": "x"}]});
     logged.request(till, "POST", "/v1/batch", batch).await;
     logged
-        .request(till, "DELETE", "/v1/tokens/0123456789abcdef", Value::Null)
+        .request(
+            till,
+            "DELETE",
+            "/v1/tokens/0123456789abcdef0123456789abcdef",
+            Value::Null,
+        )
         .await;
     logged
         .request("nonsense", "PUT", "/v1/kv/a", json!("x"))

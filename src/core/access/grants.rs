@@ -65,12 +65,6 @@ pub enum GrantError {
     /// The secret or the rights of a token do not belong to its id.
     #[error("the token {0} has another secret or other rights than it was created with; revoke it")]
     Replaced(GrantId),
-    /// The id of a token that should stay valid proves nothing about its rights.
-    #[error(
-        "the token {0} is from version 0.2.0, so a member may have changed its rights; confirm it \
-         together with its rights, as `grapevine token confirm` does"
-    )]
-    UncheckedRights(GrantId),
     /// The token was created for other rights than those of the first token.
     #[error("this token cannot be the first token; make one with `grapevine token generate`")]
     NotMadeAsFirst,
@@ -184,18 +178,16 @@ impl Grants {
                 Ok::<_, GrantError>((cells, ()))
             })?;
             for id in keep {
-                confirm(writer, id, None)?;
+                confirm(writer, id)?;
             }
             put(writer, grant, false, is_guarded)
         });
         Ok((grant.await?, bearer))
     }
 
-    /// Makes a suspended grant valid in the current epoch, and returns it. `checked` is the grant
-    /// whose rights the admin has checked. An id of version 0.2.0 needs it.
-    pub async fn confirm(&self, id: GrantId, checked: Option<Grant>) -> Result<Grant, GrantError> {
-        self.write(move |writer, _| confirm(writer, id, checked.as_ref()))
-            .await
+    /// Makes a suspended grant valid in the current epoch, and returns it.
+    pub async fn confirm(&self, id: GrantId) -> Result<Grant, GrantError> {
+        self.write(move |writer, _| confirm(writer, id)).await
     }
 
     async fn add(&self, grant: Grant, must_be_first: bool) -> Result<Grant, GrantError> {
@@ -324,8 +316,10 @@ fn epoch_in(writer: &BatchWriter<'_, '_>) -> Result<AccessTokenEpoch, StoreError
 /// Returns the grant that makes `bearer` the first token, if it was made for that.
 pub fn first_grant(bearer: &Bearer, now_ms: u64) -> Result<Grant, GrantError> {
     let grant = Grant::new(bearer, GrantDraft::admin(FIRST_TOKEN_NAME), now_ms)?;
-    let is_valid = grant.has_own_id() || matches!(grant.id(), GrantId::Legacy(_));
-    is_valid.then_some(grant).ok_or(GrantError::NotMadeAsFirst)
+    grant
+        .has_own_id()
+        .then_some(grant)
+        .ok_or(GrantError::NotMadeAsFirst)
 }
 
 /// Stores a new grant, which is valid in the current epoch.
@@ -349,19 +343,12 @@ fn put(
     })?)
 }
 
-fn confirm(
-    writer: &mut BatchWriter<'_, '_>,
-    id: GrantId,
-    checked: Option<&Grant>,
-) -> Result<Grant, GrantError> {
+fn confirm(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<Grant, GrantError> {
     let epoch = epoch_in(writer)?;
     Ok(writer.write(&id.entity_id(), |edit| {
         let grant = Grant::read(id, edit.entity).ok_or(GrantError::Unknown(id))?;
         if !grant.has_own_id() {
             return Err(GrantError::Replaced(id));
-        }
-        if matches!(id, GrantId::Legacy(_)) && checked != Some(&grant) {
-            return Err(GrantError::UncheckedRights(id));
         }
         let cell = grant.confirm(epoch, edit.dot, edit.time);
         Ok::<_, GrantError>((cell.into_iter().collect(), grant))
@@ -445,17 +432,14 @@ mod tests {
         let thief = grants.for_request(Some(&stolen));
         let unknown = grants.revoke_all([GrantId::default()].into(), 0).await;
         assert!(matches!(unknown, Err(GrantError::Unknown(_))));
-        thief
-            .confirm(stolen.id(), None)
-            .await
-            .expect("nothing changed");
+        thief.confirm(stolen.id()).await.expect("nothing changed");
         let (new, _) = grants
             .revoke_all([].into(), 0)
             .await
             .expect("it is written");
         for refused in [
             thief.create(GrantDraft::admin(""), 0).await.map(drop),
-            thief.confirm(stolen.id(), None).await.map(drop),
+            thief.confirm(stolen.id()).await.map(drop),
             thief.revoke(new.id()).await.map(drop),
             thief.revoke_all([].into(), 0).await.map(drop),
         ] {

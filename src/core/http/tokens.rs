@@ -88,7 +88,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (
             status = 200, description = "The token, without its secret", body = TokenInfo,
             example = json!({
-                "id": "0123456789abcdef", "name": "kiosk", "role": "write",
+                "id": "0123456789abcdef0123456789abcdef", "name": "kiosk", "role": "write",
                 "collection": "counters", "prefix": "visits/", "key": null,
                 "created_at": "2025-06-01T12:00:00.000Z", "expires_at": null, "suspended": false,
                 "issuer": null,
@@ -112,7 +112,8 @@ pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
         (
             status = 200, description = "The token, without its secret", body = TokenInfo,
             example = json!({
-                "id": "0123456789abcdef", "name": "kiosk", "role": "read", "collection": "counters",
+                "id": "0123456789abcdef0123456789abcdef", "name": "kiosk", "role": "read",
+                "collection": "counters",
                 "prefix": null, "key": null, "created_at": "2025-06-01T12:00:00.000Z",
                 "expires_at": null, "suspended": false, "issuer": null,
                 "rights": [{"role": "read", "collection": "counters"}]
@@ -159,7 +160,10 @@ pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
 /// All live streams end. Use it after the cluster secret was stolen and changed.
 #[utoipa::path(
     post, path = "/v1/tokens/revoke-all", tag = "admin: access", operation_id = "revokeAllTokens",
-    request_body(content = RevokeAllBody, example = json!({"keep": ["0123456789abcdef"]})),
+    request_body(
+        content = RevokeAllBody,
+        example = json!({"keep": ["0123456789abcdef0123456789abcdef"]})
+    ),
     responses(
         (
             status = 201,
@@ -170,8 +174,8 @@ pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
         (status = 404, description = "A token in `keep` does not exist; nothing was revoked"),
         (
             status = 409,
-            description = "A token in `keep` was changed, or is from version 0.2.0. Or the \
-                cluster has neither tokens nor a cluster secret"
+            description = "A token in `keep` was changed, or the cluster has neither tokens nor \
+                a cluster secret"
         )
     )
 )]
@@ -187,9 +191,8 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
 
 /// Make a suspended access token valid again
 ///
-/// The id of a token follows from its secret and its rights, so nobody can have changed them. That
-/// is not true for the ids of version 0.2.0, with 16 digits. For these, send the rights that you
-/// expect.
+/// The id of a token follows from its secret and its rights, so nobody can have changed them. If
+/// you send rights, the token must have exactly these.
 #[utoipa::path(
     post, path = "/v1/tokens/{id}/confirm", tag = "admin: access", operation_id = "confirmToken",
     params(AccessTokenPath),
@@ -211,7 +214,7 @@ pub(super) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> 
 }
 
 fn token_id(id: &str) -> Result<GrantId, Problem> {
-    let detail = "the id of a token must be 32 or 16 digits of 0-9 and a-f";
+    let detail = "the id of a token must be 32 digits of 0-9 and a-f";
     GrantId::parse(id).ok_or_else(|| Problem::malformed("id", detail))
 }
 
@@ -227,6 +230,9 @@ fn created(token: &NewToken) -> ApiResult {
 #[allow(dead_code, reason = "it describes a part of a path")]
 struct AccessTokenPath {
     /// The `id` of the token.
-    #[param(example = "0123456789abcdef", pattern = "^([0-9a-f]{16}){1,2}$")]
+    #[param(
+        example = "0123456789abcdef0123456789abcdef",
+        pattern = "^[0-9a-f]{32}$"
+    )]
     id: String,
 }

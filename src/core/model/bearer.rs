@@ -93,8 +93,9 @@ mod tests {
 
     #[test]
     fn the_text_format_of_a_token_does_not_change() {
-        let bearer = Bearer::new(GrantId::Legacy(0x0123_4567_89ab_cdef), [7; 32]);
-        let text = "gvt1.0123456789abcdef.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc";
+        let bearer = Bearer::new(GrantId::Token(0x0123_4567_89ab_cdef), [7; 32]);
+        let text =
+            "gvt1.00000000000000000123456789abcdef.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc";
         assert_eq!(bearer.to_text(), text);
         let read = Bearer::parse(text).expect("the text was made from a token");
         assert_eq!((read.id(), read.secret), (bearer.id(), [7; 32]));
@@ -102,7 +103,7 @@ mod tests {
 
     #[test]
     fn malformed_tokens_are_refused() {
-        let good = Bearer::new(GrantId::Legacy(1), [7; 32]).to_text();
+        let good = Bearer::new(GrantId::Token(1), [7; 32]).to_text();
         let long = format!("{good}A");
         // The last character has spare bits. Only one spelling of them is accepted.
         let spelled = format!("{}d", &good[..good.len() - 1]);
@@ -115,8 +116,8 @@ mod tests {
             &long,
             &spelled,
             &good.to_uppercase(),
-            "gvt1.0123456789ABCDEF.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc",
-            "gvt1.0123456789abcdef.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBw=",
+            "gvt1.00000000000000000123456789ABCDEF.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc",
+            "gvt1.00000000000000000123456789abcdef.BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBw=",
         ] {
             assert!(Bearer::parse(bad).is_none(), "{bad}");
         }
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_debug_form_of_a_token_hides_the_secret() {
-        let bearer = Bearer::new(GrantId::Legacy(1), [7; 32]);
+        let bearer = Bearer::new(GrantId::Token(1), [7; 32]);
         let output = format!("{bearer:?}");
         assert!(output.contains("0000000000000001"), "{output}");
         assert!(!output.contains("Bwc") && !output.contains('7'), "{output}");

@@ -93,7 +93,7 @@ impl GrantDraft {
     fn id(&self, secret_hash: &[u8; 32]) -> GrantId {
         // `Grant::new` refuses a draft that is too large for the codec.
         let hash = blake3::keyed_hash(secret_hash, &codec::encode(self).unwrap_or_default());
-        GrantId::Full(crate::shorten(&hash))
+        GrantId::Token(crate::shorten(&hash))
     }
 }
 
@@ -205,11 +205,7 @@ impl Grant {
             scope: self.scope.clone(),
             expires_ms: self.expires_ms,
         };
-        match self.id {
-            GrantId::Legacy(number) => self.hash.starts_with(&number.to_be_bytes()),
-            GrantId::Full(_) => self.id == draft.id(&self.hash),
-            GrantId::User(_) => false,
-        }
+        self.id == draft.id(&self.hash)
     }
 
     /// Returns true if the grant gives no rights in `epoch`.
@@ -335,8 +331,8 @@ mod tests {
         Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(seq))
     }
 
-    fn bearer(id: u64, secret: u8) -> Bearer {
-        Bearer::new(GrantId::Legacy(id), [secret; 32])
+    fn bearer(id: u128, secret: u8) -> Bearer {
+        Bearer::new(GrantId::Token(id), [secret; 32])
     }
 
     fn grant(role: Role, limit: Option<Limit>) -> Result<Grant, InvalidGrant> {

@@ -7,11 +7,9 @@ use super::{Collection, EntityId};
 /// The public name of a grant, written in hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GrantId {
-    /// An id of version 0.2.0: 64 bits of the hash of the token's secret.
-    Legacy(u64),
     /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody
     /// can make a token with the same id and other rights.
-    Full(u128),
+    Token(u128),
     /// A user with a JWT: 128 bits of a hash of the issuer and the subject. All tokens of that user
     /// have this id. No grant is stored under it.
     User(u128),
@@ -19,7 +17,7 @@ pub enum GrantId {
 
 impl Default for GrantId {
     fn default() -> Self {
-        Self::Full(0)
+        Self::Token(0)
     }
 }
 
@@ -45,21 +43,16 @@ impl GrantId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        match text.len() {
-            _ if !text.bytes().all(digit) => None,
-            16 => u64::from_str_radix(text, 16).ok().map(Self::Legacy),
-            32 => u128::from_str_radix(text, 16).ok().map(Self::Full),
-            _ => None,
+        if text.len() != 32 || !text.bytes().all(digit) {
+            return None;
         }
+        u128::from_str_radix(text, 16).ok().map(Self::Token)
     }
 
     /// Returns two bytes of the id.
     #[must_use]
     pub fn digest(self) -> [u8; 2] {
-        let number = match self {
-            Self::Legacy(number) => u128::from(number) << u64::BITS,
-            Self::Full(number) | Self::User(number) => number,
-        };
+        let (Self::Token(number) | Self::User(number)) = self;
         let [first, second, ..] = number.to_be_bytes();
         [first, second]
     }
@@ -74,8 +67,7 @@ impl GrantId {
 impl fmt::Display for GrantId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Legacy(number) => write!(f, "{number:016x}"),
-            Self::Full(number) => write!(f, "{number:032x}"),
+            Self::Token(number) => write!(f, "{number:032x}"),
             Self::User(number) => write!(f, "user-{number:032x}"),
         }
     }

@@ -61,7 +61,7 @@ impl Service {
     /// Refuses to create a token that another cluster would accept later (invariant 31).
     async fn check_token_creation(&self) -> Result<(), ServiceError> {
         self.require_cluster()?;
-        // Up to 0.3.0, a node that ran without seeds founded a cluster at once.
+        // A node may have founded a cluster of one before it got its seeds.
         if !self.grants.has_tokens()?
             && let Some(seed) = self.cluster.unjoined_seed().await
         {
@@ -94,10 +94,7 @@ impl Service {
                     "the token has other rights than these; if a thief has changed them, revoke it";
                 return Err(ServiceError::conflict(None, detail));
             }
-            Ok(self
-                .grants_for(caller)
-                .confirm(id, rights.map(|_| grant))
-                .await?)
+            Ok(self.grants_for(caller).confirm(id).await?)
         };
         Ok(info(&audited.record(confirmed.await)?, false))
     }
@@ -112,7 +109,7 @@ impl Service {
             GrantId::User(_) => self
                 .issuer()
                 .is_none_or(|issuer| !issuer.blocks(grant.name())),
-            GrantId::Legacy(_) | GrantId::Full(_) => self.grants.is_active(id)?,
+            GrantId::Token(_) => self.grants.is_active(id)?,
         };
         let refusal =
             || ServiceError::Forbidden(format!("the token {id} was revoked or is suspended"));
@@ -216,7 +213,6 @@ impl From<GrantError> for ServiceError {
             GrantError::NotFirst
             | GrantError::TooMany
             | GrantError::Replaced(_)
-            | GrantError::UncheckedRights(_)
             | GrantError::NotMadeAsFirst
             | GrantError::PeersUnguarded => Self::conflict(None, error.to_string()),
             GrantError::Unknown(_) => Self::NotFound(error.to_string()),

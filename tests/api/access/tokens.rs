@@ -62,7 +62,11 @@ async fn a_token_is_shown_once_and_listed_without_its_secret() {
     expect(send(keyed.json(&json!({"role": "read"}))).await, 422).await;
     assert_eq!(
         world
-            .status(&admin, "DELETE", "/v1/tokens/0123456789abcdef")
+            .status(
+                &admin,
+                "DELETE",
+                "/v1/tokens/0123456789abcdef0123456789abcdef"
+            )
             .await,
         404
     );

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, fs, sync::Arc};
 
-use grapevine_model::{Bearer, Grant, GrantDraft, GrantId};
+use grapevine_model::{Bearer, Grant, GrantDraft};
 use grapevine_node::{BUILT_FEATURES, schema};
 use grapevine_store::{Edit, Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
@@ -204,37 +204,23 @@ async fn a_token_whose_secret_a_member_has_replaced_cannot_be_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_of_the_first_release_is_confirmed_only_with_its_rights() {
+async fn a_token_is_not_confirmed_with_other_rights_than_it_has() {
     let operator = Operator::new(&["secret"]);
     stdout_of(&operator.run("token bootstrap --data home --out admin.token"));
-    let hash = blake3::keyed_hash(b"grapevine 2026 bearer token hash", &[7; 32]);
-    let id = GrantId::parse(&hash.to_hex()[..16]).expect("an id");
-    let token = Bearer::new(id, [7; 32]).to_text();
-    fs::write(operator.path("page.token"), &token).expect("it can be written");
-    forge_admin(&operator, "home", &token).await;
+    stdout_of(&operator.run("token new --role read --data home --out page.token"));
+    let id = operator.token_id("page.token");
     let home = operator.start("home", &["secret"], &[]);
-    let keep = operator.run_on(
-        &home,
-        "admin.token",
-        &format!("token revoke-all --keep {id}"),
-    );
-    assert_refused(&keep, "version 0.2.0");
     operator.text(&home, "admin.token", "token revoke-all --out new.token");
-    for body in ["", r#"{"role": "add"}"#] {
+    for (role, status) in [("add", 409), ("read", 200)] {
         let confirm = http_client().post(format!("{}/v1/tokens/{id}/confirm", home.url()));
         let confirm = confirm.bearer_auth(operator.read("new.token").trim());
-        assert_eq!(send(confirm.body(body)).await.status(), 409, "{body}");
-    }
-    for reply in ["no", "yes"] {
-        let mut confirm = shell(&format!(
-            "echo {reply} | grapevine token confirm {id} --token-file new.token"
-        ));
-        run(confirm
-            .env("GRAPEVINE_NODE", home.url())
-            .current_dir(operator.directory()));
+        assert_eq!(
+            send(confirm.json(&json!({"role": role}))).await.status(),
+            status
+        );
         assert_eq!(
             operator.is_accepted(&home, "page.token").await,
-            reply == "yes"
+            status == 200
         );
     }
 }
