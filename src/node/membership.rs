@@ -9,8 +9,7 @@ use std::{
 };
 
 use grapevine_cluster::{
-    Eviction, METERED_WITH_LAYOUT, Member, MemberListError, MemberListSnapshot, PriorMembership,
-    driver::MemberListRead,
+    Eviction, METERED_WITH_LAYOUT, Member, MemberListError, driver::MemberListRead,
 };
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::PartitionId;
@@ -128,11 +127,8 @@ impl Membership {
         let peers = self.node.gossip.peers().await;
         // After a failed attempt to leave, this node must add itself again.
         let is_unlisted = may_write && !self.node.known().member_list.contains_key(&self.replica);
-        // This node may be able to overrule its eviction once more members are alive.
-        let store = self.ourselves.store_id;
-        let is_evicted = self.node.known().evictions_of(store).next().is_some();
         let read_again = last_read.as_ref().is_none_or(|last_read| {
-            (last_read.version != version || self.has_earlier_entry() || is_unlisted || is_evicted)
+            (last_read.version != version || self.has_earlier_entry() || is_unlisted)
                 && last_read.at.elapsed() >= MEMBER_LIST_READ_PERIOD
         });
         let mut known = KnownMembers::clone(&self.node.known());
@@ -148,7 +144,7 @@ impl Membership {
             let state = self.node.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
-            known.set_member_list(self.read_list(may_write).await?);
+            known.set_member_list(read_member_list(&self.node.member_list).await?);
         }
         self.follow_network(&known);
         self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();
@@ -328,26 +324,5 @@ impl Membership {
             tracing::warn!(name, %replica, peer, "another node has the same name as this node; rename one of them, or evict the other if it no longer exists");
         }
         self.namesakes = namesakes;
-    }
-
-    /// Reads the member list. The evictions of a minority are undone before anything acts on them.
-    async fn read_list(&self, may_write: bool) -> Result<MemberListSnapshot, MemberListError> {
-        let list = &self.node.member_list;
-        let current = read_member_list(list).await?;
-        if !may_write || current.evictions.is_empty() {
-            return Ok(current);
-        }
-        let known = self.node.known();
-        let alive = self.node.driver.reachable().await;
-        let prior = PriorMembership {
-            ourselves: &self.ourselves,
-            members: &known.member_list,
-            evictions: &known.evictions,
-            alive: &alive,
-        };
-        if prior.overrule(list, &current).await? {
-            return read_member_list(list).await;
-        }
-        Ok(current)
     }
 }

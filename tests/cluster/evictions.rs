@@ -1,21 +1,17 @@
 //! Only most hubs or an operator evict a member, and no node waits for an absent one (invariant 37).
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use grapevine_cluster::{ForgetError, LeaveError, MemberList, MemberListSnapshot};
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_node::{BUILT_FEATURES, Node, schema};
-use grapevine_store::{Store, StoreOptions};
-use grapevine_util::clock::SystemClock;
+use grapevine_node::Node;
+use grapevine_store::Store;
 
-use crate::{
-    bundles::carry,
-    support::{
-        nodes::{Site, all_equal, close, get, put, sees_alive, start},
-        wait::{eventually, until},
-    },
+use crate::support::{
+    nodes::{Site, all_equal, close, get, put, sees_alive, start},
+    wait::eventually,
 };
 
 fn leaf(config: NodeConfig) -> NodeConfig {
@@ -50,79 +46,6 @@ async fn runs_for(node: &Node, time: Duration) {
         (node.cluster().node().uptime > end).then_some(())
     })
     .await;
-}
-
-/// Makes a stopped node evict all other members, with the records that release 0.3.0 wrote.
-async fn evict_everybody(config: &NodeConfig) {
-    let options = StoreOptions::new(config.data.clone(), schema(BUILT_FEATURES));
-    let store = Store::open(options, Arc::new(SystemClock)).expect("the node has stopped");
-    let by = store.identity().store_id;
-    let members = member_list(&store).members.into_iter();
-    for (replica, member) in members.filter(|(_, member)| member.store_id != by) {
-        let id = EntityId::new(Collection::Members, replica.to_string()).expect("a short key");
-        let written = store.write(id, move |edit| {
-            let record = format!(
-                "evicted/{}/{by}/{:016x}",
-                member.store_id,
-                edit.time.as_u64()
-            );
-            let cell =
-                |name, value| register_cell(FieldKey::Register(name), value, edit.dot, edit.time);
-            let cells = vec![
-                cell("member".to_owned(), Value::Tombstone),
-                cell(record, Value::Bytes(Vec::new())),
-            ];
-            Ok::<_, Infallible>((cells, ()))
-        });
-        written.await.expect("the store writes");
-    }
-    put(&store, "at-sea", b"edit").await;
-    store.close().await;
-}
-
-async fn a_ship_returns(link: LinkKind, by_bundle: bool) {
-    let site = Site::new();
-    let ann = site.start("ann", &[]).await;
-    let bob = site.start("bob", &[&ann]).await;
-    let branch = start(leaf(site.config("shop", &[&ann]))).await;
-    let mut config = NodeConfig {
-        link,
-        ..site.config("ship", &[&ann])
-    };
-    let ship = start(config.clone()).await;
-    all_equal(&[&ann, &bob, &branch, &ship]).await;
-    close(vec![branch, ship]).await;
-    evict_everybody(&config).await;
-    // A hub puts back the members that it has read before, and it reads twice a second.
-    runs_for(&ann, Duration::from_secs(2)).await;
-    if by_bundle {
-        config.seeds.clear();
-    }
-    let ship = start(config).await;
-    if by_bundle {
-        carry(&ship, &ann).await.expect("the bundle is accepted");
-        put(bob.store(), "at-home", b"edit").await;
-        all_equal(&[&ann, &bob]).await;
-        assert_eq!(names(&bob), ["ann", "bob", "shop"]);
-        carry(&ann, &ship).await.expect("the ship rejoins");
-    }
-    until("the return of the ship", async || {
-        let state = (names(&bob), member_list(bob.store()).evictions);
-        let is_back = state.0 == ["ann", "bob", "ship", "shop"] && state.1.is_empty();
-        get(bob.store(), "at-sea").filter(|_| is_back).ok_or(state)
-    })
-    .await;
-    all_equal(&[&ann, &bob, &ship]).await;
-    close(vec![ann, bob, ship]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_ship_that_has_evicted_everybody_removes_nobody_and_rejoins() {
-    tokio::join!(
-        Box::pin(a_ship_returns(LinkKind::Metered, false)),
-        Box::pin(a_ship_returns(LinkKind::Metered, true)),
-        Box::pin(a_ship_returns(LinkKind::Normal, false)),
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,7 +140,7 @@ async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
         let replica = hub.store().replica().expect("it has written");
         let id = EntityId::new(Collection::Members, replica.to_string()).expect("a short key");
         let record = format!(
-            "evicted/{}/{by}/8000000000000001",
+            "evicted/{}/{by}/0000000000000001",
             hub.store().identity().store_id
         );
         let written = ann.store().write(id, move |edit| {

@@ -62,8 +62,6 @@ pub(crate) enum Fault {
     EvictsAsLeaf,
     /// A hub evicts silent members although it reaches no majority of the hubs.
     EvictsInMinority,
-    /// The hubs accept the evictions that a minority made under an earlier release.
-    ObeysMinorities,
     /// A leaf has a vote, like a hub.
     CountsLeaves,
     /// An ephemeral node is treated like any other hub.

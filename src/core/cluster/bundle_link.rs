@@ -22,10 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{
-    Member, MemberList, MemberListError, MemberListSnapshot, PriorMembership, driver::Driver,
-    founding::mark_founded,
-};
+use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_founded};
 
 /// How long an export waits for a settled report, and how often it asks.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
@@ -83,7 +80,6 @@ impl BundleLink {
         let mut membership: Option<BundleMembership> = None;
         let was_standalone = self.store.snapshot().state().is_standalone();
         let mut returned = None;
-        let before = self.member_list().read()?;
         let stats = importer.import(input, &mut |header| {
             let theirs = match &mut membership {
                 Some(decoded) => decoded,
@@ -107,7 +103,7 @@ impl BundleLink {
             }
         })?;
         if let Some(evictions) = returned {
-            self.finish_return(&evictions, &before)
+            self.finish_return(&evictions)
                 .map_err(|error| match error {
                     MemberListError::Store(error) => BundleError::Store(error),
                     MemberListError::Codec(error) => BundleError::Codec(error),
@@ -115,7 +111,7 @@ impl BundleLink {
                 })?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
         }
-        // Standalone nodes and those of version 0.2.0 have no mark, but have met their cluster.
+        // Standalone nodes have no mark, but have met their cluster.
         let mark = membership
             .as_ref()
             .map(|membership| ClusterMark::read(&membership.evictions.vector));
@@ -135,26 +131,14 @@ impl BundleLink {
     }
 
     /// Adds this node to the member list, and only then clears its evictions. So a member that
-    /// accepts its data also waits for its reports. If a minority has evicted it, the members from
-    /// `before` the import return with it.
-    fn finish_return(
-        &self,
-        evictions: &BTreeSet<EvictionId>,
-        before: &MemberListSnapshot,
-    ) -> Result<(), MemberListError> {
+    /// accepts its data also waits for its reports.
+    fn finish_return(&self, evictions: &BTreeSet<EvictionId>) -> Result<(), MemberListError> {
         let member_list = self.member_list();
         let runtime = Handle::current();
         let us = self.store.identity().store_id;
         if let Some(driver) = &self.driver {
             let ourselves = Member::new(&driver.local(), us);
             runtime.block_on(member_list.enter(&ourselves))?;
-            let prior = PriorMembership {
-                ourselves: &ourselves,
-                members: &before.members,
-                evictions: &before.evictions,
-                alive: &runtime.block_on(driver.reachable()),
-            };
-            runtime.block_on(prior.overrule(&member_list, &member_list.read()?))?;
         }
         for eviction in member_list.read()?.evictions {
             if eviction.store == us && evictions.contains(&eviction.id()) {

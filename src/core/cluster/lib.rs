@@ -32,7 +32,6 @@ mod founding;
 mod gossip;
 mod losses;
 mod member_list;
-mod overrule;
 mod sealed_datagram;
 mod sealer;
 mod seeds;
@@ -54,7 +53,6 @@ pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
-pub use overrule::PriorMembership;
 pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use socket::GossipTotals;

@@ -224,22 +224,6 @@ impl MemberList {
         .await
     }
 
-    /// Evicts an incarnation of `store`, also if its entry is already deleted.
-    pub(crate) async fn evict_store(
-        &self,
-        replica: ReplicaId,
-        store: Uuid,
-    ) -> Result<(), MemberListError> {
-        let by = self.store.identity().store_id;
-        self.change(replica, move |edit| {
-            vec![
-                cell(edit, field(), Value::Tombstone),
-                eviction_cell(edit, store, by),
-            ]
-        })
-        .await
-    }
-
     /// Writes an entry again. It wins over a deletion that is still arriving.
     pub async fn restore(
         &self,

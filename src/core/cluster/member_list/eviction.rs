@@ -91,7 +91,7 @@ pub(super) fn evictions_of(
 }
 
 pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid) -> FieldCell {
-    let key = evicted(store, by, EvictionId::binding(by, edit.time).mark);
+    let key = evicted(store, by, edit.time.as_u64());
     cell(edit, key, Value::Bytes(Vec::new()))
 }
 
