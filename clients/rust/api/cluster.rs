@@ -21,8 +21,6 @@ pub struct ClusterStatus {
     /// Up to 128 peers that the node has refused in the last minutes, or that have refused it.
     pub refused: Vec<RefusedPeer>,
     /// Problems with members that need an operator, as sentences that say what to do.
-    #[serde(default)]
-    #[schema(required)]
     pub warnings: Vec<String>,
     /// Names that more than one node uses.
     pub namesakes: Vec<Namesakes>,
@@ -32,8 +30,6 @@ pub struct ClusterStatus {
     pub divergences: Vec<Divergence>,
     /// Up to 1,000 entities that are damaged on this node, and wait for a copy from a peer. Each is
     /// its collection, a slash, and its key.
-    #[serde(default)]
-    #[schema(required)]
     pub damaged: Vec<String>,
     /// Counts of events that must never happen.
     pub alarms: Alarms,
@@ -41,8 +37,6 @@ pub struct ClusterStatus {
     pub hints: crate::HintsSummary,
     /// The other nodes to which a client may send its access token: the setting `failover_urls`.
     /// `*` stands for the addresses of `members`.
-    #[serde(default)]
-    #[schema(required)]
     pub failover_urls: Vec<String>,
 }
 
@@ -89,19 +83,13 @@ pub struct Member {
     /// The version of its program; empty if it is not on the member list yet.
     pub version: String,
     /// The features that its program lacks: `contacts`, `carddav`, `redis`, `lease` or `web`.
-    #[serde(default)]
-    #[schema(required)]
     pub missing_features: Vec<String>,
     /// The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
     /// `none` stands for no secret.
     pub secret_fingerprints: Vec<String>,
     /// True for a leaf (`--link metered`), false for a hub.
-    #[serde(default)]
-    #[schema(required)]
     pub leaf: bool,
     /// True if it leaves when it is stopped, and counts in no majority.
-    #[serde(default)]
-    #[schema(required)]
     pub ephemeral: bool,
     /// True if connections lead to the member, directly or through other members.
     pub alive: bool,

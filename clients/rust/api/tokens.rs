@@ -66,8 +66,6 @@ pub struct TokenInfo {
     /// The highest role in `rights`.
     pub role: String,
     /// Everything that the token allows.
-    #[serde(default)]
-    #[schema(required)]
     pub rights: Vec<AccessRight>,
     /// The only collection that the token allows. This and the next two fields are null for a JWT,
     /// and for a token that was created with `rights`.

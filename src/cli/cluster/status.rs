@@ -269,7 +269,7 @@ mod tests {
             "lag": 3, "last_heard_ms": 0, "clock_offset_ms": null, "route": route, "via": via,
             "received_bytes": 1_500_000, "sent_bytes": 20, "missing": 700,
             "remaining_ms": 130_000, "stalled": stalled, "version": "",
-            "secret_fingerprints": [],
+            "secret_fingerprints": [], "missing_features": [], "leaf": false, "ephemeral": false,
         });
         serde_json::from_value(member).expect("a member")
     }

@@ -166,12 +166,10 @@ impl Service {
             caller.check(id)?;
             let read = vec![Ok(Write::new(id.clone(), CounterCommand::Read))];
             let mut outcomes = self.forward(caller, &needs, read, Commits::None).await;
-            match outcomes.pop().flatten() {
-                Some(Ok((Reply::Counter(counter), _))) => return Ok(counter),
-                // A replica with an older build does not know the command, but it sends its row.
-                Some(Ok(_) | Err(ServiceError::Internal(_))) | None => {}
-                Some(Err(error)) => return Err(error),
-            }
+            return match outcomes.pop().flatten().transpose()? {
+                Some((Reply::Counter(counter), _)) => Ok(counter),
+                _ => Err(ServiceError::internal("the replica has sent no counter")),
+            };
         }
         self.read_entity(caller, session, id).await?.counter(id)
     }
