@@ -348,7 +348,6 @@ impl Cluster {
                 arrival_ms: now_ms,
                 now_ms,
                 observed,
-                is_old: matches!(protocol, Protocol::OldVersion),
                 offline: None,
             });
         }
@@ -448,7 +447,6 @@ impl Cluster {
                 arrival_ms: self.now_ms + CLOCK_OFFSETS_MS[index],
                 now_ms: at_ms,
                 observed: client.observed.clone(),
-                is_old: false,
                 offline: Some((node.known.clone(), has_version)),
             };
             // An offline count is a count at the time of its arrival.

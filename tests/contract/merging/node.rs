@@ -52,8 +52,6 @@ static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
 pub(super) enum Protocol {
     Http,
     Redis,
-    /// The cells that version 0.3.0 writes to a map.
-    OldVersion,
 }
 
 pub(super) struct Node {
@@ -156,10 +154,6 @@ impl Node {
         let command = match protocol {
             Protocol::Http => http().or_else(redis),
             Protocol::Redis => redis().or_else(http),
-            Protocol::OldVersion => {
-                self.write_as_old_version(operation, now_ms);
-                return true;
-            }
         };
         let mut write = Write::new(self.id(""), command.expect("the type has this operation"));
         if let Operation::AddToExisting(..) = operation {

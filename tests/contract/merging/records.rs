@@ -52,24 +52,6 @@ fn random_step(more: &[Request]) -> impl Strategy<Value = Step> + use<> {
     step_with([&requests, more].concat(), vec(select(offline), 1..4))
 }
 
-/// A step before the last node, a ship, is upgraded. The others have the new version.
-fn step_during_upgrade() -> impl Strategy<Value = Step> {
-    let old = [
-        &RECORDS.map(PutRecord)[..],
-        &[Set("title"), Remove("title"), Remove("note"), Delete],
-    ]
-    .concat();
-    prop_oneof![
-        2 => select(old).prop_map(|request| Step::Run(2, request, Protocol::OldVersion)),
-        4 => (0..2_usize, select(edits()))
-            .prop_map(|(node, request)| Step::Run(node, request, Protocol::Http)),
-        1 => Just(Step::Run(0, Remove("title"), Protocol::Redis)),
-        1 => (0..2_usize).prop_map(|node| Step::Pull(node, 1 - node)),
-        1 => (0..2_usize).prop_map(Step::CleanUp),
-        1 => (0..3_usize).prop_map(Step::CollectGarbage),
-    ]
-}
-
 #[test]
 fn all_short_histories_of_two_nodes_match_the_model() {
     check_short_histories(DataType::Map, &few_requests());
@@ -107,22 +89,6 @@ proptest! {
             Expire(SHORT_MS), Expire(LONG_MS), Expire(NEVER),
         ]), 0..60),
     ) {
-        check_random_history(DataType::Map, &steps);
-    }
-
-    #[test]
-    fn a_map_of_the_old_version_merges_with_a_ship_that_is_upgraded_late(
-        record in select(&RECORDS[..]),
-        during in vec(step_during_upgrade(), 0..12),
-        after in vec(random_step(&[]), 0..20),
-    ) {
-        let before = vec![
-            Step::Run(0, PutRecord(record), Protocol::OldVersion),
-            Step::Sync,
-            Step::Restart(0),
-            Step::Restart(1),
-        ];
-        let steps = [before, during, vec![Step::Restart(2)], after].concat();
         check_random_history(DataType::Map, &steps);
     }
 }

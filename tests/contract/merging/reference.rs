@@ -87,8 +87,6 @@ pub(super) struct Event {
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
-    /// True if version 0.3.0 has accepted it.
-    pub(super) is_old: bool,
     /// For an offline edit: the events of the node that merged it, and whether it had a version.
     pub(super) offline: Option<(EventSet, bool)>,
 }
@@ -264,8 +262,7 @@ impl History {
                     && known.contains(&write.event)
                     && !known.iter().any(|other| is_later(&self.events[*other]))
             });
-            if name
-                .is_none_or(|name| name == write.name && (write.kind != Kind::Map || event.is_old))
+            if name.is_none_or(|name| name == write.name && write.kind != Kind::Map)
                 && (event.observed.contains(&write.event) || is_earlier_count)
             {
                 write.cancelled_by.insert(id);

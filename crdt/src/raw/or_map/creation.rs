@@ -4,9 +4,7 @@
 //! hidden, and no fragment of the map stays.
 //!
 //! Each other value or increment creates the map. That must still count after an edit has replaced
-//! the value, so its write also stores a *creation*, which only a delete cancels. The maps of version
-//! 0.3.0 have none. There, an edit masks the old value, and leaves its cell. The clean-up removes
-//! these cells, except the last one.
+//! the value, so its write also stores a *creation*, which only a delete cancels.
 
 use super::{Deadline, Entry, OrMapView};
 
@@ -34,10 +32,7 @@ impl<'a> OrMapView<'a> {
     /// Returns the deadlines of the creations, and of the values that create the map.
     pub(super) fn creation_deadlines(&self) -> impl Iterator<Item = Deadline> {
         let values = self.entries.iter().filter(|entry| entry.creates_map);
-        let omitted = self
-            .omitted
-            .iter()
-            .filter(|omitted| omitted.last_creator.is_some());
+        let omitted = self.omitted.iter().filter(|omitted| omitted.creates_map);
         values
             .chain(&self.creations)
             .map(Entry::deadline)
@@ -48,7 +43,7 @@ impl<'a> OrMapView<'a> {
     pub(super) fn field_deadlines(&self) -> impl Iterator<Item = Deadline> {
         self.entries
             .iter()
-            .filter(|entry| entry.members.is_empty() && !entry.is_masked)
+            .filter(|entry| entry.members.is_empty())
             .map(Entry::deadline)
             .chain(self.runs().map(|run| run.generation.deadline))
             .chain(
@@ -58,43 +53,11 @@ impl<'a> OrMapView<'a> {
             )
     }
 
-    /// Returns true if the map has a creation. Then no value has to stay for it.
-    #[must_use]
-    pub const fn has_creation(&self) -> bool {
-        !self.creations.is_empty()
-    }
-
-    /// Returns true if an edit must mask `entry`, because the map could vanish with its cell.
-    pub(super) fn must_stay(&self, entry: &Entry<'_>) -> bool {
-        entry.creates_map
-            && !self
-                .creations
-                .iter()
-                .any(|creation| creation.deadline() >= entry.deadline())
-    }
-
-    /// Returns the creations and the masked values that the map does not need, once all members
-    /// have all its cells.
+    /// Returns the creations of a map without data. They can go once all members have its cells.
     pub(super) fn unused_creations(&self) -> Vec<Entry<'a>> {
         if self.generations().next().is_none() {
             return self.all_entries().copied().collect();
         }
-        // Each node keeps the same value, so two clean-ups at once do not remove them all.
-        let has_successor = |entry: &Entry<'_>| {
-            let order = |entry: &Entry<'_>| (entry.cell.rank, entry.cell.dot);
-            self.entries.iter().rev().any(|other| {
-                other.creates_map
-                    && other.generation.id == entry.generation.id
-                    && (other.name, order(other)) > (entry.name, order(entry))
-            }) || self.omitted.iter().any(|omitted| {
-                omitted.generation.id == entry.generation.id
-                    && omitted.last_creator > Some(entry.name)
-            })
-        };
-        self.entries
-            .iter()
-            .filter(|entry| entry.is_masked && (!self.must_stay(entry) || has_successor(entry)))
-            .copied()
-            .collect()
+        Vec::new()
     }
 }

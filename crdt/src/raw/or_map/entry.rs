@@ -23,8 +23,6 @@ pub struct Entry<'a> {
     pub(crate) key: &'a FieldKey,
     pub(crate) generation: Generation,
     pub(super) creates_map: bool,
-    /// True if the value is cancelled, and is stored only because it has created the map.
-    pub(super) is_masked: bool,
 }
 
 impl<'a> Entry<'a> {
@@ -50,7 +48,6 @@ impl<'a> Entry<'a> {
             key,
             generation,
             creates_map,
-            is_masked: false,
         })
     }
 
@@ -79,7 +76,7 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn is_live(&self, now_ms: u64) -> bool {
-        !self.is_masked && self.generation.is_live(now_ms)
+        self.generation.is_live(now_ms)
     }
 
     pub(super) fn id(&self) -> ValueId {

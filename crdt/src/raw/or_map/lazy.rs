@@ -53,7 +53,7 @@ impl MapSummary {
             map.omitted.push(OmittedValues {
                 generation: map.lifetimes.resolve(sum.generation),
                 bytes: sum.bytes,
-                last_creator: sum.last_creator.as_deref(),
+                creates_map: sum.creates_map,
             });
         }
         let baseline = skipped.iter().filter_map(|data| data.oldest_baseline).min();
@@ -149,7 +149,7 @@ impl<'a> LazyOrMap<'a> {
         map.omitted.push(OmittedValues {
             generation: latest,
             bytes: 0,
-            last_creator: Some(""),
+            creates_map: true,
         });
         Cow::Owned(map)
     }

@@ -69,13 +69,6 @@ impl<'a> OrMapView<'a> {
             .map(|(path, _)| path)
     }
 
-    pub(super) fn apply_masks(&mut self) {
-        for entry in &mut self.entries {
-            let mask = self.masks.get(&entry.path());
-            entry.is_masked = mask.is_some_and(|mask| mask.values.contains(&entry.id()));
-        }
-    }
-
     pub(super) fn apply_cancellations(&mut self) {
         let mut cancelled = BTreeSet::new();
         for (key, cancellation) in self.cancellations.clone() {
@@ -98,7 +91,7 @@ impl<'a> OrMapView<'a> {
     }
 
     /// Returns the entries that a client cancels at `path`, or in the whole map. Masks the values
-    /// that must stay stored.
+    /// above `path`, which stay stored.
     fn observed_entries(
         &mut self,
         path: Option<Path<'a>>,
@@ -112,8 +105,7 @@ impl<'a> OrMapView<'a> {
             return self.all_entries().copied().filter(is_observed).collect();
         };
         let mut masked = self.values_above(&path);
-        masked
-            .retain(|entry| is_observed(entry) && (entry.path() != path || self.must_stay(entry)));
+        masked.retain(|entry| is_observed(entry) && entry.path() != path);
         let mut entries = self.entries_below(&path).to_vec();
         entries.retain(|entry| is_observed(entry) && !masked.contains(entry));
         for entry in masked {

@@ -47,8 +47,8 @@ pub(super) struct DataSum {
 pub(super) struct GenerationSum {
     pub(super) generation: Generation,
     pub(super) bytes: usize,
-    /// The name of the last value that creates the map.
-    pub(super) last_creator: Option<String>,
+    /// True if a value creates the map.
+    pub(super) creates_map: bool,
 }
 
 /// The sum of some slots. Each incarnation that counts adds a slot, so there can be thousands.
@@ -81,33 +81,25 @@ impl Chunk {
 impl DataSum {
     fn new(chunk: &Chunk) -> Option<Self> {
         let mut sum = Self::default();
-        for child in chunk.children().iter().rev() {
+        for child in chunk.children() {
             let part = child.summary().data.as_ref()?;
             sum.add_baseline(part.oldest_baseline);
             for values in &part.generations {
-                sum.add(
-                    values.generation,
-                    values.bytes,
-                    values.last_creator.as_deref(),
-                );
+                sum.add(values.generation, values.bytes, values.creates_map);
             }
         }
-        for (key, field) in chunk.entries().iter().rev() {
+        for (key, field) in chunk.entries() {
             for cell in field.cells().filter(|cell| cell.value != Value::Tombstone) {
                 if let Content::Slot(slot) | Content::EditSlot(slot) = content(cell)?
                     && field.conflicts().is_empty()
                 {
                     sum.add_baseline(slot.is_unused().then(|| cell.rank.time()));
                     for run in &slot.runs {
-                        sum.add(run.generation, 0, None);
+                        sum.add(run.generation, 0, false);
                     }
                 } else {
                     let entry = Entry::new(key, cell).filter(|_| is_value_key(key))?;
-                    sum.add(
-                        entry.generation,
-                        entry.bytes.len(),
-                        entry.creates_map.then_some(entry.name),
-                    );
+                    sum.add(entry.generation, entry.bytes.len(), entry.creates_map);
                 }
             }
         }
@@ -115,24 +107,21 @@ impl DataSum {
         (sum.generations.len() <= MAX_GENERATIONS).then_some(sum)
     }
 
-    fn add(&mut self, generation: Generation, bytes: usize, creator: Option<&str>) {
+    fn add(&mut self, generation: Generation, bytes: usize, creates_map: bool) {
         let Some(sum) = self
             .generations
             .iter_mut()
             .find(|sum| sum.generation == generation)
         else {
-            let last_creator = creator.map(str::to_owned);
             self.generations.push(GenerationSum {
                 generation,
                 bytes,
-                last_creator,
+                creates_map,
             });
             return;
         };
         sum.bytes += bytes;
-        if creator > sum.last_creator.as_deref() {
-            sum.last_creator = creator.map(str::to_owned);
-        }
+        sum.creates_map |= creates_map;
     }
 
     fn add_baseline(&mut self, time: Option<Timestamp>) {

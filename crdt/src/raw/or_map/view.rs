@@ -57,16 +57,16 @@ pub struct OrMapView<'a> {
     pub(crate) metadata: Vec<(&'a FieldKey, &'a Cell)>,
     pub(crate) cancellations: Vec<(&'a FieldKey, &'a Cancellation)>,
     /// In a view of some fields: the values of the other fields.
-    pub(crate) omitted: Vec<OmittedValues<'a>>,
+    pub(crate) omitted: Vec<OmittedValues>,
 }
 
 /// The values of one generation that a view leaves out.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OmittedValues<'a> {
+pub(crate) struct OmittedValues {
     pub(super) generation: Generation,
     pub(super) bytes: usize,
-    /// The name of the last of them that creates the map.
-    pub(super) last_creator: Option<&'a str>,
+    /// True if one of them creates the map.
+    pub(super) creates_map: bool,
 }
 
 /// The merged masks of one path.
@@ -224,9 +224,6 @@ impl<'a> OrMapView<'a> {
         if !map.cancellations.is_empty() {
             map.apply_cancellations();
         }
-        if !map.masks.is_empty() {
-            map.apply_masks();
-        }
         for stored in &mut map.slots {
             // A repair of the clock corrects only the time of the cell.
             stored.resolve(&map.lifetimes, stored.cell.rank.time());
@@ -336,7 +333,6 @@ impl<'a> OrMapView<'a> {
         let values = self
             .entries
             .iter()
-            .filter(|entry| !entry.is_masked)
             .map(|entry| (entry.generation, entry.cell.rank.time()));
         let writes = values.chain(self.runs().map(|run| (run.generation, run.time)));
         let live = writes.filter(|(generation, _)| generation.is_live(now_ms));
@@ -352,11 +348,7 @@ impl<'a> OrMapView<'a> {
     /// Returns the generation of each value and each run of increments. Of the generations in a
     /// sum, which have the same deadline, it returns only the greatest.
     pub(crate) fn generations(&self) -> impl Iterator<Item = Generation> {
-        let of_values = self
-            .entries
-            .iter()
-            .filter(|entry| !entry.is_masked)
-            .map(|entry| entry.generation);
+        let of_values = self.entries.iter().map(|entry| entry.generation);
         let of_runs = self.runs().map(|run| run.generation);
         let omitted = self.omitted.iter().map(|omitted| omitted.generation);
         of_values.chain(of_runs).chain(omitted)

@@ -207,7 +207,6 @@ impl<'a> OrMapWrite<'a> {
         let (key, mut slot) = self.slot(name, self.dot.replica.into());
         slot.add(by.into(), self.join(), self.dot.seq, self.time);
         if self.is_edit {
-            self.keep_created();
             self.replace(key, Content::EditSlot(Box::new(slot)).into());
         } else {
             self.replace(key, Content::Slot(Box::new(slot)).into());

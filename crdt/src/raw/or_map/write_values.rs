@@ -27,8 +27,7 @@ impl<'a> OrMapWrite<'a> {
         let entries = self.map.entries_at(&path);
         let is_observed = self.is_observed();
         let unobserved = entries.iter().filter(|entry| !is_observed(entry));
-        let mut staying = self.mask(&path, entries);
-        staying.extend(unobserved.take(MAX_CONFLICTS));
+        let staying: Vec<_> = unobserved.take(MAX_CONFLICTS).copied().collect();
         let creates_map = !self.is_edit && path.is_field();
         let content = match self.edit_id.map(ValueId::Edit) {
             None if creates_map => Content::Value(generation, bytes),
@@ -61,10 +60,17 @@ impl<'a> OrMapWrite<'a> {
     /// only the member at `path`.
     pub fn cancel(&mut self, path: &Path<'_>, entries: &[Entry<'a>]) -> &mut Self {
         let is_observed = self.is_observed();
-        let masked = self.mask(path, entries);
+        let above: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.members != path.members && is_observed(entry))
+            .copied()
+            .collect();
+        if !above.is_empty() {
+            self.write_mask(path, &above);
+        }
         let at_path = self.map.entries_at(path);
         self.cancel_values(at_path, |entry| {
-            entries.contains(entry) && is_observed(entry) && !masked.contains(entry)
+            entries.contains(entry) && is_observed(entry)
         });
         self
     }
@@ -92,28 +98,9 @@ impl<'a> OrMapWrite<'a> {
         self
     }
 
-    /// Creates a map of version 0.3.0 that has only increments. They cannot be masked, so the map
-    /// would vanish when an edit replaces them.
-    pub(super) fn keep_created(&mut self) {
-        if self.is_edit
-            && self.generation.is_some()
-            && self
-                .map
-                .slots
-                .iter()
-                .any(|stored| stored.creates_map && !stored.slot.runs.is_empty())
-            && self.map.creation_deadlines().next().is_none()
-        {
-            self.create_map();
-        }
-    }
-
     /// Cancels the observed entries below `path`, and the increments of a field.
     fn cancel_below(&mut self, path: &Path<'_>) {
         if path.is_field() {
-            if self.is_edit && self.map.increments(path.field, self.now_ms).is_some() {
-                self.keep_created();
-            }
             self.cancel_increments(Some(path.field));
         } else if self.cancellation.is_some() {
             self.cancelled_paths.insert(Some(path.to_string()));
@@ -124,23 +111,6 @@ impl<'a> OrMapWrite<'a> {
         let entries = self.map.entries_below(path);
         let at_path = entries.partition_point(|entry| entry.members == path.members);
         self.cancel_values(&entries[at_path..], self.is_observed());
-    }
-
-    /// Masks `path` in those of the observed `entries` whose cells must stay, and returns them.
-    fn mask(&mut self, path: &Path<'_>, entries: &[Entry<'a>]) -> Vec<Entry<'a>> {
-        let is_observed = self.is_observed();
-        let masked: Vec<_> = entries
-            .iter()
-            .filter(|entry| {
-                entry.members != path.members || (self.is_edit && self.map.must_stay(entry))
-            })
-            .filter(|entry| is_observed(entry))
-            .copied()
-            .collect();
-        if masked.iter().any(|entry| !entry.is_masked) {
-            self.write_mask(path, &masked);
-        }
-        masked
     }
 
     /// Stores a creation. It replaces the one that this replica has made in the same generation.

@@ -82,13 +82,7 @@ impl<'a> MapEdit<'a> {
     pub fn change(&self, changes: &FieldChanges) -> Vec<FieldCell> {
         let map = self.state.partial(changes.keys().map(String::as_str));
         let mut write = map.write(self.dot, self.time, self.now_ms);
-        // A large map of version 0.3.0 gets a creation. Thousands of masks would make it slow.
-        let deletes_old_value = || {
-            self.entity.is_large()
-                && !map.has_creation()
-                && changes.keys().any(|name| self.get(name).is_some())
-        };
-        if changes.values().any(Option::is_some) || deletes_old_value() {
+        if changes.values().any(Option::is_some) {
             write.create_map();
         } else {
             write.edit();

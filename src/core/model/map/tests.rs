@@ -1,6 +1,4 @@
-use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, OrMapView, ReplicaId, Seq, Timestamp, VersionVector,
-};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use proptest::{
     collection::{btree_map, vec},
     prelude::*,
@@ -192,33 +190,6 @@ fn a_record_does_not_grow_with_its_puts_and_patches() {
         );
     }
     assert_eq!(sizes[2], sizes[48]);
-}
-
-#[test]
-fn the_clean_up_leaves_one_replaced_field_of_the_old_version() {
-    let empty = Entity::default();
-    let old = OrMapView::new(&empty);
-    let mut write = old.write(dot(1, 1), Timestamp::from_unix_ms(1), 1);
-    for name in ["a", "b", "c"] {
-        write.set(name, b"\x01old".to_vec());
-    }
-    let new = json!({"a": 1, "b": 2, "c": 3});
-    let entity = edit(&merged(&empty, &write.finish()), 2, 2, |map| {
-        map.patch(&patch(&new))
-    });
-    let dots = entity.dots().into_iter();
-    let stable: VersionVector = dots.map(|dot| (dot.replica, dot.seq)).collect();
-    let cells = OrMapView::new(&entity).clean_up(&stable, 3, dot(2, 3), Timestamp::from_unix_ms(3));
-    let entity = merged(&entity, &cells);
-    assert_eq!(fields(&entity), new);
-    assert_eq!(
-        entity
-            .cells()
-            .filter(|(_, cell)| cell.dot == dot(1, 1))
-            .count(),
-        1
-    );
-    assert!(OrMapView::new(&entity).clean_up_times().is_empty());
 }
 
 #[test]

@@ -1,12 +1,10 @@
-//! Reads a map in the form of the model, and writes one as version 0.3.0 does.
+//! Reads a map in the form of the model.
 
-use std::convert::Infallible;
-
-use grapevine_crdt::raw::{Deadline, Entity, OrMapView, ReplicaId};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::map::{Map, MapConflicts, has_conflicts};
 use serde_json::Value;
 
-use super::{Node, Operation, Visible};
+use super::Visible;
 
 /// Returns the fields, and each leaf of a conflict that is not visible too.
 pub(super) fn visible(entity: &Entity, now_ms: u64) -> Option<Visible> {
@@ -51,32 +49,4 @@ fn text(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
-}
-
-impl Node {
-    /// That version has one cell for each field, and no other.
-    pub(super) fn write_as_old_version(&mut self, operation: &Operation, now_ms: u64) {
-        let encode = |value: &Value| {
-            let format = if value.is_string() { 1 } else { 2 };
-            [&[format], text(value).as_bytes()].concat()
-        };
-        let replica = ReplicaId::from_bytes([self.replica; 16]);
-        let written = self.batch.write(&self.id(""), replica, now_ms, |edit| {
-            let map = OrMapView::new(edit.entity);
-            let mut write = map.write(edit.dot, edit.time, now_ms);
-            match operation {
-                Operation::PutRecord(Value::Object(fields)) => fields
-                    .iter()
-                    .fold(write.reset(Deadline::Never), |write, (name, value)| {
-                        write.set(&**name, encode(value))
-                    }),
-                Operation::Set(name, value) => write.set(*name, encode(&value.as_str().into())),
-                Operation::Remove(name) => write.remove(*name),
-                Operation::Delete => write.clear(),
-                other => panic!("the old version does not run {other:?}"),
-            };
-            Ok::<_, Infallible>(write.finish())
-        });
-        assert!(written.is_ok());
-    }
 }

@@ -74,7 +74,7 @@ impl History {
         }
     }
 
-    /// Rule 10. In version 0.3.0, each field has its own creation, which its removal cancels.
+    /// Rule 10.
     pub(super) fn create_map(&mut self, id: usize, joined: Option<usize>) {
         let is_edit = matches!(
             self.events[id].operation,
