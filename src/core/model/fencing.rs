@@ -10,8 +10,8 @@ use crate::{
 /// All fencing tokens are below this number, so that they are exact in JSON.
 pub const TOKEN_LIMIT: u64 = 1 << 53;
 
-/// Version 0.2.0 did not ask the voters, and left this register empty.
-const IS_VERIFIED: Register = Register::new("");
+/// It has no content. An entity needs a cell to store its fence.
+const HOLDER: Register = Register::new("");
 
 /// The record of a lease. Its fence is that of the last holder that has written.
 #[derive(Clone, Debug, Default)]
@@ -24,22 +24,16 @@ impl HolderRecord {
         self.0.fence().map_or(0, |fence| fence.token)
     }
 
-    /// Returns true if the voters have confirmed that they gave out the token.
-    #[must_use]
-    pub fn is_verified(&self) -> bool {
-        IS_VERIFIED.read(&self.0) == Some(true)
-    }
-
     /// Returns true if a node takes writes of `holder` without asking the voters.
     #[must_use]
     pub fn accepts(&self, holder: &Fence) -> bool {
-        self.0.is_bound_to(holder) && self.is_verified()
+        self.0.is_bound_to(holder)
     }
 
     /// Returns the only cell of a record, for the write `dot` at `time`.
     #[must_use]
-    pub fn cell(is_verified: bool, dot: Dot, time: Timestamp) -> FieldCell {
-        IS_VERIFIED.put(&is_verified, dot, time)
+    pub fn cell(dot: Dot, time: Timestamp) -> FieldCell {
+        HOLDER.put(&(), dot, time)
     }
 }
 

@@ -12,9 +12,7 @@ use std::{convert::Infallible, error::Error, ops::ControlFlow};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_lease_consensus::{Fences, FencingToken};
-use grapevine_model::{
-    ClusterMark, Collection, EntityId, HolderRecord, PartitionId, register_cell,
-};
+use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Store, WriteError};
 
 /// No lease has a name with this prefix, because it has a control character.
@@ -30,18 +28,14 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
             .fields()
             .map(|(_, field)| field.winner().rank.time().unix_ms());
         let unix_ms = times.max().unwrap_or_default();
-        let record = HolderRecord(entity);
-        let token = FencingToken::new(record.token());
-        if record.is_verified() {
-            fences.insert_floor(token, unix_ms);
-        } else if record.0.binding().is_some() {
-            fences.insert(id.key(), token, unix_ms);
+        if let Some(holder) = entity.binding() {
+            fences.insert(id.key(), FencingToken::new(holder.token), unix_ms);
         } else if let Some(Ok(floor)) = id.key().strip_prefix(PREFIX).map(str::parse) {
             fences.insert_floor(FencingToken::new(floor), unix_ms);
         }
         ControlFlow::Continue(())
     })?;
-    // A backup has no floor if version 0.2.0 made it, or if it is older than the first voters.
+    // A backup has no floor if it is older than the first voters.
     // Tokens may have been given out all the same. If the first writer of the data is older than
     // the stores of all members, the data counts as restored. It then gets the floor 0, dated at
     // the start of that writer.

@@ -107,16 +107,15 @@ impl Leases {
         let audit = caller.begin(Role::Write, "leases acquire");
         let last = read_holder(&*self.service.store().snapshot(), &name)?;
         let acquisition = AcquireRequest {
-            // The voters continue above this fence, with one counter for all leases. A client may
-            // have invented an unverified fence, so only a verified one counts.
-            fence: FencingToken::new(if last.is_verified() { last.token() } else { 0 }),
+            // The voters continue above this fence, with one counter for all leases.
+            fence: FencingToken::new(last.token()),
             name,
             holder: body.holder,
             ttl_ms: body.ttl * 1_000,
             // Clients with different access tokens may send the same id. That is not a retry.
             request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
-        let acquiring = self.acquire_with_session(caller, session, acquisition, wait, last.token());
+        let acquiring = self.acquire_with_session(caller, session, acquisition, wait);
         let acquired = self.service.unless_closing(acquiring).await.flatten();
         audit.record(acquired)
     }
@@ -127,7 +126,6 @@ impl Leases {
         session: Session,
         acquisition: AcquireRequest,
         wait: Duration,
-        fence: u64,
     ) -> Result<AcquireResponse, ServiceError> {
         let leasing = &self.leasing;
         let acquired = leasing.acquire(acquisition, wait).await;
@@ -154,12 +152,7 @@ impl Leases {
             }
             error = renewal_loop => return Err(error),
         };
-        let mut session = caller.check_valid().map_err(Into::into).and(session);
-        // Version 0.2.0 did not verify fences, so the data may have one above the new token. Every
-        // fenced write of this holder would be refused, so the request fails now.
-        if token.get() < fence {
-            session = Err(self.lease_error(LeaseError::NoRoom(name.clone())));
-        }
+        let session = caller.check_valid().map_err(Into::into).and(session);
         if session.is_err() {
             let _ends_anyway = leasing
                 .release(name, token, last_release.unwrap_or_default())

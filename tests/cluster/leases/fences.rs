@@ -155,7 +155,7 @@ async fn unbinding_keeps_values_and_wins_over_fences_that_arrive_later() {
     sites.cut(&[0], &[1]);
     for key in ["a/1", "a/gone", "a/unknown", "named"] {
         absent
-            .put_unverified(key, Fence::new("other", MAX_TOKEN).in_epoch(9))
+            .put_fenced(key, Fence::new("other", MAX_TOKEN).in_epoch(9))
             .await;
     }
     let (report, _) = tokio::join!(
@@ -190,18 +190,14 @@ async fn a_reset_repairs_a_lease_that_an_invented_token_has_damaged() {
     let sites = Sites::start(2, 1).await;
     let home = &sites.nodes[0];
     let absent = &sites.nodes[1];
-    home.put_unverified("config", Fence::new("job", MAX_TOKEN - 1))
+    home.put_fenced("config", Fence::new("job", MAX_TOKEN - 1))
         .await;
     home.acquire("job", 600, 0).await.assert_conflict("--reset");
-    assert_eq!(
-        status(home.under(MAX_TOKEN - 1, "PUT", "/v1/kv/more")).await,
-        409
-    );
     sites.settle().await;
 
     sites.cut(&[0], &[1]);
     absent
-        .put_unverified("late", Fence::new("job", MAX_TOKEN))
+        .put_fenced("late", Fence::new("job", MAX_TOKEN))
         .await;
     let report = unbind(home, json!({"reset": "job"})).await;
     assert!(
@@ -250,7 +246,7 @@ async fn a_late_fence_replaces_no_value_of_a_key_that_only_an_absent_node_had_bo
     });
     futures_util::future::join_all(fenced).await;
     absent
-        .put_unverified("reset", Fence::new("damaged", MAX_TOKEN))
+        .put_fenced("reset", Fence::new("damaged", MAX_TOKEN))
         .await;
     unbind(home, json!({"prefix": "a-"})).await;
     unbind(home, json!({"reset": "damaged"})).await;

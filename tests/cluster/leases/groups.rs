@@ -137,7 +137,7 @@ async fn voters_that_were_wrongly_given_up_stop_when_they_return() {
 async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_the_53() {
     let sites = Sites::start(1, 0).await;
     let node = &sites.nodes[0];
-    let write = |lease, token| node.put_unverified(lease, Fence::new(lease, token));
+    let write = |lease, token| node.put_fenced(lease, Fence::new(lease, token));
     write("job", 70).await;
     write("full", (1 << 53) - 1).await;
     let over = Response::fetch(node.under(1 << 53, "PUT", "/v1/kv/over"));
@@ -154,10 +154,8 @@ async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_
     let raise = json!({"voters": ["n0"], "min_token": least});
     node.put_voters(raise).await.assert_success();
     assert_eq!(node.acquire("raised", 3, 0).await.token(), least + 1);
-    // The voters never gave out this token, so it does not move their counter.
     write("late", 2 * least).await;
-    node.acquire("late", 3, 0).await.assert_conflict("--reset");
-    assert!(node.acquire("other", 3, 0).await.token() < least + 9);
+    assert_eq!(node.acquire("late", 3, 0).await.token(), 2 * least + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

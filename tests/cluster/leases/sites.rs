@@ -7,10 +7,10 @@ use grapevine_cluster::{
     MemberList,
     transport::{Connection, Connector, MemoryNetwork},
 };
-use grapevine_crdt::raw::{Fence, FieldKey};
+use grapevine_crdt::raw::Fence;
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_lease::{LeaseOptions, Leases, Leasing, http::routes, service_hook};
-use grapevine_model::{Collection, EntityId, kv, register_cell};
+use grapevine_model::{Collection, EntityId, HolderRecord, kv};
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::SystemClock;
@@ -176,15 +176,13 @@ impl Site {
             .header("grapevine-fencing-token", token)
     }
 
-    /// Sets `key` to 7 as version 0.2.0 did, which believed every fencing token.
-    pub(super) async fn put_unverified(&self, key: &str, fence: Fence) {
+    /// Sets `key` to 7 under a fence that these voters never gave out, as a loaded dump can.
+    pub(super) async fn put_fenced(&self, key: &str, fence: Fence) {
         let record = EntityId::new(Collection::Fences, &fence.lease).expect("a name");
         let id = EntityId::new(Collection::Kv, key).expect("a key");
         let written = self.peer.store.write_batch(move |batch| {
             batch.write_under(Some(&fence), &record, |edit| {
-                let field = FieldKey::Register(String::new());
-                let empty = grapevine_crdt::raw::Value::Bytes(Vec::new());
-                Ok((vec![register_cell(field, empty, edit.dot, edit.time)], ()))
+                Ok((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
             })?;
             batch.write_under(Some(&fence), &id, |edit| {
                 let value = kv::encode("text/plain", b"7", None);

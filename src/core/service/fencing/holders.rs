@@ -77,7 +77,7 @@ pub(crate) fn record_holder(
     let fence = holder.in_epoch(record.0.epoch());
     Ok(
         batch.write_under(Some(&fence), &holder_id(&holder.lease)?, |edit| {
-            Ok::<_, ServiceError>((vec![HolderRecord::cell(true, edit.dot, edit.time)], true))
+            Ok::<_, ServiceError>((vec![HolderRecord::cell(edit.dot, edit.time)], true))
         })?,
     )
 }

@@ -215,7 +215,7 @@ fn begin_epoch(
         let holder = read_holder(batch.rows(), lease)?;
         epoch = epoch.max(holder.0.epoch().saturating_add(1));
         batch.write_under(Some(&Fence::unbound(epoch)), &holder_id(lease)?, |edit| {
-            Ok::<_, ServiceError>((vec![HolderRecord::cell(false, edit.dot, edit.time)], ()))
+            Ok::<_, ServiceError>((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
         })?;
     }
     let rule = (body.prefix.as_deref(), body.reset.as_deref());

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::raw::{Entity, PnCounterView};
-use grapevine_model::{Collection, EntityId, HolderRecord, IdempotencyRecord, MessageDraft};
+use grapevine_model::{Collection, EntityId, IdempotencyRecord, MessageDraft};
 use grapevine_store::Snapshot;
 
 use super::item::{Metadata, MetadataItem, collection};
@@ -37,9 +37,9 @@ impl Service {
                 Collection::Counters => counter_metadata(entity, reader.now_ms),
                 Collection::Topics => post_metadata(entity),
                 Collection::IdempotencyKeys => request_metadata(entity, reader.now_ms),
-                Collection::Fences => Some(HolderRecord(entity.clone()))
-                    .filter(HolderRecord::is_verified)
-                    .map(|holder| Metadata::Holder(holder.token())),
+                Collection::Fences => entity
+                    .binding()
+                    .map(|holder| Metadata::Holder(holder.token)),
                 _ => rules.filter(|_| entity.is_visible()).map(|rules| {
                     let attributes = rules.metadata(entity).into_iter();
                     Metadata::Attributes(
