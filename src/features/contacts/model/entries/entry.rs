@@ -62,8 +62,8 @@ impl<'a> Entry<'a> {
 
     /// Returns the entries that `entity` shows, or showed before it was deleted.
     ///
-    /// Of twins, an entry of version 0.3.0 is shown, or else the one with the smallest id. Edits do
-    /// not change this choice, so two nodes never delete each other's twin.
+    /// Of twins, the one with the smallest id is shown. Edits do not change this choice, so two
+    /// nodes never delete each other's twin.
     pub(crate) fn read_all(entity: &'a Entity) -> Vec<Self> {
         let mut stored: Vec<Self> = entity
             .fields()
@@ -108,11 +108,10 @@ impl<'a> Entry<'a> {
         entries
     }
 
-    /// Returns true if `other`, which has the same content, is a twin. An entry of version 0.3.0
-    /// keeps its label, so it has no twin with another one.
+    /// Returns true if `other`, which has the same content, is a twin.
     fn can_hide(&self, other: &Self) -> bool {
         other.revision.uniqueness() == Uniqueness::Unique
-            && (self.revision.uniqueness() == Uniqueness::Unique || !self.has_other_label(other))
+            && self.revision.uniqueness() == Uniqueness::Unique
     }
 
     fn label(&self) -> Option<&str> {

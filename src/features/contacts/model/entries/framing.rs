@@ -1,5 +1,5 @@
 //! The bytes of an entry's cell: [`FORMAT`], the length of the value in two bytes, the value, and its
-//! provenance. A cell of version 0.3.0 has only the value.
+//! provenance. A cell in a view has only the value.
 
 use grapevine_util::codec;
 use serde::Serialize;

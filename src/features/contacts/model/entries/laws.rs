@@ -7,7 +7,7 @@ use grapevine_crdt::raw::Entity;
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value as Json, json};
 
-use super::tests::{aged, at, base, card, legacy, offline, patch, read};
+use super::tests::{aged, at, base, card, offline, patch, read};
 use crate::conflicts::conflicts;
 
 const PARTS: [&str; 4] = ["street", "postal_code", "locality", "country"];
@@ -105,8 +105,8 @@ fn run(start: Entity, steps: Vec<Step>, takes_turns: bool) -> (Entity, Vec<Edit>
 
 proptest! {
     #[test]
-    fn each_part_shows_its_last_edit(steps in steps(), is_legacy: bool) {
-        let start = if is_legacy { legacy(&base()) } else { base() };
+    fn each_part_shows_its_last_edit(steps in steps()) {
+        let start = base();
         let mut expected = read(&start)["addresses"].clone();
         let (all, edits) = run(start, steps, true);
         for edit in edits {

@@ -12,8 +12,7 @@
 //! - `view` returns an entity with one value for each entry. The rest of the crate reads that.
 //! - `write` completes the cells of an edit that was computed from such a view.
 //!
-//! Laws: the result depends only on cells that garbage collection keeps. Cells of version 0.3.0
-//! alone show what they showed there, so they need no conversion.
+//! Law: the result depends only on cells that garbage collection keeps.
 
 mod entry;
 mod framing;

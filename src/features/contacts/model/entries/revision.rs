@@ -15,7 +15,7 @@ use super::{
 /// Says whether the writer of a number or an address knew another entry with the same content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Uniqueness {
-    /// Version 0.3.0 wrote it.
+    /// The cell is in a view, so it has no provenance. It must not be combined a second time.
     #[default]
     Unknown,
     Unique,
@@ -29,7 +29,7 @@ type TextHash = [u8; 8];
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct PartWrite {
     dot: Dot,
-    /// False if the write only stored the whole entry: it added the entry, or is of version 0.3.0.
+    /// False if the write added the entry.
     is_edit: bool,
     /// The text that the first edit of this part replaced, if its writer had seen that text.
     original: Option<TextHash>,
@@ -154,8 +154,8 @@ impl Revision {
 
     /// Returns true if our writer had seen the part `index` of `other`.
     ///
-    /// A cell of version 0.3.0 does not say what it changed, and two nodes can import the same
-    /// card. Such a part counts as seen if it has the text that our edits began with.
+    /// Two nodes can import the same card. So a part that nobody has edited counts as seen if it
+    /// has the text that our edits began with.
     fn replaces(&self, other: &Self, index: usize) -> bool {
         let theirs = other.provenance.writes[index];
         let original = self.provenance.writes[index].original;
@@ -165,10 +165,10 @@ impl Revision {
 
     /// Returns true if nothing is lost without the part `index` of `other`.
     fn is_equivalent(&self, other: &Self, index: usize) -> bool {
-        let is_legacy = self.uniqueness().max(other.uniqueness()) == Uniqueness::Unknown;
+        let is_view = self.uniqueness().max(other.uniqueness()) == Uniqueness::Unknown;
         self.parts.texts[index] == other.parts.texts[index]
             || self.parts.is_position(index)
-            || (index >= CONTENT && !is_legacy && self.parts.has_same_content(&other.parts))
+            || (index >= CONTENT && !is_view && self.parts.has_same_content(&other.parts))
     }
 
     fn was_never_set(&self, index: usize) -> bool {

@@ -1,12 +1,12 @@
 //! Examples of concurrent edits of entries, through each way to write.
 
 use grapevine_crdt::raw::{
-    Dot, Entity, FieldCell, OfflineWrite, Rank, ReplicaId, Seq, Timestamp, Value, VersionVector,
+    Dot, Entity, FieldCell, OfflineWrite, Rank, ReplicaId, Seq, Timestamp, VersionVector,
 };
 use grapevine_model::{EditOutcome, EntityVersion, MAX_CONFLICT_AGE_MS, merged};
 use serde_json::{Value as Json, json};
 
-use super::{plain_value, trim_conflicts, with_visible_ids};
+use super::{trim_conflicts, with_visible_ids};
 use crate::{
     CardVersion, ContactDraft, ContactVersion, Settlement, WriteStamp,
     cards::{CardCondition, CardSender, CardTag, CardWrite, Program, SentCard, served_card},
@@ -119,17 +119,6 @@ const WAYS: [Way; 3] = [peer, offline, card];
 
 fn join(one: &Entity, other: &Entity) -> Entity {
     merged(one, &other.delta(&VersionVector::default()))
-}
-
-/// Returns the entity as version 0.3.0 would have written it.
-pub(super) fn legacy(entity: &Entity) -> Entity {
-    let mut cells = entity.delta(&VersionVector::default());
-    for FieldCell { field, cell } in &mut cells {
-        if let Some((name, bytes)) = field.attribute().zip(cell.bytes()) {
-            cell.value = Value::Bytes(plain_value(name, bytes).to_vec());
-        }
-    }
-    merged(&Entity::default(), &cells)
 }
 
 /// Trims all old conflicts, and collects the garbage.
@@ -255,25 +244,6 @@ fn two_edits_that_would_leave_an_empty_address_are_a_conflict() {
 }
 
 #[test]
-fn the_edit_of_a_ship_that_is_upgraded_late_merges() {
-    let old = legacy(&base());
-    for time in [2, 4] {
-        let ship = legacy(&patch(&old, &ship(), at(time)));
-        let both = join(&aged(&patch(&old, &office(), at(3))), &ship);
-        assert_eq!(summary(&both), summary(&sequential()));
-        assert_eq!(summary(&aged(&both)), summary(&both));
-    }
-}
-
-#[test]
-fn cells_of_the_last_version_show_the_same_values_and_conflicts() {
-    let mut expected = summary(&patch(&base(), &ship(), at(3)));
-    expected[5] = json!(5);
-    assert_eq!(summary(&legacy(&concurrent())), expected);
-    assert_eq!(numbers(&legacy(&twins(peer, "work"))).len(), 2);
-}
-
-#[test]
 fn combined_entries_survive_a_deletion_of_the_contact() {
     let both = concurrent();
     let deleted = merged(&both, &edits::delete(&both, at(4)));
@@ -372,7 +342,6 @@ fn only_equal_contents_that_were_added_apart_are_twins() {
         let edit = json!({list: {"y": {part: second}}});
         for way in WAYS {
             assert_eq!(added(way(&base(), &one, &edit, at(3))), count, "{first}");
-            assert_eq!(added(way(&base(), &legacy(&one), &edit, at(3))), count);
             assert_eq!(added(way(&one, &one, &edit, at(3))), 2, "{first}");
         }
     }

@@ -12,9 +12,7 @@ use grapevine_crdt::raw::Entity;
 use super::{
     address_label,
     convert::{data, line_in},
-    fields::{
-        WHOLE_ADDRESS, WHOLE_NAME, address_text, day_line, label_of_types, organization_parts,
-    },
+    fields::{WHOLE_ADDRESS, WHOLE_NAME, day_line, label_of_types, organization_parts},
     origin::Origin,
     parser::{OWN_ID, raw_labels, reread, reread_all, uid_and_id},
     text::{escaped, push_line, structured},
@@ -216,9 +214,7 @@ impl<'a> Export<'a> {
                 return LineRole::for_field(is_current && self.covered.insert(scalar));
             }
             let current = self.contact.scalar(scalar);
-            // Older versions stored the parts of an address as one text.
-            let whole = (scalar == "address").then(|| address_text(raw)).flatten();
-            let is_current = [draft.scalar(scalar), whole.as_deref()].contains(&current);
+            let is_current = draft.scalar(scalar) == current;
             let is_covered = current.is_some() && is_current && self.covered.insert(scalar);
             return LineRole::for_field(is_covered);
         }

@@ -283,49 +283,6 @@ fn an_export_has_the_edited_name_parts_and_not_those_of_the_card() {
     }
 }
 
-/// Older versions stored the parts of an address as one text, and kept the line.
-#[test]
-fn an_unedited_address_from_an_older_version_is_exported_in_parts() {
-    let mut entity = create_entity(&json!({"name": "Ada", "address": "12 Square, London"}));
-    let raw = crate::RawProperty {
-        order: 1,
-        property: "ADR".to_owned(),
-        version: "3.0".to_owned(),
-        line: "ADR;TYPE=home:;;12 Square;London;;;".to_owned(),
-        field: Some("address".to_owned()),
-    };
-    let (name, bytes) = raw.encode(0);
-    let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2));
-    let map = grapevine_crdt::raw::LwwMapView::new(&entity);
-    for cell in map.set(&name, &bytes, dot, Timestamp::from_unix_ms(2)) {
-        entity.merge_cell(cell);
-    }
-    let addresses = |entity: &Entity| {
-        let text = export_card("ada", entity, CardVersion::V3).expect("the contact is visible");
-        let lines = lines(&text).into_iter();
-        lines
-            .filter(|line| line.starts_with("ADR"))
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(addresses(&entity), [raw.line]);
-    let current = read_contact("ada", &entity).expect("the contact is visible");
-    let draft = ContactDraft::patched(&current, &json!({"address": "13 Square"}))
-        .expect("the patch is valid");
-    let stamp = WriteStamp {
-        dot: Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(3)),
-        time: Timestamp::from_unix_ms(3),
-        collected: None,
-        region: None,
-    };
-    for cell in edits::put(&entity, &draft, stamp).0 {
-        entity.merge_cell(cell);
-    }
-    assert_eq!(
-        addresses(&entity),
-        ["ADR;X-GRAPEVINE-FIELD=address:;;13 Square;;;;"]
-    );
-}
-
 #[test]
 fn importing_a_changed_card_replaces_the_name_parts_and_keeps_addresses() {
     let card = |name: &str, street: &str| {

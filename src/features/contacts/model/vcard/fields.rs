@@ -9,7 +9,6 @@ use super::{
 use crate::{
     draft::fit_label,
     name_parts::{NameParts, NamePartsExt as _},
-    raw_property::RawProperty,
     rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
 };
 
@@ -141,18 +140,6 @@ pub(crate) fn basic_day(day: &str) -> String {
         Some(rest) => format!("--{}", rest.replace('-', "")),
         None => day.replace('-', ""),
     }
-}
-
-/// Returns an address as older versions stored it: as one text.
-pub(crate) fn address_text(raw: &RawProperty) -> Option<String> {
-    let property = Property::read(&raw.line)?;
-
-    let parts = property.components();
-    let parts = parts
-        .iter()
-        .map(|part| part.trim_end_matches([',', ' ']))
-        .filter(|part| !part.is_empty());
-    Some(parts.collect::<Vec<_>>().join(", "))
 }
 
 /// Returns the first parts of a structured property. `fit` gets the index and the text of each, and
