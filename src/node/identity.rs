@@ -34,8 +34,7 @@ pub(super) struct OwnIncarnations {
 }
 
 impl OwnIncarnations {
-    /// Reads the file. Without a readable one, as after an upgrade, all entries with the id of
-    /// `store` are its own.
+    /// Reads the file. Without a readable one, all entries with the id of `store` are its own.
     pub(super) async fn read(directory: &Path, store: &Store) -> Result<Self, StoreError> {
         let path = directory.join(FILE);
         let recorded = read_file(&path);

@@ -1,8 +1,7 @@
 //! The version by which a node announces its program and its features.
 //!
 //! A node that lacks features lists them as the build metadata of a semantic version, such as
-//! `0.3.0+without.lease.web`. A plain version stands for all features. So the member list needs no
-//! new format, and nodes from before there were optional features count as having all of them.
+//! `1.2.3+without.lease.web`. A plain version stands for all features.
 
 use grapevine_model::FeatureSet;
 
@@ -36,7 +35,7 @@ mod tests {
 
     #[test]
     fn a_plain_version_stands_for_all_features() {
-        assert_eq!(decode("0.2.0"), ("0.2.0", FeatureSet::ALL));
+        assert_eq!(decode("1.2.3"), ("1.2.3", FeatureSet::ALL));
         assert_eq!(encode(FeatureSet::ALL), env!("CARGO_PKG_VERSION"));
     }
 

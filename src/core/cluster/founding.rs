@@ -33,7 +33,7 @@ pub async fn expect_cluster(store: &Store) -> Result<(), StoreError> {
             .apply_all(vec![ClusterMark::New.to_op(member_list)])
             .await
     } else if state.cluster_mark() == ClusterMark::Missing {
-        // The data is from version 0.2.0.
+        // A crash has interrupted `mark_founded`.
         mark_founded(store).await
     } else {
         Ok(())

@@ -12,7 +12,7 @@ use crate::{Claim, Frontier, Op, PartitionId};
 /// The mark in one version vector. It only rises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterMark {
-    /// No node has started with this store yet, or only a standalone one, or one of version 0.2.0.
+    /// No node has started with this store yet, or only a standalone one.
     Missing = 0,
     /// The node has synced only with nodes that have not met their cluster either.
     New = 1,

@@ -15,8 +15,7 @@ pub(crate) struct Origin {
     grant: Option<(String, ForwardedGrant)>,
     pub(super) now_ms: u64,
     pub(super) region: Option<String>,
-    /// The address of a client without an access token. Its limits apply to this address. Hints of
-    /// version 0.2.0 lack it.
+    /// The address of a client without an access token. Its limits apply to this address.
     address: Option<IpAddr>,
 }
 

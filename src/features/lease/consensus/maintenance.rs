@@ -43,7 +43,7 @@ impl Leasing {
     }
 
     /// Records the token floor at the start and after each change. `voters set` records it too, but
-    /// that command can be interrupted, and version 0.2.0 did not record it.
+    /// that command can be interrupted.
     async fn watch_floor(&self) {
         let mut changes = self.0.participant.changes();
         loop {

@@ -161,7 +161,7 @@ impl Leasing {
             return data.record_known_members(known).await;
         };
         let known = data.known_members().await?;
-        // Version 0.2.0 did not record known members. Without a record, the voters count as known.
+        // The record may not have reached this node yet. Until then, the voters count as known.
         let is_known = |store| known.contains(&store) || (known.is_empty() && self.is_voter(store));
         let unknown = voters.values().filter(|voter| !is_known(voter.store));
         let unknown: Vec<&str> = unknown.map(|voter| voter.name.as_str()).collect();

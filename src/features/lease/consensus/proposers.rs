@@ -64,7 +64,7 @@ impl Leasing {
         for member in responders {
             calls.push(self.call(member, Call::Proposals, QUERY_TIMEOUT));
         }
-        // Version 0.2.0 responds with an error. This node then relies on sync for its records.
+        // If a call fails, this node relies on sync for the records of that member.
         for response in join_all(calls).await {
             if let Ok(Response::Proposals(more)) = response {
                 records.extend(more);

@@ -50,7 +50,7 @@ pub struct CardIdentity {
     pub namesake: Option<String>,
     /// The id that is derived from the content. It never belongs to another person.
     pub content_id: String,
-    /// The id that follows from the serial number of the card. A client or a version up to 0.3.0
+    /// The id that follows from the serial number of the card. A client or a loaded dump
     /// may have given it to the contact.
     pub(crate) serial: Option<String>,
     /// Only rows of our own export have this.

@@ -47,7 +47,7 @@ impl ImportedCards {
 }
 
 /// The stored form is the number of cards in one byte, the cards, and the facts. So its length is
-/// odd. Versions up to 0.3.0 stored only the cards.
+/// odd. A record from a dump may have only the cards.
 #[derive(Debug, Default)]
 pub(crate) struct ImportRecord {
     cards: ImportedCards,

@@ -330,7 +330,7 @@ fn imported_values(entity: &Entity) -> Facts {
 }
 
 /// Returns the values of `card` that the contact has had, as far as its cells show. They stand in
-/// for the values of the last card, which versions up to 0.3.0 did not record.
+/// for the values of the last card if the record lacks them.
 fn removed_values(entity: &Entity, card: &ContactDraft) -> Facts {
     if stored_field(entity, SOURCE).is_none() {
         return Facts::default();
