@@ -193,22 +193,29 @@ fn counters_and_topics_of_an_older_dump_keep_their_names() {
 
 #[test]
 fn the_recorded_dumps_of_releases_are_loaded() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
-    for release in fs::read_dir(releases).expect("the folder exists") {
-        let release = release.expect("the folder can be read").path();
-        // No dump was recorded for the first release.
-        if release.ends_with("0.2.0") {
-            continue;
-        }
-        let recorded = release.join("replicated/dump");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let old = ["0.3.0", "0.4.0"].map(|version| data.join(format!("old_versions/{version}/dump")));
+    let releases = fs::read_dir(data.join("releases"))
+        .expect("the folder exists")
+        .map(|release| {
+            release
+                .expect("the folder can be read")
+                .path()
+                .join("replicated/dump")
+        });
+    for recorded in releases.chain(old) {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
         let node = NodeProcess::start(Start::new("one", directory.path(), &[]));
         report(&load(&node, &recorded));
         let file = directory.path().join("dump");
         dump(&node, &file);
         for pointer in [
+            "/contact/name",
             "/contact/phones",
+            "/contact/addresses",
+            "/contact/groups",
             "/counter/value",
+            "/topic/retain_count",
             "/kv/text",
             "/map/fields",
             "/set/members",
@@ -221,7 +228,7 @@ fn the_recorded_dumps_of_releases_are_loaded() {
                     .collect()
             };
             assert!(!values(&recorded).is_empty(), "{pointer}");
-            assert_eq!(values(&file), values(&recorded), "{}", release.display());
+            assert_eq!(values(&file), values(&recorded), "{}", recorded.display());
         }
     }
 }

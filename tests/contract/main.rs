@@ -12,6 +12,7 @@ mod corpus;
 mod invariants;
 mod layers;
 mod merging;
+mod old_versions;
 mod openapi;
 mod peer_messages;
 mod releases;

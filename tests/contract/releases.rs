@@ -1,7 +1,10 @@
 //! This build opens the files of every release in `tests/data/releases`, and serves their clients.
 //!
-//! `tests/system/record_fixtures.py` makes a release's folder. Its `checks.json` has requests with their expected
-//! responses. The clock of each node starts at the time of the recording, so nothing expires.
+//! `tests/system/record_fixtures.py` makes a release's folder. Before the first release, the
+//! folder `unreleased` stands in for one: record it again after a change of a format.
+//!
+//! `checks.json` has requests with their expected responses. The clock of each node starts at the
+//! time of the recording, so nothing expires.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +18,6 @@ use std::{
 
 use flate2::read::GzDecoder;
 use grapevine_contacts::SCHEMA;
-use grapevine_model::{Collection, EntityId};
 use grapevine_node::Node;
 use grapevine_secret::Secrets;
 use grapevine_store::{
@@ -23,7 +25,7 @@ use grapevine_store::{
     integrity::with_checksum,
 };
 use grapevine_util::{clock::WallClock, codec};
-use redb::{Database, TableDefinition, TableHandle as _};
+use redb::{Database, TableDefinition};
 use reqwest::{Client, Method};
 use serde::Deserialize;
 use serde_json::Value;
@@ -82,13 +84,13 @@ struct Fixture {
     site: Site,
 }
 
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(folder).expect("the folder exists");
     entries.map(|entry| entry.expect("the folder can be read").path())
 }
 
 /// Copies a folder of `.gz` files to `data`, and decompresses them.
-fn unpack_folder(folder: &Path, data: &Path) {
+pub(crate) fn unpack_folder(folder: &Path, data: &Path) {
     fs::create_dir(data).expect("the directory can be made");
     for packed in entries(folder) {
         let target = data.join(packed.file_stem().expect("an entry has a name"));
@@ -109,15 +111,8 @@ fn record_inode(path: &Path) {
     let row = codec::encode_versioned(LEASE_FORMAT, &inode).expect("a number can be encoded");
     let database = Database::open(path).expect("the file opens");
     let writing = database.begin_write().expect("the file can be written");
-    let has_checksums = writing
-        .list_tables()
-        .expect("the file can be read")
-        .any(|table| table.name() == "meta_v2");
-    let (table, row) = if has_checksums {
-        ("meta_v2", with_checksum("meta_v2", b"inode", &row))
-    } else {
-        ("meta_v1", row)
-    };
+    let table = "meta_v2";
+    let row = with_checksum(table, b"inode", &row);
     let mut meta = writing
         .open_table(TableDefinition::<&str, &[u8]>::new(table))
         .expect("the table opens");
@@ -133,16 +128,17 @@ impl Fixture {
     /// Returns the cluster `kind` of each release.
     fn all(kind: &str) -> Vec<Self> {
         let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/releases");
+        let version = env!("CARGO_PKG_VERSION");
+        let is_released = include_str!("../../CHANGELOG.md").contains(&format!("## {version} - "));
+        let newest = if is_released { version } else { "unreleased" };
         assert!(
-            releases.join(env!("CARGO_PKG_VERSION")).exists(),
+            releases.join(newest).exists(),
             "record the files of this version with tests/system/record_fixtures.py"
         );
         let read = |release: PathBuf| {
             let folder = release.join(kind);
             let json = fs::read(folder.join("checks.json")).expect("the file exists");
-            let mut recording: Recording =
-                serde_json::from_slice(&json).expect("the file is valid");
-            recording.checks.iter_mut().for_each(Check::rename_keys);
+            let recording: Recording = serde_json::from_slice(&json).expect("the file is valid");
             let secret = fs::read_to_string(release.join("secret")).expect("the file exists");
             Self {
                 secrets: Secrets::parse(&secret).expect("the secret is valid"),
@@ -189,29 +185,6 @@ impl Fixture {
 }
 
 impl Check {
-    /// Versions 0.2.0 and 0.3.0 had other names for the field `key` in some responses.
-    fn rename_keys(&mut self) {
-        let segments: Vec<&str> = self.path.split('/').skip(2).collect();
-        let old_name = match segments[..] {
-            ["counters"] | ["counters", _] => "name",
-            ["topics", _] => "topic",
-            ["contacts", _, "conflicts"] => "contact",
-            _ => return,
-        };
-        let rename = |item: &mut Value| {
-            if let Some(fields) = item.as_object_mut()
-                && let Some(key) = fields.remove(old_name)
-            {
-                fields.insert("key".to_owned(), key);
-            }
-        };
-        if let Some(json) = &mut self.json {
-            rename(json);
-            let items = json.get_mut("items").and_then(Value::as_array_mut);
-            items.into_iter().flatten().for_each(rename);
-        }
-    }
-
     /// Returns the response as an error if it is not the expected one.
     async fn run(&self, client: &Client, base: &str, token: &str) -> Result<(), String> {
         let method = self.method.parse().expect("the method is valid");
@@ -255,15 +228,7 @@ async fn the_directory_of_every_release_opens() {
         fixture.unpack("home");
         let home = fixture.start("home", &[]).await;
         fixture.check(&home, true).await;
-        let floor = EntityId::new(Collection::Fences, "\tfloor/0").expect("a valid key");
-        until("the token floor in the data, for backups", async || {
-            let stored = home.store().snapshot().entity(&floor);
-            stored.expect("the store works").ok_or("it is missing")
-        })
-        .await;
         home.shutdown().await;
-        let log = fs::read(fixture.site.data("home").join("wal.log")).expect("the file exists");
-        assert_eq!(log[8], 16, "earlier versions must refuse the directory now");
     }
 }
 

@@ -6,6 +6,9 @@
 Run it once for each release, on Linux, after `npm ci` in clients/javascript. Add each new kind of
 data here. `tests/contract/releases.rs`, `tests/cli/dump.rs` and
 `clients/javascript/tests/releases.test.js` read the folder.
+
+If CHANGELOG.md does not have the version of PROGRAM, the folder is `unreleased`. Each recording
+replaces that folder.
 """
 
 import gzip
@@ -303,8 +306,11 @@ def main():
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     program = sys.argv[1]
-    release = ROOT / "tests/data/releases" / shell(f"'{program}' --version").split()[1]
-    if release.exists():
+    version = shell(f"'{program}' --version").split()[1]
+    is_released = f"## {version} - " in (ROOT / "CHANGELOG.md").read_text()
+    unreleased = ROOT / "tests/data/releases/unreleased"
+    release = unreleased.with_name(version) if is_released else unreleased
+    if is_released and release.exists():
         sys.exit(f"{release} exists, and the files of a release never change")
     with tempfile.TemporaryDirectory() as scratch:
         recorded = Path(scratch, "release")
@@ -313,6 +319,7 @@ def main():
         for name in "replicated", "sharded":
             with Cluster(Path(scratch, name), ["home", "ship"], secret, HOST) as cluster:
                 record(cluster, program, recorded / name, name == "sharded")
+        shutil.rmtree(unreleased, ignore_errors=True)
         shutil.copytree(recorded, release)
     print(f"recorded {release}")
 

@@ -3,20 +3,14 @@
 No acknowledged write may be lost. No client may fail if it tries another node after a 503 or a
 broken connection.
 
-Each of these variables is the path of an old program, or a Git revision that the tests build:
-
-$UPGRADE_FROM    A version that has a protocol version in common with this build. The default is
-                 the oldest such release.
-$FULL_STOP_FROM  A version that has none. The defaults are 0.2.0 and 0.3.0.
-
-The defaults need the whole Git history.
+$UPGRADE_FROM is the path of the old program, or a Git revision that the tests build. The default is
+the last release. Before the first release, the present build replaces itself.
 """
 
 import http.client
 import itertools
 import os
 import time
-import uuid
 
 import pytest
 
@@ -27,17 +21,20 @@ from support.tools import BUILD_TIMEOUT_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
-UPGRADE_FROM = os.environ.get("UPGRADE_FROM", "v0.4.0").split()
-FULL_STOP_FROM = os.environ.get("FULL_STOP_FROM", "v0.2.0 v0.3.0").split()
+# A tag, such as "v0.5.0".
+LAST_RELEASE = None
+# False if this build no longer speaks the protocol of that release.
+HAS_COMMON_PROTOCOL = True
 NAMES = ["ann", "bob", "eve"]
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
 
 
 @pytest.fixture(params=[None, 2], ids=["replicated", "sharded"])
-def old_cluster(request, origin, tmp_path):
-    """A running cluster of the program or revision `origin`, for each replication factor."""
-    program = old_program(origin)
+def old_cluster(request, program, tmp_path):
+    """A running cluster of the old program, for each replication factor."""
+    if origin := os.environ.get("UPGRADE_FROM", LAST_RELEASE):
+        program = old_program(origin)
     secret = new_secret(program, tmp_path / "secret")
     with Cluster(tmp_path / "upgrade", NAMES, secret) as cluster:
         cluster.start(program, NAMES, request.param)
@@ -73,13 +70,6 @@ class Client:
             self.session = {"Grapevine-Token": token}
         return response
 
-    def add_member(self, key):
-        """Sends an offline edit, because its form is the same in all versions."""
-        now = round(time.time() * 1000)
-        edit = {"id": str(uuid.uuid4()), "at": now, "collection": "sets", "key": key}
-        edit |= {"op": "add", "member": key}
-        self.call("POST", "/v1/merge", {"now": now, "edits": [edit]})
-
     def counter(self, number):
         """A counter remembers a limited number of idempotency keys."""
         return f"{self.name}-{number // 500}"
@@ -92,7 +82,7 @@ class Client:
             assert self.call("GET", f"/v1/kv/{key}").body.decode() == key
             self.call("PUT", f"/v1/contacts/{key}", {"name": key})
             self.call("PATCH", f"/v1/maps/{key}", {"key": key})
-            self.add_member(key)
+            self.call("PATCH", f"/v1/sets/{key}", {"add": [key]})
             self.call("POST", f"/v1/counters/{self.counter(self.rounds)}/increment", None, once)
             message = {"author": self.name, "body": key}
             self.call("POST", f"/v1/topics/{self.counter(self.rounds)}/messages", message, once)
@@ -166,11 +156,10 @@ def check_upgrade(cluster, program, replace):
     )
 
 
-@pytest.mark.parametrize("origin", UPGRADE_FROM)
+@pytest.mark.skipif(not HAS_COMMON_PROTOCOL, reason="the two versions refuse each other")
 def test_a_rolling_upgrade_loses_no_write_and_fails_no_client(program, old_cluster):
     check_upgrade(old_cluster, program, replace_under_load)
 
 
-@pytest.mark.parametrize("origin", FULL_STOP_FROM)
 def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, old_cluster):
     check_upgrade(old_cluster, program, replace_with_full_stop)

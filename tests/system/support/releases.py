@@ -7,9 +7,6 @@ from pathlib import Path
 from .sandbox import shell
 from .tools import ROOT, TARGET, run
 
-# These releases have more commits after the one that recorded their fixtures.
-RELEASE_COMMITS = {"v0.3.0": "7a0b4b4f66894fff5b8005ddec5d8352d77d9a2a"}
-
 
 def old_program(origin):
     """Returns the program for `origin`, which is the path of a program or a Git revision."""
@@ -18,7 +15,6 @@ def old_program(origin):
 
 def find_commit(revision):
     """If a release has no tag, the commit that added its fixtures stands for it."""
-    revision = RELEASE_COMMITS.get(revision, revision)
     result = run("git", "rev-parse", "--verify", f"{revision}^{{commit}}", check=False)
     if result.returncode == 0:
         return result.stdout.strip()
