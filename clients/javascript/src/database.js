@@ -1,21 +1,36 @@
 // The IndexedDB database of a local copy.
 
-/** @import { SetMember, StoredEntity } from "./types.js" */
+import { GrapevineError } from "./error.js";
+
+/** @import { SetMember } from "./types.js" */
 
 /** Stands between the key of a set and a member: a copy keeps each member by itself. */
 export const MEMBER_SEPARATOR = "\u0000";
 
-/** @param {string} name */
+/** The format of the database. */
+const VERSION = 2;
+
+/** Opens or creates a database. Refuses one of an older format. @param {string} name */
 export function openDatabase(name) {
-  const request = indexedDB.open(name, 1);
-  request.onupgradeneeded = () => {
+  const request = indexedDB.open(name, VERSION);
+  let isOld = false;
+  request.onupgradeneeded = ({ oldVersion }) => {
+    isOld = oldVersion > 0;
+    // After the abort, the old client can still open the database.
+    if (isOld) return request.transaction?.abort();
     const queue = { keyPath: "seq", autoIncrement: true };
     request.result.createObjectStore("entities", { keyPath: ["collection", "key"] });
     request.result.createObjectStore("edits", queue).createIndex("entity", ["collection", "key"]);
     request.result.createObjectStore("outcomes", queue);
     request.result.createObjectStore("meta");
   };
-  return resultOf(request);
+  return resultOf(request).catch((error) => {
+    if (!isOld) throw error;
+    const message =
+      `the local copy "${name}" is from an older version, and was not changed; send its edits ` +
+      "with that version, then delete this IndexedDB database or choose another name";
+    throw new GrapevineError(message, { kind: "old-copy" });
+  });
 }
 
 /**
@@ -69,16 +84,6 @@ export function rowKey({ collection, key, member, value }) {
   return collection === "sets"
     ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
     : key;
-}
-
-/**
- * Returns the value of a row. In a copy of 0.3.0 or earlier, a counter has `name` instead of `key`.
- * @param {StoredEntity} row
- */
-export function rowValue({ collection, key, value }) {
-  if (collection !== "counters") return value;
-  const { name, ...counter } = /** @type {{ name?: string }} */ (value);
-  return { key, ...counter };
 }
 
 /** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */

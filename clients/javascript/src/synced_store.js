@@ -7,7 +7,6 @@ import {
   prefixRange,
   resultOf,
   rowKey,
-  rowValue,
   withMembers,
 } from "./database.js";
 import { checkPosition, download, readProgress } from "./download.js";
@@ -162,7 +161,7 @@ export class SyncedStore extends EventTarget {
     // Nothing updates the rows that were copied for another prefix.
     const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
     /** @type {Map<string, any>} */
-    const values = new Map(current.map((row) => [row.key, rowValue(row)]));
+    const values = new Map(current.map((row) => [row.key, row.value]));
     waiting.sort((one, other) => one.seq - other.seq);
     for (const edit of waiting) {
       const value = applyEdit(values.get(rowKey(edit)), edit);

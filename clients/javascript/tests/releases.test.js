@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Grapevine, LocalCopy } from "../src/client.js";
-import { resultOf } from "../src/database.js";
+import { begin, resultOf } from "../src/database.js";
 
 const RELEASES = new URL("../../../tests/data/releases/", import.meta.url);
 
@@ -20,6 +20,22 @@ async function createDatabase(name, { version, stores }) {
   };
   (await resultOf(request)).close();
 }
+
+test("a copy of an old version is reported, and stays as it is", async () => {
+  const recorded = JSON.parse(readFileSync(new URL("../old_versions/0.4.0/local_copy.json", RELEASES), "utf8"));
+  const name = "old";
+  await createDatabase(name, recorded);
+  const before = await indexedDB.databases();
+  for (const token of ["", "secret"]) {
+    const client = new Grapevine({ nodes: "http://127.0.0.1:1", token });
+    await assert.rejects(LocalCopy.open(client, { name }), { kind: "old-copy", message: /"old" is from an older/ });
+  }
+  assert.deepEqual(await indexedDB.databases(), before);
+  const database = await resultOf(indexedDB.open(name, recorded.version));
+  for (const { name, rows } of recorded.stores)
+    assert.deepEqual(await resultOf(begin(database, "readonly", name)[name].getAll()), rows);
+  database.close();
+});
 
 for (const name of readdirSync(RELEASES))
   test(`the edits that wait in a copy of ${name} are visible, and are sent`, async (context) => {

@@ -120,7 +120,7 @@ test("with an unknown token and no network, a used copy refuses edits until a no
   await until(async () => (await ids()).length === 1, "the copy knows its user");
 });
 
-test("edits without an owner, as those of 0.3.0, go to the first user who has their keys", async (context) => {
+test("edits without an owner go to the first user who has their keys", async (context) => {
   const name = uuid();
   const old = await openDevice(context, node, { name, isOffline: true });
   await old.notes.put("users/cy/1", { text: "waits" });

@@ -1,7 +1,7 @@
 // Finds the user of an access token, and the database of that user, also without a network.
 //
-// The first user gets the database with the name of the copy, so data from before a sign-in or an
-// upgrade stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
+// The first user gets the database with the name of the copy, so data from before a sign-in
+// stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
 
 import { begin, committed, MEMBER_SEPARATOR, openDatabase, resultOf } from "../database.js";
 import { uuid } from "../util.js";
@@ -15,10 +15,8 @@ import { uuid } from "../util.js";
 /** An account remembers this many tokens. An older one needs a node again. */
 const MAX_TOKENS = 32;
 
-/** A node of 0.3.0 names one right. @param {Right & Partial<Identity>} info @returns {Identity} */
-export function identityOf({ name = "", role, collection, prefix, key, rights }) {
-  return { name, rights: rights ?? [{ role, collection, prefix, key }] };
-}
+/** The rights of an admin. @type {Right[]} */
+export const ALL_RIGHTS = [{ role: "admin", collection: null, prefix: null, key: null }];
 
 /** Returns the issuer and the subject of a JWT. @param {string} token */
 function jwtUser(token) {
@@ -114,7 +112,7 @@ export async function assignDatabase(name, token, identity) {
     if (identity === undefined && (!subject || (isFirstFree && oldest))) return undefined;
     if (!subject && !identity) {
       if (all.length > 0) return undefined;
-      // Edits of 0.3.0 must not be bound to a token that may have expired.
+      // Edits from before a sign-in must not be bound to a token that may have expired.
       if (oldest) return { database: name };
     }
     if (!subject && identity) account ??= all.find((other) => isSameUser(other, identity));

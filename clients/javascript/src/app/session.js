@@ -6,7 +6,7 @@
 import { openDatabase } from "../database.js";
 import { checkEdit } from "../edits.js";
 import { SyncedStore } from "../synced_store.js";
-import { assignDatabase, identityOf, readableKeys } from "./accounts.js";
+import { ALL_RIGHTS, assignDatabase, readableKeys } from "./accounts.js";
 import { ReadVersions } from "./read_versions.js";
 
 /** @import { Grapevine } from "../grapevine.js" */
@@ -153,14 +153,14 @@ export class Session {
   async #identify(token, signal) {
     const { ready } = this;
     if (token !== this.client.token) return null;
-    /** @type {import("./accounts.js").Right & Partial<Identity>} */
-    let info = { role: "admin", collection: null, prefix: null, key: null };
+    /** @type {Identity} */
+    let info = { name: "", rights: ALL_RIGHTS };
     try {
       info = await this.client.request("GET", "/v1/tokens/self", { signal, withoutSession: true });
     } catch (error) {
       // A cluster without access tokens allows everything.
       if (/** @type {{ kind?: string }} */ (error).kind !== "not-found") throw error;
     }
-    return ready === this.ready ? identityOf(info) : null;
+    return ready === this.ready ? info : null;
   }
 }

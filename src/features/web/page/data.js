@@ -1,5 +1,5 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
-import { assignDatabase, identityOf } from "../../../../clients/javascript/src/app/accounts.js";
+import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/app/accounts.js";
 import { openDatabase } from "../../../../clients/javascript/src/database.js";
 import { applyEdit, isMerged } from "../../../../clients/javascript/src/edits.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
@@ -65,15 +65,21 @@ function emitChange() {
 const MAX_COPIED = 20_000;
 
 /** The only token without a stored description is the first of a cluster. */
-const FIRST_TOKEN = { name: "first", role: "admin", collection: null, prefix: null, key: null };
+const FIRST_TOKEN = { name: "first", rights: ALL_RIGHTS };
 
 /** The name of the database of `copy`. Another user needs a reload. @type {string | undefined} */
 let database;
 
+/** True if the page works without a copy, because this browser has one of an older version. */
+export let hasOldCopy = false;
+
 /** Returns the database of the user of a token. It needs no node. @param {string} token @param {object} info Its description. */
 async function databaseOf(token, info) {
-  const identity = identityOf({ ...FIRST_TOKEN, ...info });
-  return (await assignDatabase(scoped("grapevine"), token, identity).catch(() => undefined))?.database;
+  try {
+    return (await assignDatabase(scoped("grapevine"), token, { ...FIRST_TOKEN, ...info }))?.database;
+  } catch (error) {
+    hasOldCopy = error instanceof GrapevineError && error.kind === "old-copy";
+  }
 }
 
 /** @param {Promise<unknown>} downloadAfter @param {boolean} isSignedOut */

@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { sleep, throttle } from "../../../../clients/javascript/src/util.js";
-import { changes, copy, mayWrite, viewOf } from "./data.js";
+import { changes, copy, hasOldCopy, mayWrite, viewOf } from "./data.js";
 import { formatAgo, formatTime, t } from "./texts.js";
 import { useCallback, useEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
@@ -262,6 +262,7 @@ export function Overlay() {
       clearTimeout(timer);
       timer = Number(setTimeout(() => setToast(undefined), detail.action ? ACTION_TOAST_MS : TOAST_MS));
     });
+    if (hasOldCopy) notify(t.state.oldCopy);
   }, []);
   useEffect(() => {
     if (confirmation) dialog.current?.showModal();

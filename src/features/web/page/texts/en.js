@@ -56,6 +56,7 @@ export default {
     online: (/** @type {string} */ node) => `Connected to ${node}`,
     offline: "Offline",
     connecting: "Connecting",
+    oldCopy: "This browser has data of an older version. To work offline, clear the site data. Unsent edits are lost.",
     sessionLost: "The node with your last edits does not respond. They may be missing for now.",
     waiting: (/** @type {number} */ n) => `${edits(n)} ${n === 1 ? "waits" : "wait"}`,
     failed: (/** @type {number} */ n) => `${edits(n)} ${n === 1 ? "was" : "were"} not saved`,

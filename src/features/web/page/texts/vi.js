@@ -56,6 +56,7 @@ export default {
     online: (node) => `Đã kết nối với ${node}`,
     offline: "Ngoại tuyến",
     connecting: "Đang kết nối",
+    oldCopy: "Trình duyệt có dữ liệu của phiên bản cũ. Để làm việc ngoại tuyến, hãy xóa dữ liệu trang. Sửa đổi chưa gửi sẽ mất.",
     sessionLost: "Nút giữ các sửa đổi mới nhất của bạn không phản hồi. Chúng có thể tạm thời bị thiếu.",
     waiting: (n) => `${edits(n)} đang chờ`,
     failed: (n) => `${edits(n)} chưa được lưu`,

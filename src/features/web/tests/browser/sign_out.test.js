@@ -129,17 +129,7 @@ test("edits can be discarded without signing in", async () => {
   await context.close();
 });
 
-/** Leaves the storage as version 0.3.0 had it: no accounts, and one right. @param {Page} page */
-function downgrade(page) {
-  return page.evaluate(async () => {
-    const { rights, issuer, ...info } = JSON.parse(localStorage.getItem("rights") ?? "");
-    localStorage.setItem("rights", JSON.stringify(info));
-    localStorage.removeItem("database");
-    await new Promise((resolve) => (indexedDB.deleteDatabase("grapevine accounts").onsuccess = resolve));
-  });
-}
-
-for (const event of ["a sign-out", "a revocation", "an upgrade"]) {
+for (const event of ["a sign-out", "a revocation"]) {
   test(`after ${event}, Bob neither sees nor sends Ann's edit, and her next token sends it`, async (t) => {
     const ann = await tokenFor("ann");
     const { page, context } = await visit(browser, `${url}/#/contacts/id/ida/edit`);
@@ -154,7 +144,6 @@ for (const event of ["a sign-out", "a revocation", "an upgrade"]) {
     await signIn(page, ann.token);
     await context.setOffline(true);
     await save("Job title", title);
-    if (event === "an upgrade") await downgrade(page);
     await (event === "a sign-out" ? signOut(page) : admin.tokens.revoke(ann.id));
     await page.reload();
     await page.getByText("1 edit").first().waitFor();
