@@ -15,6 +15,7 @@ def test_the_archive_contains_the_program_and_the_licences(program, tmp_path):
     environment = {
         "DEBFULLNAME": "Ida Holm",
         "DEBEMAIL": "ida@example.org",
+        "SOURCE_DATE_EPOCH": "1700000000",
         "CARGO_TARGET_DIR": str(tmp_path),
     }
     run("deploy/release", program, env=os.environ | environment)
