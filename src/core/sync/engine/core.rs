@@ -7,14 +7,14 @@ use grapevine_model::PartitionId;
 
 use super::{
     EngineConfig,
-    divergence::{Attempts, Divergences},
-    peer::Peers,
+    peers::peer::Peers,
+    repair::divergence::{Attempts, Divergences},
+    reports::topology::Topology,
     state::{
         evictions::Evictions, gc::GcState, pauses::TransferPauses, pulls::Pulls,
         rejoin::RejoinSession, repair::RepairSession, reports::Reports, shards::Shards,
         tickets::Tickets,
     },
-    topology::Topology,
 };
 
 /// The state of sync between this node and its peers.

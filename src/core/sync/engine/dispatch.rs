@@ -5,13 +5,10 @@ use grapevine_model::{HashedVector, PartitionId, PartitionSet, PartitionSummary,
 use rand::Rng;
 
 use super::{
-    Activity, Divergence, EngineCommand, Event, KnownVector, Now, Request, View,
-    core::Engine,
-    peer::PullReason,
+    Activity, Divergence, Engine, EngineCommand, Event, KnownVector, Now, Request, View,
+    peers::{peer::PullReason, validate, violation::Violation},
     state::{evictions::Relation, relay::RelayState},
     step::Step,
-    validate,
-    violation::Violation,
 };
 use crate::{DeltaRequest, Message, PeerInfo};
 

@@ -28,81 +28,52 @@
 //! This module does not know sockets, tasks, redb or clocks. It keeps no cells after a step, except
 //! parked pushes, and the last page of a pull while it waits for earlier pages. Both are bounded.
 
-mod absence;
-mod barrier;
-mod bundles;
-mod clocks;
 mod core;
 mod dispatch;
-mod divergence;
-mod evictions;
-mod frontier;
 mod gc;
-mod hello;
-mod known_vector;
-mod leaves;
-mod obsolete_records;
-mod own_report;
-mod peer;
-mod probes;
-mod progress;
-mod pull;
-mod pull_window;
-mod pulls;
-mod push;
-mod quorum;
-mod reconcile;
-mod rejoin;
-mod relay;
+mod membership;
+mod peers;
 mod repair;
 mod reports;
-mod request;
-mod request_encoding;
 mod rules;
 mod scope;
-mod serve;
 mod shards;
-mod snapshot;
-mod stability;
 mod state;
 mod status;
 mod step;
 mod tickets;
-mod topology;
+mod transfer;
 mod types;
-mod validate;
-mod vector_encoding;
 mod view;
-mod violation;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::core::Engine;
-pub use absence::{AbsenceTracker, LocalProgress, Silence, Silences};
-pub use barrier::{Barrier, BarrierKind, BarrierStatus};
-pub use bundles::{BundleMembership, BundleRelation, KnownEvictions};
-pub use clocks::Clocks;
+pub use membership::absence::{AbsenceTracker, LocalProgress, Silence, Silences};
+pub use membership::bundles::{BundleMembership, BundleRelation, KnownEvictions};
+pub use membership::quorum::Quorum;
+pub use peers::clocks::Clocks;
+pub use peers::hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
 #[cfg(test)]
-pub(crate) use divergence::MIN_REPAIR_RETRY_MS;
-pub use hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
-pub use known_vector::Backlog;
-pub(crate) use known_vector::KnownVector;
+pub(crate) use peers::peer::MAX_PEERS_REMEMBERED;
 #[cfg(test)]
-pub(crate) use peer::MAX_PEERS_REMEMBERED;
-#[cfg(test)]
-pub(crate) use probes::RECHECK_PERIOD_MS;
-pub use progress::STALLED_AFTER_MS;
-pub use pull::MAX_PAGES_APPLYING;
-pub use quorum::Quorum;
-pub use rejoin::REJOIN_RETRY_MS;
-pub use reports::POLL_ENDS_AFTER_MS;
-pub use request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
-pub use request_encoding::MAX_ATTEMPTS;
+pub(crate) use repair::divergence::MIN_REPAIR_RETRY_MS;
+pub use reports::barrier::{Barrier, BarrierKind, BarrierStatus};
+pub use reports::known_vector::Backlog;
+pub(crate) use reports::known_vector::KnownVector;
+pub use reports::newest::POLL_ENDS_AFTER_MS;
+pub use reports::progress::STALLED_AFTER_MS;
+pub(crate) use reports::snapshot::Snapshot;
 pub use rules::Rules;
-pub(crate) use snapshot::Snapshot;
 pub use state::evictions::{EvictedStores, EvictionId};
 pub use state::repair::MAX_ENTRIES_LISTED;
 pub use status::{BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, PeerStatus};
+#[cfg(test)]
+pub(crate) use transfer::probes::RECHECK_PERIOD_MS;
+pub use transfer::pull::MAX_PAGES_APPLYING;
+pub use transfer::rejoin::REJOIN_RETRY_MS;
+pub use transfer::request::{Comparison, PullRequest, Request, StateRequest, VectorEncoding};
+pub use transfer::request_encoding::MAX_ATTEMPTS;
 pub use types::{Activity, EngineCommand, EngineConfig, Event, MemberListRead, Now, Ticket};
 pub use view::View;

@@ -5,7 +5,7 @@
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet, Root};
 
-use super::{View, core::Engine, view::root_digest};
+use super::{Engine, View, view::root_digest};
 use crate::ShardStatus;
 
 impl Engine {

@@ -6,7 +6,7 @@ use super::{EngineCommand, Now, Request, View};
 use crate::Message;
 
 /// The input and the output of one step.
-pub(super) struct Step<'a> {
+pub(crate) struct Step<'a> {
     pub(super) now: Now,
     pub(super) view: &'a dyn View,
     pub(super) commands: &'a mut Vec<EngineCommand>,

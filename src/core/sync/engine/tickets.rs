@@ -3,7 +3,7 @@
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{Op, Outcome, PartitionId};
 
-use super::{EngineCommand, Ticket, core::Engine, state::tickets::Purpose, step::Step};
+use super::{Engine, EngineCommand, Ticket, state::tickets::Purpose, step::Step};
 
 impl Engine {
     /// Returns true if cells of the partition wait to be committed.

@@ -11,8 +11,7 @@ use grapevine_model::{PartitionId, PartitionSet};
 use crate::{
     Message, Report, ShardReport,
     engine::{
-        View,
-        core::Engine,
+        Engine, View,
         state::relay::{RelayState, Urgency},
         step::Step,
         view::root_digest,

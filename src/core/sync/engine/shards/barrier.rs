@@ -7,7 +7,7 @@
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{DeltaPage, PartitionId};
 
-use crate::engine::{core::Engine, peer::PullReason, state::evictions::Relation, step::Step};
+use crate::engine::{Engine, peers::peer::PullReason, state::evictions::Relation, step::Step};
 
 impl Engine {
     pub(super) fn has_passed(

@@ -13,7 +13,7 @@
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Frontier, PartitionId, PartitionSet, Transition};
 
-use crate::engine::{EngineCommand, core::Engine, peer::PullReason, step::Step};
+use crate::engine::{Engine, EngineCommand, peers::peer::PullReason, step::Step};
 
 /// The time for which an interrupted bootstrap waits for its source, in milliseconds.
 const RESUMED_WITHIN_MS: u64 = 5_000;

@@ -8,7 +8,7 @@ use grapevine_model::{LayoutId, PartitionId, PartitionSummary};
 
 use crate::{
     Message,
-    engine::{core::Engine, peer::PullReason, state::shards::Confirmation, step::Step},
+    engine::{Engine, peers::peer::PullReason, state::shards::Confirmation, step::Step},
 };
 
 impl Engine {

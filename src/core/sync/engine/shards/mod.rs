@@ -22,7 +22,7 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, Op, PartitionId, PartitionSet, StoredLayout, Transition};
 use uuid::Uuid;
 
-use super::{core::Engine, state::tickets::Purpose, step::Step, view::is_blank};
+use super::{Engine, state::tickets::Purpose, step::Step, view::is_blank};
 use crate::ShardStatus;
 
 /// No bootstrap or purge begins for this long after the store refused one, in milliseconds.

@@ -16,8 +16,8 @@ use uuid::Uuid;
 use crate::{
     Message,
     engine::{
-        core::Engine,
-        peer::PullReason,
+        Engine,
+        peers::peer::PullReason,
         state::shards::{ConfirmationRequest, Release},
         step::Step,
         view::is_blank,

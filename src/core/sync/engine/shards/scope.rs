@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     ShardStatus,
-    engine::{EngineCommand, View, core::Engine, step::Step},
+    engine::{Engine, EngineCommand, View, step::Step},
     shard_report::ShortSummary,
 };
 

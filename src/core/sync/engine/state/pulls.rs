@@ -9,8 +9,8 @@ use uuid::Uuid;
 use crate::{
     PageId,
     engine::{
-        peer::{Peer, PullReason},
-        pull::Pull,
+        peers::peer::{Peer, PullReason},
+        transfer::pull::Pull,
     },
 };
 

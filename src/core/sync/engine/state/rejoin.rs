@@ -7,7 +7,11 @@ use grapevine_model::{
 
 use crate::{
     PageId,
-    engine::{request_encoding::RequestEncoding, step::Step, validate, violation::Violation},
+    engine::{
+        peers::{validate, violation::Violation},
+        step::Step,
+        transfer::request_encoding::RequestEncoding,
+    },
 };
 
 /// The transfer of a peer's whole state of a partition.

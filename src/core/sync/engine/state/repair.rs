@@ -9,9 +9,11 @@ use crate::{
     Message, PageId,
     engine::{
         Now,
+        peers::{
+            validate::{self, MAX_IDS_FETCHED},
+            violation::Violation,
+        },
         step::Step,
-        validate::{self, MAX_IDS_FETCHED},
-        violation::Violation,
     },
 };
 

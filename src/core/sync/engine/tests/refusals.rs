@@ -112,7 +112,8 @@ fn writes_of_ours_that_we_never_made_start_a_new_incarnation() {
 #[test]
 fn a_vector_with_too_many_replicas_is_refused() {
     let mut bench = Bench::with_peers(&[ANN]);
-    let replicas = (0..=violation::MAX_VECTOR_ENTRIES as u128).map(u128::to_be_bytes);
+    let replicas =
+        (0..=crate::engine::peers::violation::MAX_VECTOR_ENTRIES as u128).map(u128::to_be_bytes);
     let entries: Vec<(ReplicaId, u64)> = replicas
         .map(|bytes| (ReplicaId::from_bytes(bytes), 1))
         .collect();

@@ -1,0 +1,5 @@
+//! Garbage collection.
+
+pub(super) mod cycle;
+pub(super) mod obsolete_records;
+pub(super) mod stability;

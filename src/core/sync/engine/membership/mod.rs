@@ -1,0 +1,6 @@
+//! Members and evictions.
+
+pub(super) mod absence;
+pub(super) mod bundles;
+pub(super) mod evictions;
+pub(super) mod quorum;

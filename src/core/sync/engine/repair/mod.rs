@@ -1,0 +1,4 @@
+//! Repair of partitions that differ or are damaged.
+
+pub(super) mod divergence;
+pub(super) mod repairs;

@@ -1,0 +1,391 @@
+//! A barrier: finds out when every reachable node has the writes that existed at its beginning.
+//!
+//! The caller opens a poll. The first report with which a node responds shows its writes, and the
+//! *target* is the join of these reports. A node has passed when a report of it covers the target.
+//! Later writes do not raise the target, so the barrier also ends in a cluster that never rests.
+//!
+//! When all nodes cover the target, partitions with equal vectors must have equal summaries too
+//! (invariant 10). So without later writes, the barrier ends only when all have the same data.
+//!
+//! The caller owns the [`Barrier`], and the engine keeps no state for it. Only a hub has the
+//! reports that a barrier needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
+use grapevine_model::{LayoutId, PARTITIONS, PartitionId, PartitionSet, vector_term};
+
+use crate::{
+    Report,
+    engine::{Engine, KnownVector, Now, View},
+};
+
+/// A barrier probes a peer at most once in this time, in milliseconds.
+const PROBE_PERIOD_MS: u64 = 2_000;
+
+/// Maximum number of reports that one check adds to the target, and that it compares with it.
+const MAX_REPORTS_PER_CHECK: usize = 32;
+
+/// The vectors of the partitions that a node has.
+type Vectors = BTreeMap<PartitionId, VersionVector>;
+
+/// The writes for which a barrier waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierKind {
+    /// Those that any node has.
+    Convergence,
+    /// Those that this node has, because it leaves. Digests are not compared.
+    Handover(ReplicaId),
+}
+
+impl BarrierKind {
+    /// Returns true if the barrier waits for a reachable node. A handover needs only the hubs, so
+    /// that a silent leaf keeps nobody from leaving.
+    #[must_use]
+    pub fn waits_for(self, node: ReplicaId, is_leaf: bool) -> bool {
+        match self {
+            Self::Convergence => true,
+            Self::Handover(leaver) => !is_leaf || node == leaver,
+        }
+    }
+}
+
+/// The state of one wait.
+#[derive(Debug)]
+pub struct Barrier {
+    kind: BarrierKind,
+    poll: u64,
+    /// Set if the barrier includes partitions that this node lacks.
+    scope: Option<ShardScope>,
+    /// One vector for each partition.
+    target: Vec<VersionVector>,
+    /// The nodes whose writes are in the target.
+    sources: BTreeSet<ReplicaId>,
+    /// The nodes that cover the target.
+    covering: BTreeSet<ReplicaId>,
+    /// For other nodes, the serial of the last report that did not.
+    lacking: BTreeMap<ReplicaId, u64>,
+    /// With a layout, the partitions whose replicas have not passed a comparison yet.
+    unverified: PartitionSet,
+    /// Without a layout, the same for each peer, and the time of its last probe.
+    probes: BTreeMap<ReplicaId, (PartitionSet, u64)>,
+}
+
+/// A node cannot decode the vector of a partition that it lacks. But reports name the entries of
+/// the members, and all other entries stop changing, so their hashes become equal.
+#[derive(Debug, PartialEq, Eq)]
+struct ShardScope {
+    layout: LayoutId,
+    members: Vec<ReplicaId>,
+}
+
+/// The result of [`Engine::check_barrier`].
+#[derive(Debug, Default)]
+pub struct BarrierStatus {
+    /// The nodes for which the barrier does not wait now.
+    pub passed: BTreeSet<ReplicaId>,
+    /// True if all nodes for which it waits have passed.
+    pub is_complete: bool,
+    /// True if they also have the same data, so that no later write is on its way.
+    pub is_exact: bool,
+    /// The caller must pass an [`Event::Probe`](crate::engine::Event::Probe) for each of these peers.
+    pub probes: Vec<ReplicaId>,
+}
+
+impl Barrier {
+    /// Begins a barrier. The poll with this number must be new, and stay open.
+    #[must_use]
+    pub fn new(kind: BarrierKind, poll: u64) -> Self {
+        Self {
+            kind,
+            poll,
+            scope: None,
+            target: vec![VersionVector::default(); PARTITIONS],
+            sources: BTreeSet::new(),
+            covering: BTreeSet::new(),
+            lacking: BTreeMap::new(),
+            unverified: PartitionSet::ALL,
+            probes: BTreeMap::new(),
+        }
+    }
+
+    fn add_source(&mut self, node: ReplicaId, vectors: &Vectors) {
+        self.sources.insert(node);
+        for (id, vector) in vectors {
+            let target = &mut self.target[id.index()];
+            if !target.includes(vector) {
+                target.join(vector);
+                self.covering.clear();
+            }
+        }
+    }
+
+    fn is_covered_by(&self, vectors: &Vectors) -> bool {
+        (vectors.iter()).all(|(id, vector)| vector.includes(&self.target[id.index()]))
+    }
+}
+
+impl ShardScope {
+    /// Returns the entries of the members. `None` if the origin does not know all of them yet, or
+    /// has another layout.
+    fn vectors(&self, report: &Report) -> Option<Vectors> {
+        let shards = report.shards.as_ref();
+        let shards = shards.filter(|shards| shards.status.layout == self.layout)?;
+        let partitions = shards.summaries();
+        let mut vectors: Vectors = partitions
+            .map(|(id, _)| (id, VersionVector::default()))
+            .collect();
+        for member in &self.members {
+            for (id, seq) in report.cut.entries(*member)? {
+                if let Some(vector) = vectors.get_mut(id) {
+                    vector.advance(*member, *seq);
+                }
+            }
+        }
+        Some(vectors)
+    }
+
+    /// Returns the partitions whose replicas differ in more than the writes of members.
+    fn mismatches<'a>(&self, reports: impl Iterator<Item = &'a Report>) -> Option<PartitionSet> {
+        let mut mismatches = PartitionSet::EMPTY;
+        let mut rests = BTreeMap::new();
+        let mut summaries = BTreeMap::new();
+        for report in reports {
+            let vectors = self.vectors(report)?;
+            for (id, summary) in report.shards.as_ref()?.summaries() {
+                let terms = vectors[&id]
+                    .iter()
+                    .map(|(member, seq)| vector_term(member, seq));
+                let rest = terms.fold(summary.vector_hash, u128::wrapping_sub);
+                if *rests.entry(id).or_insert(rest) != rest
+                    || *summaries
+                        .entry((id, summary.vector_hash))
+                        .or_insert(summary)
+                        != summary
+                {
+                    mismatches.insert(id);
+                }
+            }
+        }
+        Some(mismatches)
+    }
+}
+
+impl Engine {
+    /// Advances `barrier` by the newest reports.
+    pub fn check_barrier(&self, barrier: &mut Barrier, view: &dyn View, now: Now) -> BarrierStatus {
+        let us = view.replica();
+        let mut nodes: BTreeSet<ReplicaId> = self.topology.reachable().chain(us).collect();
+        nodes.retain(|node| barrier.kind.waits_for(*node, self.is_leaf(*node)));
+        let mut agreeing = nodes.clone();
+        agreeing.retain(|node| {
+            let response = self.poll_response(barrier, view, *node);
+            Some(*node) == us || response.is_some_and(|report| report.agrees(view))
+        });
+        let is_exact = agreeing == nodes && self.disputed(view).is_empty();
+        let mut probes = Vec::new();
+        let passed = if is_exact {
+            agreeing
+        } else {
+            self.update_target(barrier, view, &nodes);
+            let mut passed = self.covering_nodes(barrier, view, &nodes);
+            match barrier.kind {
+                BarrierKind::Handover(_) => {}
+                BarrierKind::Convergence if passed == nodes && barrier.scope.is_some() => {
+                    self.verify_replicas(barrier, view, &mut passed);
+                }
+                BarrierKind::Convergence if passed == nodes => passed.retain(|node| {
+                    agreeing.contains(node)
+                        || (!self.has_our_vectors(view, *node)
+                            && self.verify_peer(barrier, *node, now, &mut probes))
+                }),
+                // If this node lacks writes, an operator wants to know which nodes have them.
+                BarrierKind::Convergence => {
+                    if us.is_some_and(|us| !passed.contains(&us)) && agreeing != nodes {
+                        passed = agreeing;
+                    }
+                }
+            }
+            passed
+        };
+        BarrierStatus {
+            is_complete: passed == nodes,
+            passed,
+            is_exact,
+            probes,
+        }
+    }
+
+    /// Returns the report of `node`, if it was made after the barrier began.
+    fn poll_response(
+        &self,
+        barrier: &Barrier,
+        view: &dyn View,
+        node: ReplicaId,
+    ) -> Option<&Report> {
+        let us = view.replica()?;
+        let stored = self.reports.stored.get(&node);
+        let report = &stored.filter(|stored| !stored.is_outdated)?.report;
+        let seen = if node == us {
+            report.poll
+        } else {
+            let ours = report.polls_seen.iter().find(|(origin, _)| *origin == us);
+            ours.map(|(_, number)| *number)
+        };
+        (seen >= Some(barrier.poll) || !self.config.rules.waits_for_poll).then_some(report)
+    }
+
+    /// Returns the writes that `node` had at some moment after the barrier began.
+    fn polled_vectors(
+        &self,
+        barrier: &Barrier,
+        view: &dyn View,
+        node: ReplicaId,
+    ) -> Option<Vectors> {
+        let response = self.poll_response(barrier, view, node);
+        if let Some(scope) = &barrier.scope {
+            return scope.vectors(response?);
+        }
+        if Some(node) == view.replica() || response?.agrees(view) {
+            let present = view.inventory().present.iter();
+            return Some(
+                present
+                    .map(|id| (id, view.partition(id).vector.clone()))
+                    .collect(),
+            );
+        }
+        let vectors = PartitionId::all().zip(self.reports.stored.get(&node)?.current_vectors()?);
+        let shared = vectors.filter(|(_, theirs)| !matches!(theirs, KnownVector::Unshared));
+        Some(
+            shared
+                .map(|(id, theirs)| (id, theirs.vector().clone()))
+                .collect(),
+        )
+    }
+
+    /// Adds the writes of the nodes that have responded for the first time.
+    fn update_target(&self, barrier: &mut Barrier, view: &dyn View, nodes: &BTreeSet<ReplicaId>) {
+        let layout = self
+            .shards
+            .layout_id()
+            .filter(|_| barrier.kind == BarrierKind::Convergence);
+        let scope = layout.map(|layout| ShardScope {
+            layout,
+            members: self.gc.members().collect(),
+        });
+        // A node that has gone may have the only copy of some writes of the target.
+        let has_target = scope.is_none()
+            && view
+                .replica()
+                .is_some_and(|us| barrier.covering.contains(&us));
+        if scope != barrier.scope || !(has_target || barrier.sources.is_subset(nodes)) {
+            *barrier = Barrier::new(barrier.kind, barrier.poll);
+            barrier.scope = scope;
+        }
+        let max_sources = barrier.sources.len() + MAX_REPORTS_PER_CHECK;
+        for node in nodes - &barrier.sources {
+            if barrier.sources.len() < max_sources
+                && source_for(barrier.kind, node) == node
+                && let Some(vectors) = self.polled_vectors(barrier, view, node)
+            {
+                barrier.add_source(node, &vectors);
+            }
+        }
+    }
+
+    /// Returns those of `nodes` that have all writes of the target.
+    fn covering_nodes(
+        &self,
+        barrier: &mut Barrier,
+        view: &dyn View,
+        nodes: &BTreeSet<ReplicaId>,
+    ) -> BTreeSet<ReplicaId> {
+        let mut compared = 0;
+        for node in nodes - &barrier.covering {
+            let serial = self.reports.get(node).map_or(0, |report| report.serial);
+            let is_due =
+                compared < MAX_REPORTS_PER_CHECK && barrier.lacking.get(&node) != Some(&serial);
+            if (is_due || Some(node) == view.replica())
+                && barrier.sources.contains(&source_for(barrier.kind, node))
+                && let Some(vectors) = self.polled_vectors(barrier, view, node)
+            {
+                compared += 1;
+                if barrier.is_covered_by(&vectors) {
+                    barrier.covering.insert(node);
+                } else {
+                    barrier.lacking.insert(node, serial);
+                }
+            }
+        }
+        nodes & &barrier.covering
+    }
+
+    /// Removes the other replicas of the partitions that have differed in every comparison.
+    fn verify_replicas(
+        &self,
+        barrier: &mut Barrier,
+        view: &dyn View,
+        nodes: &mut BTreeSet<ReplicaId>,
+    ) {
+        let reports = nodes.iter().filter_map(|node| self.reports.get(*node));
+        if let Some(mismatches) = barrier
+            .scope
+            .as_ref()
+            .and_then(|scope| scope.mismatches(reports))
+        {
+            barrier.unverified = barrier.unverified.intersection(mismatches);
+        }
+        nodes.retain(|node| {
+            let present = self.reported_status(*node).map(|status| status.present);
+            let present = present
+                .unwrap_or(PartitionSet::ALL)
+                .union(PartitionSet::SYSTEM);
+            Some(*node) == view.replica() || present.intersection(barrier.unverified).is_empty()
+        });
+    }
+
+    fn has_our_vectors(&self, view: &dyn View, node: ReplicaId) -> bool {
+        self.reports
+            .get(node)
+            .is_some_and(|report| report.cut.equals(view))
+    }
+
+    /// Returns true if probes have found no difference at equal vectors. A report without a layout
+    /// has only the root digest, which says nothing while writes are on their way. A node without a
+    /// link cannot be probed.
+    fn verify_peer(
+        &self,
+        barrier: &mut Barrier,
+        node: ReplicaId,
+        now: Now,
+        probes: &mut Vec<ReplicaId>,
+    ) -> bool {
+        let Some(peer) = self.peers.get(node).filter(|peer| peer.up) else {
+            return true;
+        };
+        let (unverified, probed_ms) = barrier.probes.entry(node).or_insert_with(|| {
+            probes.push(node);
+            (PartitionSet::ALL, now.monotonic_ms)
+        });
+        // A partition is often open for a moment, so it only has to pass one of the probes.
+        if let Some((mismatches, compared_ms)) = peer.mismatches
+            && compared_ms >= *probed_ms
+        {
+            *unverified = unverified.intersection(mismatches);
+        }
+        let is_verified = unverified.is_empty() && !self.divergences.has_peer(node);
+        if !is_verified && now.monotonic_ms >= *probed_ms + PROBE_PERIOD_MS {
+            *probed_ms = now.monotonic_ms;
+            probes.push(node);
+        }
+        is_verified
+    }
+}
+
+/// Returns the node whose writes must be in the target before `node` can pass.
+const fn source_for(kind: BarrierKind, node: ReplicaId) -> ReplicaId {
+    match kind {
+        BarrierKind::Convergence => node,
+        BarrierKind::Handover(leaver) => leaver,
+    }
+}

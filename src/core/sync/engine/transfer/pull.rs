@@ -1,0 +1,263 @@
+//! A pull: fetches the data of a partition that a peer has and this node lacks, page by page, until
+//! this node can claim all of it. To claim writes means to add them to the version vector.
+//!
+//! Every page is read from a new snapshot of the peer, so the pages of one pass can show different
+//! states. A pass whose pages all have the same stamp is *clean*: it shows one state. After a pass
+//! that is not clean, another pass follows. Its base includes the vector of the first page of the
+//! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
+//! `docs/design/protocol.md` has the proof.
+//!
+//! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
+//! bootstrap.
+
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
+use grapevine_model::{
+    Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
+    Presence, Transition,
+};
+
+use super::request_encoding::RequestEncoding;
+use crate::{PageId, engine::Now};
+
+/// Maximum number of pages of one pull that wait to be committed. The next page is requested once
+/// one of them is durable.
+pub const MAX_PAGES_APPLYING: usize = 2;
+
+/// Maximum number of passes of a pull. A pull that needs more is abandoned, and the next probe
+/// starts a new one. Each pass brings only what is newer than the last pass, and what the peer
+/// itself cannot claim yet.
+pub(crate) const MAX_PASSES: u32 = 8;
+
+/// The next action of a pull.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Wait for another event.
+    Wait,
+    /// Request the next page.
+    Request,
+    /// Commit this last page, which claims the whole pull.
+    Claim(Op, Timestamp),
+    /// Nothing was missing: the pull is complete.
+    Complete,
+    /// Abandon the pull after too many passes.
+    GiveUp,
+}
+
+/// The last page of a clean pass.
+#[derive(Clone, Debug)]
+struct FinalPage {
+    entities: Vec<EntityCells>,
+    vector: VersionVector,
+    frontier: Frontier,
+    announced: Timestamp,
+}
+
+/// A running pull.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
+pub(crate) struct Pull {
+    pub(crate) id: u64,
+    pub(crate) peer: ReplicaId,
+    pub(crate) partition: PartitionId,
+    /// True if this node had no data of the partition when the pull began.
+    pub(crate) fresh: bool,
+    /// True if it fills a bootstrapping partition.
+    pub(crate) is_bootstrap: bool,
+    /// The barrier for the peer's horizon, once all pages have arrived.
+    pub(crate) horizon_barrier: Option<u64>,
+    /// When the last page was requested.
+    pub(crate) requested_ms: u64,
+    /// The time of that request, or of the last page that the peer had to send before.
+    progress_ms: u64,
+    /// The writes that need not be sent in this pass.
+    base: HashedVector,
+    /// The vector and the stamp of the first page of this pass.
+    first: Option<(HashedVector, u64)>,
+    /// The vector of the newest page, of this pass or an earlier one.
+    newest: HashedVector,
+    /// How the awaited page was requested.
+    pub(crate) encoding: RequestEncoding,
+    cursor: Option<Cursor>,
+    /// The number of pages requested.
+    next_page: u32,
+    /// True if the last of them has not arrived.
+    awaiting: bool,
+    passes: u32,
+    applying: usize,
+    last: Option<FinalPage>,
+    claiming: bool,
+}
+
+impl Pull {
+    pub(crate) fn new(
+        id: u64,
+        peer: ReplicaId,
+        partition: PartitionId,
+        fresh: bool,
+        ours: &PartitionState,
+        now: Now,
+    ) -> Self {
+        Self {
+            fresh,
+            is_bootstrap: ours.presence == Presence::Bootstrapping,
+            horizon_barrier: None,
+            id,
+            peer,
+            partition,
+            requested_ms: now.monotonic_ms,
+            progress_ms: now.monotonic_ms,
+            base: ours.hashed(),
+            first: None,
+            newest: HashedVector::default(),
+            encoding: RequestEncoding::default(),
+            cursor: None,
+            next_page: 0,
+            awaiting: false,
+            passes: 1,
+            applying: 0,
+            last: None,
+            claiming: false,
+        }
+    }
+
+    /// Returns true if the pull waits for this page.
+    pub(crate) fn awaits(&self, peer: ReplicaId, id: PageId) -> bool {
+        self.awaiting && self.peer == peer && id.is_last_of(self.id, self.next_page, self.partition)
+    }
+
+    /// Returns since when the pull has waited for the peer. `None` while it waits for our own store.
+    pub(crate) fn waiting_since_ms(&self) -> Option<u64> {
+        self.awaiting.then_some(self.progress_ms)
+    }
+
+    /// Records that the peer has answered another request, which was sent at `requested_ms`. The
+    /// peer answers in order, so this is progress for all later requests.
+    pub(crate) const fn record_other_page(&mut self, requested_ms: u64, now_ms: u64) {
+        if self.requested_ms >= requested_ms {
+            self.progress_ms = now_ms;
+        }
+    }
+
+    pub(crate) const fn base(&self) -> &HashedVector {
+        &self.base
+    }
+
+    pub(crate) const fn cursor(&self) -> Option<Cursor> {
+        self.cursor
+    }
+
+    pub(crate) const fn newest(&self) -> &HashedVector {
+        &self.newest
+    }
+
+    /// Returns the peer's GC frontier once all pages have arrived and wait to be claimed.
+    pub(crate) fn frontier(&self) -> Option<&Frontier> {
+        self.last.as_ref().map(|last| &last.frontier)
+    }
+
+    /// Returns true if the pull has made progress and can go on after a reconnect. At most one
+    /// request or its response was lost.
+    pub(crate) const fn is_resumable(&self) -> bool {
+        !self.claiming && (self.cursor.is_some() || self.passes > 1 || self.last.is_some())
+    }
+
+    /// Continues after a reconnect to the same incarnation of the peer. Repeats the last request.
+    pub(crate) const fn resume(&mut self) {
+        if self.awaiting {
+            self.awaiting = false;
+            self.next_page = self.next_page.saturating_sub(1);
+        }
+    }
+
+    /// Takes the awaited page with its vector. Returns the cells to apply now with
+    /// [`Claim::Nothing`], if there are any.
+    pub(crate) fn take(
+        &mut self,
+        page: DeltaPage,
+        vector: HashedVector,
+        announced: Timestamp,
+    ) -> Option<Op> {
+        self.awaiting = false;
+        self.encoding.reset();
+        self.newest = vector;
+        let (vector, stamp) = self
+            .first
+            .get_or_insert_with(|| (self.newest.clone(), page.stamp));
+        let clean = *stamp == page.stamp && *vector == self.newest;
+        self.cursor = page.next;
+        if page.next.is_none() && clean {
+            self.last = Some(FinalPage {
+                entities: page.entities,
+                vector: page.vector,
+                frontier: page.frontier.unwrap_or_default(),
+                announced,
+            });
+            return None;
+        }
+        if page.next.is_none() {
+            self.base.join(vector);
+            self.first = None;
+            self.passes += 1;
+        }
+        if page.entities.is_empty() {
+            return None;
+        }
+        self.applying += 1;
+        Some(Op {
+            partition: self.partition,
+            entities: page.entities,
+            claim: if self.is_bootstrap {
+                Claim::Transition(Transition::Page)
+            } else {
+                Claim::Nothing
+            },
+        })
+    }
+
+    /// Records that a page is durable.
+    pub(crate) const fn on_applied(&mut self) {
+        self.applying = self.applying.saturating_sub(1);
+    }
+
+    /// Returns the next action. `ours` is our vector.
+    pub(crate) fn next_action(&mut self, ours: &VersionVector) -> Action {
+        if self.awaiting || self.claiming {
+            return Action::Wait;
+        }
+        if self.passes > MAX_PASSES {
+            return Action::GiveUp;
+        }
+        if self.last.is_none() && self.applying < MAX_PAGES_APPLYING {
+            return Action::Request;
+        }
+        let Some(last) = self.last.take_if(|_| self.applying == 0) else {
+            return Action::Wait;
+        };
+        if last.entities.is_empty() && ours.includes(&last.vector) && !self.is_bootstrap {
+            return Action::Complete;
+        }
+        self.claiming = true;
+        let vector = last.vector;
+        let frontier = last.frontier;
+        let op = Op {
+            partition: self.partition,
+            entities: last.entities,
+            claim: if self.is_bootstrap {
+                Claim::Transition(Transition::Complete { vector, frontier })
+            } else {
+                Claim::Absorb { vector, frontier }
+            },
+        };
+        Action::Claim(op, last.announced)
+    }
+
+    /// Counts a request for the next page, or a repeated one, and returns the number of the page.
+    pub(crate) const fn request_page(&mut self, now: Now) -> u32 {
+        self.requested_ms = now.monotonic_ms;
+        self.progress_ms = now.monotonic_ms;
+        let page = self.next_page;
+        self.next_page = page.saturating_add(1);
+        self.awaiting = true;
+        page
+    }
+}
