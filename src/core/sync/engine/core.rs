@@ -1,46 +1,37 @@
-//! The engine: the state of all its parts. `dispatch` has its entry, [`Engine::step`].
+//! The engine: its parts, and the questions that it answers. `dispatch` has [`Engine::step`].
 
 use std::collections::BTreeMap;
 
-use grapevine_crdt::raw::ReplicaId;
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::PartitionId;
+use uuid::Uuid;
 
 use super::{
-    EngineConfig,
-    peers::peer::Peers,
-    repair::divergence::{Attempts, Divergences},
-    reports::topology::Topology,
-    state::{
-        evictions::Evictions, gc::GcState, pauses::TransferPauses, pulls::Pulls,
-        rejoin::RejoinSession, repair::RepairSession, reports::Reports, shards::Shards,
-        tickets::Tickets,
-    },
+    Barrier, BarrierStatus, Divergence, EngineConfig, GcProgress, Now, PeerStatus, View,
+    apply_queue::ApplyQueue,
+    cluster_state::ClusterState,
+    gc::{cycle::Gc, stability::StabilityTracker},
+    membership::bundles,
+    reports::{leaves::LeafReports, peer_status, relay_state::Urgency, reporter::Reporter},
+    shards::moves::Moves,
+    step::{RequestIds, Step},
+    transfer::{reconcile::Reconciler, transfers::Transfers},
 };
+use crate::{Report, ShardStatus};
 
 /// The state of sync between this node and its peers.
 #[derive(Debug, Default)]
 pub struct Engine {
-    pub(super) config: EngineConfig,
-    pub(super) peers: Peers,
-    pub(super) pulls: Pulls,
-    pub(super) pauses: TransferPauses,
-    /// The time of the next random probe.
-    pub(super) next_probe_ms: Option<u64>,
-    pub(super) reports: Reports,
-    pub(super) topology: Topology,
-    pub(super) gc: GcState,
-    pub(super) rejoin: Option<RejoinSession>,
-    /// The rejoin whose connection was lost. It goes on unless other data arrives before.
-    pub(super) interrupted_rejoin: Option<RejoinSession>,
-    /// After a failed rejoin, none begins before this time.
-    pub(super) rejoin_not_before_ms: u64,
-    pub(super) repair: Option<RepairSession>,
-    /// The attempts to fetch the damaged entities of a partition from a peer.
-    pub(super) restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
-    pub(super) divergences: Divergences,
-    pub(super) evictions: Evictions,
-    pub(super) tickets: Tickets,
-    pub(super) shards: Shards,
+    pub(super) cluster: ClusterState,
+    pub(super) transfers: Transfers,
+    pub(super) reconciler: Reconciler,
+    pub(super) reporter: Reporter,
+    pub(super) leaves: LeafReports,
+    pub(super) gc: Gc,
+    pub(super) stability: StabilityTracker,
+    pub(super) moves: Moves,
+    pub(super) queue: ApplyQueue,
+    pub(super) request_ids: RequestIds,
 }
 
 impl Engine {
@@ -48,18 +39,105 @@ impl Engine {
     #[must_use]
     pub fn new(config: EngineConfig) -> Self {
         Self {
-            reports: Reports {
-                serial: config.last_report_serial,
-                ..Reports::default()
+            reporter: Reporter::new(config.last_report_serial),
+            cluster: ClusterState {
+                config,
+                ..ClusterState::default()
             },
-            config,
             ..Self::default()
         }
+    }
+
+    /// Returns the state of each node that was up since the start or has reported, ordered by
+    /// replica id.
+    #[must_use]
+    pub fn peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
+        peer_status::list(&self.cluster, view, now)
+    }
+
+    /// Returns the nodes to which links lead. It is much cheaper than [`Self::peers`].
+    pub fn reachable(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        self.cluster.reports.topology().reachable()
+    }
+
+    /// Returns true if the reports of both nodes name a link between them.
+    #[must_use]
+    pub fn are_linked(&self, one: ReplicaId, other: ReplicaId) -> bool {
+        self.cluster.reports.topology().are_linked(one, other)
+    }
+
+    /// Returns true if this node has fetched all that a comparison with the peer has found.
+    #[must_use]
+    pub fn has_caught_up_with(&self, replica: ReplicaId) -> bool {
+        let peer = self.cluster.peers.get(replica);
+        peer.is_none_or(|peer| peer.has_compared && peer.transfers() == 0)
+    }
+
+    /// Advances `barrier` by the newest reports.
+    pub fn check_barrier(&self, barrier: &mut Barrier, view: &dyn View, now: Now) -> BarrierStatus {
+        barrier.check(
+            &self.cluster,
+            self.transfers.repairs.divergences(),
+            view,
+            now,
+        )
+    }
+
+    /// Returns the complete partitions that differ from a peer's copy although both have the same
+    /// writes.
+    #[must_use]
+    pub fn divergences(&self, now: Now) -> Vec<Divergence> {
+        self.transfers.repairs.divergences().list(now)
+    }
+
+    /// Returns the progress of garbage collection, and the members that block it.
+    #[must_use]
+    pub fn gc_status(&self, view: &dyn View, now: Now) -> GcProgress {
+        self.stability.progress(view, now)
+    }
+
+    /// Returns the causally stable writes of each partition, if they have changed since the last
+    /// call.
+    pub fn take_stable(&mut self) -> Option<BTreeMap<PartitionId, VersionVector>> {
+        self.stability.take_stable()
+    }
+
+    /// Returns the status of this node; `None` without a layout.
+    #[must_use]
+    pub fn shard_status(&self) -> Option<ShardStatus> {
+        self.cluster.shards.status()
+    }
+
+    /// Returns the last reported status of each other store, also of those that are down.
+    #[must_use]
+    pub fn shard_statuses(&self) -> BTreeMap<Uuid, ShardStatus> {
+        peer_status::shard_statuses(&self.cluster)
+    }
+
+    /// Returns a number that rises whenever a status changes, or a peer comes or goes.
+    #[must_use]
+    pub const fn shards_version(&self) -> u64 {
+        self.cluster.shards.version()
     }
 
     /// Returns the serial of the newest report of this node.
     #[must_use]
     pub const fn last_report_serial(&self) -> u64 {
-        self.reports.serial
+        self.reporter.serial()
+    }
+
+    /// Returns all stored reports, and a new one of this node, for a bundle.
+    pub fn export_reports(&mut self, now: Now, view: &dyn View) -> Vec<Report> {
+        let step = &Step {
+            now,
+            view,
+            commands: &mut Vec::new(),
+            queue: &mut self.queue,
+            request_ids: &mut self.request_ids,
+        };
+        self.reporter
+            .broadcast(step, &mut self.cluster, &self.transfers, Urgency::Routine);
+        self.cluster.reports.mark_exported(view);
+        bundles::export_reports(&self.cluster, view)
     }
 }

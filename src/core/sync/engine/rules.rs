@@ -26,7 +26,8 @@ macro_rules! rules {
             $visibility covers_hub: bool,
             /// A leaf collects only if it has the member list that its hub used.
             $visibility compares_members: bool,
-            /// A push is stored before the writes in front of it only if it depends on none of them.
+            /// A push is stored before the writes in front of it only if it depends on none of
+            /// them.
             $visibility checks_early_pushes: bool,
             /// No pages are exchanged with a peer that is behind the GC frontier.
             $visibility checks_frontier_of_pulls: bool,

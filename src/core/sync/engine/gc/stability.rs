@@ -1,65 +1,271 @@
-//! Garbage collection at a leaf: its hub tells it which writes are causally stable.
+//! Finds the *causally stable* writes, which every member has, and the members that block them.
 //!
-//! The hub finds them from the reports of all members (`gc`), and sends them with a later report of
-//! its own. A leaf collects by them under two conditions:
-//!
-//! - **It has all that the hub's report shows.** The hub covered the report of every member, so the
-//!   leaf then covers them too (invariant 8).
-//! - **It has the member list that the hub used.** So it knows of no member for which the hub has
-//!   not waited, and it refuses the same evicted stores.
-//!
-//! The stable vectors are sent as their difference from the last ones, and at first from the report.
-//! A leaf that cannot decode them says so, and the hub begins again.
+//! The page of [`super`] has the rules and their reasons.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{PartitionId, PartitionState};
+use grapevine_model::{PartitionId, PartitionSet, PartitionState};
 
+use super::leaves::Stability;
 use crate::{
-    CompactCut, Message, ReportKind, StableCut,
+    Message, Report, ReportKind, ShardStatus, StableCut,
     engine::{
-        BlockCause, Engine, KnownVector, Snapshot, View,
-        state::leaves::{Hub, Stability},
-        step::Step,
+        BlockCause, BlockedBy, GcProgress, KnownVector, Now, Snapshot, View,
+        cluster_state::ClusterState, reports::stored::StoredReport, step::Step,
     },
     report::MAX_BLOCKERS,
 };
 
-impl Stability {
-    /// Encodes it for a leaf that has `base`. Also returns the vectors that the leaf has then.
-    pub(crate) fn encode(&self, base: &Snapshot) -> (StableCut, Snapshot) {
-        let vectors = PartitionId::all().map(|id| {
-            let source = if self.blocked.contains(id) {
-                base
-            } else {
-                &self.stable
-            };
-            source.vectors[id.index()].clone()
-        });
-        let known = Snapshot::new(vectors.collect());
-        let encoded = StableCut {
-            cut: CompactCut::difference(base, &known, self.blocked.iter().collect()),
-            member_list: self.member_list,
-            blockers: self.blockers.clone(),
-        };
-        (encoded, known)
-    }
+/// A reachable member is reported as behind if it lacks writes that this node has had for this
+/// long. A metered link keeps reports back for a minute. It can take twice as long to notice.
+pub(crate) const BEHIND_AFTER_MS: u64 = 90_000;
 
-    fn is_same(&self, other: &Self) -> bool {
-        let mut pairs = self.stable.vectors.iter().zip(other.stable.vectors.iter());
-        (self.blocked, self.member_list) == (other.blocked, other.member_list)
-            && self.blockers == other.blockers
-            && pairs.all(|(one, other)| one.hash() == other.hash())
-    }
+/// All partitions at one moment.
+pub(super) type Partitions = Vec<Arc<PartitionState>>;
+
+/// The hub from which a leaf had its last report.
+#[derive(Debug)]
+struct Hub {
+    replica: ReplicaId,
+    /// `None` if that report had none, or if it could not be decoded.
+    stability: Option<Stability>,
 }
 
-impl Engine {
+/// The stable writes of each partition, and the members that keep others from becoming stable.
+#[derive(Debug, Default)]
+pub(crate) struct StabilityTracker {
+    /// For each partition, the writes that every member has received.
+    stable: BTreeMap<PartitionId, VersionVector>,
+    has_new_stable: bool,
+    /// The members that blocked the last complete cycle, with the reason and the time when they
+    /// began to block.
+    blocked: BTreeMap<ReplicaId, (BlockCause, u64)>,
+    /// The members that block the current cycle.
+    found: BTreeMap<ReplicaId, BlockCause>,
+    /// The partitions in which the current cycle may collect nothing.
+    blocked_partitions: PartitionSet,
+    /// Two older copies of the partitions, to find members that are behind. The second is the older
+    /// one.
+    past_snapshots: [Option<Partitions>; 2],
+    /// The time of the first copy.
+    past_snapshot_ms: u64,
+    /// At a hub with leaves, the result of the last complete cycle.
+    published: Option<Arc<Stability>>,
+    /// At a leaf, the hub that it heard last.
+    hub: Option<Hub>,
+}
+
+impl StabilityTracker {
+    /// Records the result for a partition; `None` if it is blocked.
+    fn record_stable(&mut self, partition: PartitionId, stable: Option<&VersionVector>) {
+        let Some(stable) = stable else {
+            self.blocked_partitions = self.blocked_partitions.union(partition.into());
+            return;
+        };
+        let before = self.stable.insert(partition, stable.clone());
+        self.has_new_stable |= before.as_ref() != Some(stable);
+    }
+
+    /// Keeps a copy of the partitions from time to time.
+    pub(crate) fn remember(&mut self, snapshot: &Partitions, now_ms: u64) {
+        if self.past_snapshots[0].is_none() || now_ms >= self.past_snapshot_ms + BEHIND_AFTER_MS {
+            self.past_snapshots[1] = self.past_snapshots[0].replace(snapshot.clone());
+            self.past_snapshot_ms = now_ms;
+        }
+    }
+
+    pub(crate) const fn published(&self) -> Option<&Arc<Stability>> {
+        self.published.as_ref()
+    }
+
+    /// Returns true if the last cycle found exactly these writes stable.
+    pub(super) fn is_stable(&self, partition: PartitionId, vector: &VersionVector) -> bool {
+        self.stable.get(&partition) == Some(vector)
+    }
+
+    /// Finds and records the stable writes of a partition. Returns them if it can be collected now.
+    /// `at_start` is the partition when the cycle began. `may_collect` is false until this node
+    /// knows its cluster.
+    pub(super) fn collectable(
+        &mut self,
+        cluster: &ClusterState,
+        view: &dyn View,
+        partition: PartitionId,
+        at_start: &Arc<PartitionState>,
+        has_garbage: bool,
+        may_collect: bool,
+    ) -> Option<VersionVector> {
+        // Without garbage, no member blocks anything.
+        let found_before = (!has_garbage).then(|| self.found.clone());
+        let stable = if self.follows_hub(cluster) {
+            self.stable_by_hub(cluster, view, partition)
+        } else {
+            self.stable_by_reports(cluster, view, partition, at_start)
+        };
+        self.record_stable(partition, stable.as_ref().filter(|_| may_collect));
+        if let Some(found) = found_before {
+            self.found = found;
+            return None;
+        }
+        if stable.is_some() && !may_collect {
+            self.found
+                .extend(view.replica().map(|us| (us, BlockCause::Unmet)));
+            return None;
+        }
+        stable
+    }
+
+    /// Returns the writes that every member has received and that this node had when the cycle
+    /// began. Returns `None` if a member blocks the partition.
+    fn stable_by_reports(
+        &mut self,
+        cluster: &ClusterState,
+        view: &dyn View,
+
+        partition: PartitionId,
+        at_start: &Arc<PartitionState>,
+    ) -> Option<VersionVector> {
+        let state = view.partition(partition);
+        let rules = cluster.config.rules;
+        let mut stable = at_start.vector.clone();
+        let mut clear = true;
+        // Reachable nodes that are not on the member list yet count too.
+        let reachable = cluster.reports.topology().reachable();
+        let others: BTreeSet<ReplicaId> = cluster.members.iter().chain(reachable).collect();
+        for member in &others {
+            if Some(*member) == view.replica() {
+                continue;
+            }
+            let stored = cluster.reports.stored(*member);
+            let report = stored.and_then(|stored| Some((stored, stored.current_vectors()?)));
+            // It may know members that we do not know.
+            let is_ahead = |vectors: &[KnownVector]| {
+                !cluster
+                    .members
+                    .has_read(vectors[PartitionId::member_list().index()].vector())
+                    || !state.vector.includes(vectors[partition.index()].vector())
+            };
+            let has_partition = |stored: &StoredReport| {
+                let status = stored.report.shards.as_ref().map(|shards| shards.status);
+                let present = status.map_or(PartitionSet::ALL, |status| status.present);
+                present.union(PartitionSet::SYSTEM).contains(partition)
+            };
+            let is_reachable = cluster.reports.topology().is_reachable(*member);
+            let lagging = if is_reachable {
+                BlockCause::Behind
+            } else {
+                BlockCause::Silent
+            };
+            let why = match report {
+                None if !rules.waits_for_absent => continue,
+                None => Some(BlockCause::Silent),
+                Some((stored, _)) if is_moving(cluster, &stored.report, partition) => Some(lagging),
+                Some((stored, _))
+                    if has_partition(stored) && stored.report.cut.open().contains(&partition) =>
+                {
+                    Some(BlockCause::Open)
+                }
+                Some((_, vectors)) if rules.covers_reports && is_ahead(vectors) => {
+                    Some(BlockCause::Ahead)
+                }
+                Some((stored, vectors))
+                    if !cluster
+                        .members
+                        .excludes_evicted(rules, &stored.report, vectors) =>
+                {
+                    Some(BlockCause::UnawareOfEviction)
+                }
+                Some((stored, _)) if !has_partition(stored) => None,
+                Some((_, vectors)) => {
+                    let vector = vectors[partition.index()].vector();
+                    stable = stable.meet(vector);
+                    let lacks = |state: &Arc<PartitionState>| !vector.includes(&state.vector);
+                    let past_snapshots = self.past_snapshots[1].as_ref();
+                    let lacks = if is_reachable {
+                        past_snapshots.is_some_and(|all| lacks(&all[partition.index()]))
+                    } else {
+                        lacks(at_start)
+                    };
+                    // This does not block the partition: deletions that the report covers can still
+                    // be collected.
+                    if lacks {
+                        self.found.entry(*member).or_insert(lagging);
+                    }
+                    None
+                }
+            };
+            if let Some(why) = why {
+                clear = false;
+                let found = self.found.entry(*member).or_insert(why);
+                *found = (*found).min(why);
+            }
+        }
+        clear.then_some(stable)
+    }
+
+    /// Returns the writes of a partition that our hub has found stable, if this node may rely on
+    /// it.
+    fn stable_by_hub(
+        &mut self,
+        cluster: &ClusterState,
+        view: &dyn View,
+        partition: PartitionId,
+    ) -> Option<VersionVector> {
+        let rules = cluster.config.rules;
+        let hub = self.hub.as_ref()?;
+        if !cluster.peers.is_up(hub.replica) {
+            self.found.insert(hub.replica, BlockCause::Silent);
+        }
+        let stability = hub.stability.as_ref()?;
+        self.found.extend(stability.blockers.iter().copied());
+        let reported = cluster.reports.stored(hub.replica)?.current_vectors()?;
+        let ours = view.partition(partition);
+        if rules.covers_hub && !ours.vector.includes(reported[partition.index()].vector()) {
+            self.found.entry(hub.replica).or_insert(BlockCause::Ahead);
+            return None;
+        }
+        let member_list = view.summary(PartitionId::member_list()).vector_hash;
+        let has_same_members = member_list == stability.member_list || !rules.compares_members;
+        (has_same_members && !stability.blocked.contains(partition))
+            .then(|| stability.stable.vectors[partition.index()].vector().clone())
+    }
+
+    /// Returns true if a hub decides what this node collects. A leaf that has never had a link, or
+    /// has had a bundle since, uses the reports in its bundles.
+    pub(super) fn follows_hub(&self, cluster: &ClusterState) -> bool {
+        let report = self
+            .hub
+            .as_ref()
+            .and_then(|hub| cluster.reports.get(hub.replica));
+        report.is_some_and(|report| report.kind == ReportKind::ForLeaf)
+    }
+
+    pub(super) fn end_cycle(&mut self, cluster: &ClusterState, now_ms: u64) {
+        let found = std::mem::take(&mut self.found);
+        let since = |replica: &ReplicaId| {
+            let before = self.blocked.get(replica);
+            let away_ms = cluster
+                .reports
+                .away_since(&cluster.peers, *replica)
+                .unwrap_or(now_ms);
+            before.map_or(away_ms, |(_, since_ms)| *since_ms)
+        };
+        let blocked = found
+            .into_iter()
+            .map(|(replica, why)| (replica, (why, since(&replica))))
+            .collect();
+        self.blocked = blocked;
+    }
+
     /// Keeps the result of a cycle for our leaves. `at_start` are the partitions when it began.
-    pub(crate) fn publish_stability(&mut self, at_start: &[Arc<PartitionState>]) {
-        let blocked = std::mem::take(&mut self.gc.blocked_partitions);
-        let before = self.gc.stability.take();
-        if self.peers.leaves().next().is_none() {
+    pub(super) fn publish(&mut self, cluster: &ClusterState, at_start: &[Arc<PartitionState>]) {
+        let blocked = std::mem::take(&mut self.blocked_partitions);
+        let before = self.published.take();
+        if cluster.peers.leaves().next().is_none() {
             return;
         }
         let nothing = VersionVector::default();
@@ -68,10 +274,10 @@ impl Engine {
             let base = before
                 .as_ref()
                 .map_or(&ours, |old| &old.stable.vectors[id.index()]);
-            let stable = self.gc.stable.get(&id).unwrap_or(&nothing);
+            let stable = self.stable.get(&id).unwrap_or(&nothing);
             base.with_vector(stable)
         });
-        let mut blockers: Vec<_> = self.gc.blocked.iter().collect();
+        let mut blockers: Vec<_> = self.blocked.iter().collect();
         blockers.sort_by_key(|(_, (_, since_ms))| *since_ms);
         let blockers = blockers
             .into_iter()
@@ -83,22 +289,23 @@ impl Engine {
             blockers: blockers.take(MAX_BLOCKERS).collect(),
         };
         let unchanged = before.filter(|before| before.is_same(&new));
-        self.gc.stability = Some(unchanged.unwrap_or_else(|| Arc::new(new)));
+        self.published = Some(unchanged.unwrap_or_else(|| Arc::new(new)));
     }
 
     /// Takes the stable vectors that came with the newest report of our hub.
-    pub(crate) fn receive_stability(
+    pub(crate) fn receive(
         &mut self,
         step: &mut Step<'_>,
+        cluster: &ClusterState,
         replica: ReplicaId,
         encoded: Option<StableCut>,
     ) {
-        let before = self.gc.hub.take().and_then(|hub| hub.stability);
+        let before = self.hub.take().and_then(|hub| hub.stability);
         let stability = encoded.and_then(|encoded| {
             let difference = encoded.cut.as_difference(&[]);
             let stable = before.and_then(|before| difference.apply(&before.stable));
             let stable = stable.or_else(|| {
-                let reported = self.reports.stored.get(&replica)?.vectors.clone()?;
+                let reported = cluster.reports.stored(replica)?.vectors.clone()?;
                 difference.apply(&Snapshot::new(reported))
             });
             if stable.is_none() {
@@ -111,56 +318,48 @@ impl Engine {
                 blockers: encoded.blockers,
             })
         });
-        self.gc.hub = Some(Hub { replica, stability });
+        self.hub = Some(Hub { replica, stability });
     }
 
-    /// Handles a leaf that could not decode the stable vectors.
-    pub(crate) fn on_stable_unknown(&mut self, leaf: ReplicaId) {
-        if let Some(sent) = self
-            .peers
-            .up(leaf)
-            .and_then(|peer| peer.relay.hub_report.as_mut())
-        {
-            sent.stability = None;
-        }
+    /// Returns the causally stable writes of each partition, if they have changed since the last
+    /// call.
+    pub(crate) fn take_stable(&mut self) -> Option<BTreeMap<PartitionId, VersionVector>> {
+        std::mem::take(&mut self.has_new_stable).then(|| self.stable.clone())
     }
 
-    /// Returns true if a hub decides what this node collects. A leaf that has never had a link, or
-    /// has had a bundle since, uses the reports in its bundles.
-    pub(crate) fn follows_hub(&self) -> bool {
-        let report = self
-            .gc
-            .hub
-            .as_ref()
-            .and_then(|hub| self.reports.get(hub.replica));
-        report.is_some_and(|report| report.kind == ReportKind::ForLeaf)
+    /// Returns the progress of garbage collection, and the members that block it.
+    pub(crate) fn progress(&self, view: &dyn View, now: Now) -> GcProgress {
+        let mut status = GcProgress::default();
+        for partition in PartitionId::all() {
+            let state = view.partition(partition);
+            status.partitions_collected += u64::from(!state.frontier.is_empty());
+            status.garbage += state.garbage;
+            status.remembered += state.remembered;
+            status.remembered_bytes += state.remembered_bytes;
+        }
+        if status.garbage > 0 || status.remembered > 0 {
+            let by = |(replica, (why, since_ms)): (&ReplicaId, &(BlockCause, u64))| BlockedBy {
+                replica: *replica,
+                why: *why,
+                blocked_ms: now.monotonic_ms.saturating_sub(*since_ms),
+            };
+            status.blocked_by = self.blocked.iter().map(by).collect();
+        }
+        status
     }
+}
 
-    /// Returns the writes of a partition that our hub has found stable, if this node may rely on it.
-    pub(crate) fn stable_by_hub(
-        &mut self,
-        view: &dyn View,
-        partition: PartitionId,
-    ) -> Option<VersionVector> {
-        let rules = self.config.rules;
-        let hub = self.gc.hub.as_ref()?;
-        if !self.peers.is_up(hub.replica) {
-            self.gc.found.insert(hub.replica, BlockCause::Silent);
-        }
-        let stability = hub.stability.as_ref()?;
-        self.gc.found.extend(stability.blockers.iter().copied());
-        let reported = self.reports.stored.get(&hub.replica)?.current_vectors()?;
-        let ours = view.partition(partition);
-        if rules.covers_hub && !ours.vector.includes(reported[partition.index()].vector()) {
-            self.gc
-                .found
-                .entry(hub.replica)
-                .or_insert(BlockCause::Ahead);
-            return None;
-        }
-        let member_list = view.summary(PartitionId::member_list()).vector_hash;
-        let has_same_members = member_list == stability.member_list || !rules.compares_members;
-        (has_same_members && !stability.blocked.contains(partition))
-            .then(|| stability.stable.vectors[partition.index()].vector().clone())
+/// Returns true if the origin of a report may get a copy of the partition that the report does
+/// not show (invariant 19).
+fn is_moving(cluster: &ClusterState, report: &Report, partition: PartitionId) -> bool {
+    if !PartitionSet::USER.contains(partition) || !cluster.config.rules.waits_for_owners {
+        return false;
     }
+    let status = report.shards.as_ref().map(|shards| shards.status);
+    let lacking = |status: ShardStatus| {
+        let owned = cluster.shards.owned_by(report.store);
+        owned.difference(status.present).union(status.bootstrapping)
+    };
+    status.map(|status| status.layout) != cluster.shards.layout_id()
+        || status.is_some_and(|status| lacking(status).contains(partition))
 }

@@ -67,8 +67,8 @@ pub struct AbsenceTracker {
     reported: BTreeMap<ReplicaId, u64>,
     /// The members that bundles show, each with its store and the time of its newest bundle.
     sighted: BTreeMap<ReplicaId, (Uuid, u64)>,
-    /// How many of our writes such a store has, and for how long it has acknowledged no more although
-    /// there are more. A restart of the member does not reset this.
+    /// How many of our writes such a store has, and for how long it has acknowledged no more
+    /// although there are more. A restart of the member does not reset this.
     acknowledged: BTreeMap<Uuid, (u64, Silence)>,
 }
 
@@ -205,9 +205,9 @@ mod tests {
         assert_eq!(due(&absence), [ANN]);
     }
 
-    /// Returns the day on which a site is evicted. For each day, `bundle` returns the incarnation of
-    /// the site, the day of its newest bundle, and how many writes it acknowledges. This node writes
-    /// once a day.
+    /// Returns the day on which a site is evicted. For each day, `bundle` returns the incarnation
+    /// of the site, the day of its newest bundle, and how many writes it acknowledges. This node
+    /// writes once a day.
     fn evicted_on(bundle: impl Fn(u32) -> (u8, u32, u32)) -> Option<u32> {
         let unix_ms = |day: u32| u64::from(day) * 86_400_000;
         let mut absence = AbsenceTracker::default();

@@ -11,15 +11,11 @@ use grapevine_model::Cut;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::evictions::{Evictions, Relation};
 use crate::{
     Report, ReportKind,
     engine::{
-        BundleLiveness, Engine, EvictedStores, EvictionId, Now, Snapshot, View,
-        state::{
-            evictions::{Evictions, Relation},
-            relay::Urgency,
-        },
-        step::Step,
+        BundleLiveness, EvictedStores, EvictionId, Snapshot, View, cluster_state::ClusterState,
     },
 };
 
@@ -124,87 +120,75 @@ impl KnownEvictions {
     }
 }
 
-impl Engine {
-    /// Returns all stored reports, and a new one of this node, for a bundle.
-    pub fn export_reports(&mut self, now: Now, view: &dyn View) -> Vec<Report> {
-        let commands = &mut Vec::new();
-        self.issue_report(
-            &Step {
-                now,
-                view,
-                commands,
-            },
-            Urgency::Routine,
-        );
-        let ours = view
-            .replica()
-            .and_then(|us| self.reports.stored.get_mut(&us));
-        if let Some(ours) = ours.filter(|ours| !ours.report.kind.is_short()) {
-            ours.report.kind = ReportKind::Exported;
+/// Returns the stored reports in a form that the importer of a bundle can decode.
+pub(crate) fn export_reports(cluster: &ClusterState, view: &dyn View) -> Vec<Report> {
+    let current = Snapshot::from_view(view);
+    let mut budget = MAX_EXPANDED_ENTRIES;
+    let mut reports = Vec::new();
+    for stored in cluster.reports.iter() {
+        let origin = stored.report.origin;
+        if !cluster.reports.is_relayed(&cluster.members, view, origin)
+            || stored.report.kind == ReportKind::ForLeaf
+        {
+            continue;
         }
-        let current = Snapshot::from_view(view);
-        let mut budget = MAX_EXPANDED_ENTRIES;
-        let mut reports = Vec::new();
-        for (origin, stored) in &self.reports.stored {
-            if !self.is_relayed(view, *origin) || stored.report.kind == ReportKind::ForLeaf {
+        let mut report = stored.report.clone();
+        // The importer has another history, so it could not decode a short report.
+        if report.kind.is_short() && Some(origin) == view.replica() {
+            report.expand(
+                &current.vectors,
+                &cluster.members.iter().chain([origin]).collect(),
+            );
+            report.kind = ReportKind::Exported;
+        } else if let Some(vectors) = &stored.vectors
+            && report.kind.is_short()
+            && budget > 0
+        {
+            let pairs = current.vectors.iter().zip(vectors.iter());
+            let changes = pairs.flat_map(|(ours, theirs)| ours.changes_to(theirs.vector()));
+            let replicas = changes
+                .map(|(replica, _)| replica)
+                .chain(cluster.members.iter());
+            report.expand(vectors, &replicas.collect());
+            budget = budget.saturating_sub(report.cut.named_entries());
+        }
+        reports.push(report);
+    }
+    reports
+}
+
+/// Returns the members that were alive when a bundle was made. Every node of a site finds the
+/// same, whichever of them imported the bundle, because the reports are relayed.
+pub(crate) fn liveness(
+    cluster: &ClusterState,
+    view: &dyn View,
+) -> BTreeMap<ReplicaId, BundleLiveness> {
+    let report = |origin: &ReplicaId| cluster.reports.get(*origin);
+    let reports = cluster.reports.iter().map(|stored| &stored.report);
+    let mut exported: Vec<&Report> = reports
+        .filter(|report| report.kind == ReportKind::Exported)
+        .collect();
+    exported.sort_by_key(|report| std::cmp::Reverse(report.serial));
+    let mut liveness_by_bundles = BTreeMap::new();
+    for exporter in exported {
+        let mut reached = vec![exporter];
+        while let Some(member) = reached.pop() {
+            if liveness_by_bundles.contains_key(&member.origin)
+                || Some(member.origin) == view.replica()
+            {
                 continue;
             }
-            let mut report = stored.report.clone();
-            // The importer has another history, so it could not decode a short report.
-            if report.kind.is_short() && Some(*origin) == view.replica() {
-                report.expand(
-                    &current.vectors,
-                    &self.gc.members().chain([*origin]).collect(),
-                );
-                report.kind = ReportKind::Exported;
-            } else if let Some(vectors) = &stored.vectors
-                && report.kind.is_short()
-                && budget > 0
-            {
-                let pairs = current.vectors.iter().zip(vectors.iter());
-                let changes = pairs.flat_map(|(ours, theirs)| ours.changes_to(theirs.vector()));
-                let replicas = changes.map(|(replica, _)| replica).chain(self.gc.members());
-                report.expand(vectors, &replicas.collect());
-                budget = budget.saturating_sub(report.cut.named_entries());
-            }
-            reports.push(report);
+            let ours = view.replica().and_then(|us| member.cut.entries(us));
+            let writes = ours.into_iter().flatten().map(|(_, seq)| seq.get());
+            let liveness = BundleLiveness {
+                exported_unix_ms: exporter.serial,
+                acknowledged: writes.fold(0, u64::saturating_add),
+            };
+            liveness_by_bundles.insert(member.origin, liveness);
+            reached.extend(member.links.iter().filter_map(report));
         }
-        reports
     }
-
-    /// Returns the members that were alive when a bundle was made. Every node of a site finds the
-    /// same, whichever of them imported the bundle, because the reports are relayed.
-    pub(crate) fn liveness_by_bundles(
-        &self,
-        view: &dyn View,
-    ) -> BTreeMap<ReplicaId, BundleLiveness> {
-        let report = |origin: &ReplicaId| self.reports.get(*origin);
-        let reports = self.reports.stored.values().map(|stored| &stored.report);
-        let mut exported: Vec<&Report> = reports
-            .filter(|report| report.kind == ReportKind::Exported)
-            .collect();
-        exported.sort_by_key(|report| std::cmp::Reverse(report.serial));
-        let mut liveness_by_bundles = BTreeMap::new();
-        for exporter in exported {
-            let mut reached = vec![exporter];
-            while let Some(member) = reached.pop() {
-                if liveness_by_bundles.contains_key(&member.origin)
-                    || Some(member.origin) == view.replica()
-                {
-                    continue;
-                }
-                let ours = view.replica().and_then(|us| member.cut.entries(us));
-                let writes = ours.into_iter().flatten().map(|(_, seq)| seq.get());
-                let liveness = BundleLiveness {
-                    exported_unix_ms: exporter.serial,
-                    acknowledged: writes.fold(0, u64::saturating_add),
-                };
-                liveness_by_bundles.insert(member.origin, liveness);
-                reached.extend(member.links.iter().filter_map(report));
-            }
-        }
-        liveness_by_bundles
-    }
+    liveness_by_bundles
 }
 
 #[cfg(test)]

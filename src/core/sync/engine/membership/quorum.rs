@@ -98,7 +98,8 @@ mod tests {
     use super::*;
     use crate::engine::EvictionId;
 
-    /// Each letter is a member: a hub or a leaf, in upper case if it is alive. This node is the first.
+    /// Each letter is a member: a hub or a leaf, in upper case if it is alive. This node is the
+    /// first.
     fn quorum(members: &str) -> Quorum {
         let mut quorum = Quorum::new(Uuid::nil(), members.starts_with('H'));
         for (store, letter) in (0..).map(Uuid::from_u128).zip(members.chars()) {

@@ -108,8 +108,8 @@ impl Clocks {
         }
     }
 
-    /// Extends the measurements of connected peers. They are still right, because a node whose clock
-    /// is changed ends its connections.
+    /// Extends the measurements of connected peers. They are still right, because a node whose
+    /// clock is changed ends its connections.
     pub fn refresh<'a>(&mut self, connected: impl Iterator<Item = &'a PeerInfo>, now: Now) {
         for peer in connected {
             if let Some(sample) = self.measured.get_mut(&key(peer))

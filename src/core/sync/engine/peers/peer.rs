@@ -7,14 +7,18 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    CommitRecord, Frontier, PARTITIONS, PartitionId, PartitionSet, PartitionSummary, Root,
+    CommitRecord, Frontier, HashedVector, PARTITIONS, PartitionId, PartitionSet, PartitionSummary,
+    Root,
 };
 use uuid::Uuid;
 
 use crate::{
     PeerInfo,
     engine::{
-        KnownVector, Now, View, state::relay::RelayState, transfer::pull_window::PullWindow,
+        Activity, KnownVector, Now, View,
+        reports::relay_state::{RelayState, Urgency},
+        step::Step,
+        transfer::pull_window::PullWindow,
         view::root_digest,
     },
 };
@@ -92,7 +96,6 @@ pub(crate) struct Peer {
     pub(crate) rechecks: u32,
     pub(crate) window: PullWindow,
     pub(crate) relay: RelayState,
-    pub(crate) reconciliation: Reconciliation,
     /// The partitions to pull as soon as the limits allow it.
     pub(crate) pending: BTreeMap<PartitionId, PullReason>,
     /// The running pulls, by partition.
@@ -178,6 +181,12 @@ impl Peer {
         self.pending.len() + self.pulls.len() + self.rejoins.len()
     }
 
+    /// Asks for a probe after the running transfers, with the shortest pause.
+    pub(crate) const fn recheck_soon(&mut self) {
+        self.recheck = true;
+        self.rechecks = 0;
+    }
+
     pub(crate) fn schedule_pull(&mut self, partition: PartitionId, reason: PullReason) {
         if self.pulls.contains_key(&partition) {
             self.recheck = true;
@@ -255,6 +264,11 @@ impl Peers {
         self.0.get(&replica)
     }
 
+    /// Like [`Self::up`], for reading.
+    pub(crate) fn connected(&self, replica: ReplicaId) -> Option<&Peer> {
+        self.get(replica).filter(|peer| peer.up)
+    }
+
     pub(crate) fn is_up(&self, replica: ReplicaId) -> bool {
         self.get(replica).is_some_and(|peer| peer.up)
     }
@@ -323,24 +337,72 @@ impl Peers {
     ) -> Option<&KnownVector> {
         self.get(replica)?.vector(partition)
     }
-}
 
-/// The state of the comparison with one peer.
-#[derive(Debug, Default)]
-pub(crate) struct Reconciliation {
-    /// The vectors of the report whose writes this node waits for, and how many of them it lacked
-    /// at the last check. Newer reports would always show a few missing writes.
-    pub(crate) awaited: Option<(Arc<[KnownVector]>, u64)>,
-    /// True if the last check found a difference that only a probe can locate.
-    pub(crate) is_suspect: bool,
-    pub(crate) checked_ms: u64,
-    /// The pause after the last attempt; 0 if the last check needed none.
-    pub(crate) pause_ms: u64,
-}
+    /// Records a peer's version vector of a partition.
+    pub(crate) fn record_vector(
+        &mut self,
+        step: &Step<'_>,
+        peer: ReplicaId,
+        partition: PartitionId,
+        vector: HashedVector,
+    ) {
+        if let Some(peer) = self.up(peer) {
+            let ours = step.view.partition(partition);
+            peer.record_vector(partition, KnownVector::new(vector, ours));
+        }
+    }
 
-impl Reconciliation {
-    /// Ends the pause, because another attempt may succeed now.
-    pub(crate) const fn retry_soon(&mut self) {
-        self.pause_ms = 0;
+    /// Records what the link to a peer does. While bytes of a page arrive, no transfer from the
+    /// peer is stalled, because the other pages may wait behind that one.
+    pub(crate) fn record_activity(&mut self, now: Now, replica: ReplicaId, activity: Activity) {
+        let Some(peer) = self.up(replica) else {
+            return;
+        };
+        peer.is_pushing |= activity.push;
+        peer.has_moved |= activity.page || activity.sending;
+        if activity.congested {
+            peer.relay.record_congestion(now);
+        }
+        if activity.page {
+            peer.page_bytes_ms = now.monotonic_ms;
+        }
+    }
+
+    /// Records that a stored report or a link has changed.
+    pub(crate) fn schedule_relay(&mut self, urgency: Urgency) {
+        for peer in self.iter_up() {
+            peer.relay.schedule(urgency);
+        }
+    }
+
+    /// Pulls a partition from a peer whose push could not be applied.
+    pub(crate) fn schedule_gap(&mut self, sender: ReplicaId, partition: PartitionId) {
+        if let Some(peer) = self.up(sender) {
+            peer.schedule_pull(partition, PullReason::Gap);
+        }
+    }
+
+    /// Returns true if a pull with the id `barrier`, or a later one, is complete. Then this node
+    /// has every cell that the peer had in the partition when that id was allocated.
+    pub(crate) fn has_pulled_since(
+        &self,
+        replica: ReplicaId,
+        partition: PartitionId,
+        barrier: u64,
+    ) -> bool {
+        let completed = self
+            .get(replica)
+            .and_then(|peer| peer.completed.get(&partition));
+        completed.is_some_and(|id| *id >= barrier)
+    }
+
+    /// Returns the partitions that are fetched from some peer, or have to be.
+    pub(crate) fn transferring(&self) -> PartitionSet {
+        let peers = self.0.values().filter(|peer| peer.up);
+        let partitions = peers.flat_map(|peer| {
+            let pulls = peer.pending.keys().chain(peer.pulls.keys());
+            pulls.chain(peer.rejoins.keys()).copied()
+        });
+        partitions.collect()
     }
 }

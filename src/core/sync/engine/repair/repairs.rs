@@ -6,62 +6,108 @@
 //! covers them ([`Claim::Repair`]). Both sides do this. A repair only adds cells: the peer itself
 //! fetches what it lacks.
 //!
-//! Entities that the disk has damaged need no listing. They are fetched in the same way, from a peer
-//! whose vector covers the writes that were lost ([`Claim::Restore`]).
+//! Entities that the disk has damaged need no listing. They are fetched in the same way, from a
+//! peer whose vector covers the writes that were lost ([`Claim::Restore`]).
 //!
 //! Invariants: a node does one repair at a time. A page of a listing is compared before the next
 //! one is requested.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId};
+use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId, PartitionSet};
 
+use super::{
+    divergence::{Attempts, Divergences},
+    session::{RepairPhase, RepairSession},
+};
 use crate::{
     PageId,
     engine::{
-        Comparison, Engine, EngineCommand, KnownVector,
+        Comparison, EngineCommand, KnownVector,
+        apply_queue::Purpose,
+        cluster_state::ClusterState,
+        membership::{evictions::Relation, relation},
         peers::violation::Violation,
-        state::{
-            evictions::Relation,
-            repair::{RepairPhase, RepairSession},
-            tickets::Purpose,
-        },
         step::Step,
+        transfer::{probes, rejoins::Rejoins, scope},
     },
 };
 
-impl Engine {
-    /// Begins a repair, if none is running. Otherwise a later probe finds the same difference
-    /// again.
-    pub(crate) fn begin_repair(
+/// The running repair, and the partitions that need one.
+#[derive(Debug, Default)]
+pub(crate) struct Repairs {
+    running: Option<RepairSession>,
+    divergences: Divergences,
+    /// The attempts to fetch the damaged entities of a partition from a peer.
+    restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
+}
+
+impl Repairs {
+    pub(crate) const fn divergences(&self) -> &Divergences {
+        &self.divergences
+    }
+
+    /// Records whether a partition with the same writes as the peer's copy also has the same
+    /// digest.
+    pub(crate) fn record_digests(
         &mut self,
         step: &mut Step<'_>,
         peer: ReplicaId,
         partition: PartitionId,
+        are_equal: bool,
     ) {
-        if self.repair.is_some() || !self.accepts_from(peer, partition) {
-            return;
+        if are_equal {
+            self.divergences.agree(peer, partition);
+        } else {
+            self.divergences.differ(step, peer, partition);
         }
-        self.repair = Some(RepairSession::new(self.pulls.next_id(), peer, partition));
-        self.advance_repair(step);
+    }
+
+    pub(crate) fn forget_divergences(&mut self, peer: ReplicaId) {
+        self.divergences.forget_peer(peer);
+    }
+
+    /// Begins to repair a partition that differs from the peer's copy, if one is due and no repair
+    /// is running. Otherwise a later probe finds the same difference again.
+    pub(crate) fn begin_if_due(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        peer: ReplicaId,
+    ) {
+        if self.running.is_none()
+            && let Some(partition) = self.divergences.due(step, peer)
+            && !step.is_paused(partition)
+            && scope::accepts_from(cluster, peer, partition)
+        {
+            let id = step.request_ids.allocate();
+            self.running = Some(RepairSession::new(id, peer, partition));
+            self.advance(step, cluster, rejoins);
+        }
     }
 
     /// Fetches damaged entities from a peer that has their lost writes. Each partition is tried
     /// with each peer, and again after a pause that grows.
-    pub(crate) fn restore_damaged(&mut self, step: &mut Step<'_>) {
+    pub(crate) fn restore_damaged(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+    ) {
         let partitions = step.view.damaged();
         if partitions.is_empty() {
             self.restore_attempts.clear();
             return;
         }
         let now_ms = step.now.monotonic_ms;
-        let peers = self.peers.all_up();
+        let peers = cluster.peers.all_up();
         self.restore_attempts
             .retain(|(peer, partition), _| peers.contains(peer) && partitions.contains(*partition));
         for peer in peers {
             for partition in partitions.iter() {
-                if self.repair.is_some() || !self.accepts_from(peer, partition) {
+                if self.running.is_some() || !scope::accepts_from(cluster, peer, partition) {
                     continue;
                 }
                 if self
@@ -70,52 +116,35 @@ impl Engine {
                     .or_default()
                     .begin_if_due(now_ms)
                 {
-                    self.begin_restore(step, peer, partition);
+                    self.begin_restore(step, cluster, rejoins, peer, partition);
                 }
             }
         }
     }
 
-    fn begin_restore(&mut self, step: &mut Step<'_>, peer: ReplicaId, partition: PartitionId) {
-        let ids = self.restorable(step, peer, partition);
+    fn begin_restore(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        peer: ReplicaId,
+        partition: PartitionId,
+    ) {
+        let ids = restorable(step, cluster, peer, partition);
         if ids.is_empty() {
             // A probe brings the newest vector of the peer.
-            if let Some(peer) = self.peers.up(peer) {
+            if let Some(peer) = cluster.peers.up(peer) {
                 peer.recheck = true;
             }
             return;
         }
-        self.repair = Some(RepairSession {
+        self.running = Some(RepairSession {
             claim: Claim::Restore,
             is_listing_complete: true,
             ids,
-            ..RepairSession::new(self.pulls.next_id(), peer, partition)
+            ..RepairSession::new(step.request_ids.allocate(), peer, partition)
         });
-        self.advance_repair(step);
-    }
-
-    /// Returns the damaged entities of which a peer is known to have all lost writes.
-    fn restorable(
-        &mut self,
-        step: &Step<'_>,
-        peer: ReplicaId,
-        partition: PartitionId,
-    ) -> Vec<EntityId> {
-        let is_evicted = self.relation(peer) == Relation::PeerRejoins;
-        let ours = step.view.partition(partition);
-        let Some(theirs) = self.peers.vector(peer, partition).map(KnownVector::vector) else {
-            return Vec::new();
-        };
-        // Such peers could bring back what was deleted and garbage-collected here.
-        if is_evicted || !theirs.includes(&ours.frontier.vector) {
-            return Vec::new();
-        }
-        let lacking: BTreeSet<&EntityId> = ours.lost_after(theirs).collect();
-        ours.damaged
-            .keys()
-            .filter(|id| !lacking.contains(id))
-            .cloned()
-            .collect()
+        self.advance(step, cluster, rejoins);
     }
 
     /// Handles a page of a peer's visible entities.
@@ -126,7 +155,7 @@ impl Engine {
         page_id: PageId,
         listing: ListingPage,
     ) -> Result<(), Violation> {
-        let repair = self.repair.as_mut();
+        let repair = self.running.as_mut();
         let Some(repair) =
             repair.filter(|repair| repair.awaits(sender, page_id, RepairPhase::Listing))
         else {
@@ -147,13 +176,20 @@ impl Engine {
     }
 
     /// Takes the ids of the entities that differ from a listing.
-    pub(crate) fn on_comparison(&mut self, step: &mut Step<'_>, id: u64, ids: Vec<EntityId>) {
-        if let Some(repair) = &mut self.repair
+    pub(crate) fn on_comparison(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        id: u64,
+        ids: Vec<EntityId>,
+    ) {
+        if let Some(repair) = &mut self.running
             && repair.id == id
             && repair.phase == RepairPhase::Comparison
         {
             repair.ids = ids;
-            self.advance_repair(step);
+            self.advance(step, cluster, rejoins);
         }
     }
 
@@ -161,12 +197,13 @@ impl Engine {
     pub(crate) fn on_cells(
         &mut self,
         step: &mut Step<'_>,
-        sender: ReplicaId,
-        page_id: PageId,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        (sender, page_id): (ReplicaId, PageId),
         announced: Timestamp,
         (handled, entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
-        let repair = self.repair.as_mut();
+        let repair = self.running.as_mut();
         let Some(repair) =
             repair.filter(|repair| repair.awaits(sender, page_id, RepairPhase::Cells))
         else {
@@ -176,7 +213,7 @@ impl Engine {
         repair.check_cells(handled, &entities, announced, step)?;
         repair.ids.drain(..handled);
         if entities.is_empty() {
-            self.advance_repair(step);
+            self.advance(step, cluster, rejoins);
             return Ok(());
         }
         repair.phase = RepairPhase::Commit;
@@ -187,24 +224,30 @@ impl Engine {
             entities,
             claim: repair.claim.clone(),
         };
-        self.apply(step, Purpose::Repair(id), op, announced);
+        step.apply(Purpose::Repair(id), op, announced);
         Ok(())
     }
 
     /// Records that fetched entities are durable.
-    pub(crate) fn on_repair_applied(&mut self, step: &mut Step<'_>, id: u64) {
-        if self.repair.as_ref().is_some_and(|repair| repair.id == id) {
-            self.advance_repair(step);
+    pub(crate) fn on_applied(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        id: u64,
+    ) {
+        if self.running.as_ref().is_some_and(|repair| repair.id == id) {
+            self.advance(step, cluster, rejoins);
         }
     }
 
-    fn advance_repair(&mut self, step: &mut Step<'_>) {
-        let Some(repair) = &mut self.repair else {
+    fn advance(&mut self, step: &mut Step<'_>, cluster: &mut ClusterState, rejoins: &Rejoins) {
+        let Some(repair) = &mut self.running else {
             return;
         };
         if repair.ids.is_empty() && repair.is_listing_complete {
             let id = repair.id;
-            self.end_repair(step, id);
+            self.end(step, cluster, rejoins, id);
             return;
         }
         let message = repair.next_request(step.now);
@@ -212,22 +255,70 @@ impl Engine {
     }
 
     /// Ends a repair, successful or not. The next probe shows whether it helped.
-    pub(crate) fn end_repair(&mut self, step: &mut Step<'_>, id: u64) {
-        let ended = self.repair.take_if(|repair| repair.id == id);
+    pub(crate) fn end(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        id: u64,
+    ) {
+        let ended = self.running.take_if(|repair| repair.id == id);
         if let Some(ended) = ended
-            && let Some(peer) = self.peers.up(ended.peer)
+            && let Some(peer) = cluster.peers.up(ended.peer)
         {
             peer.recheck = true;
-            self.recheck(step);
+            probes::recheck(step, cluster, rejoins.source());
         }
     }
 
+    pub(crate) fn abandon(&mut self, peer: ReplicaId) {
+        self.running.take_if(|repair| repair.peer == peer);
+    }
+
+    /// Forgets the repair and the divergences of a peer whose partitions are not in `scope`.
+    pub(crate) fn restrict(&mut self, peer: ReplicaId, scope: PartitionSet) {
+        self.running
+            .take_if(|repair| repair.peer == peer && !scope.contains(repair.partition));
+        self.divergences.retain(peer, scope);
+    }
+
     pub(crate) fn is_repairing(&self, partition: PartitionId) -> bool {
-        let repair = self.repair.as_ref();
+        let repair = self.running.as_ref();
         repair.is_some_and(|repair| repair.partition == partition)
     }
 
-    pub(crate) fn forget_repair(&mut self, peer: ReplicaId) {
-        self.repair.take_if(|repair| repair.peer == peer);
+    /// Returns the peer of the repair, if it has waited too long for a response.
+    pub(crate) fn stalled(&self, is_stalled: impl Fn(ReplicaId, u64) -> bool) -> Option<ReplicaId> {
+        let repair = self.running.as_ref()?;
+        (repair.waits_for_peer() && is_stalled(repair.peer, repair.progress_ms))
+            .then_some(repair.peer)
     }
+}
+
+/// Returns the damaged entities of which a peer is known to have all lost writes.
+fn restorable(
+    step: &Step<'_>,
+    cluster: &ClusterState,
+    peer: ReplicaId,
+    partition: PartitionId,
+) -> Vec<EntityId> {
+    let is_evicted = relation::with_peer(cluster, peer) == Relation::PeerRejoins;
+    let ours = step.view.partition(partition);
+    let Some(theirs) = cluster
+        .peers
+        .vector(peer, partition)
+        .map(KnownVector::vector)
+    else {
+        return Vec::new();
+    };
+    // Such peers could bring back what was deleted and garbage-collected here.
+    if is_evicted || !theirs.includes(&ours.frontier.vector) {
+        return Vec::new();
+    }
+    let lacking: BTreeSet<&EntityId> = ours.lost_after(theirs).collect();
+    ours.damaged
+        .keys()
+        .filter(|id| !lacking.contains(id))
+        .cloned()
+        .collect()
 }

@@ -17,7 +17,10 @@ use grapevine_model::{LayoutId, PARTITIONS, PartitionId, PartitionSet, vector_te
 
 use crate::{
     Report,
-    engine::{Engine, KnownVector, Now, View},
+    engine::{
+        KnownVector, Now, View, cluster_state::ClusterState, repair::divergence::Divergences,
+        shards::replicas,
+    },
 };
 
 /// A barrier probes a peer at most once in this time, in milliseconds.
@@ -79,7 +82,7 @@ struct ShardScope {
     members: Vec<ReplicaId>,
 }
 
-/// The result of [`Engine::check_barrier`].
+/// The result of [`Engine::check_barrier`](crate::engine::Engine::check_barrier).
 #[derive(Debug, Default)]
 pub struct BarrierStatus {
     /// The nodes for which the barrier does not wait now.
@@ -88,41 +91,9 @@ pub struct BarrierStatus {
     pub is_complete: bool,
     /// True if they also have the same data, so that no later write is on its way.
     pub is_exact: bool,
-    /// The caller must pass an [`Event::Probe`](crate::engine::Event::Probe) for each of these peers.
+    /// The caller must pass an [`Event::Probe`](crate::engine::Event::Probe) for each of these
+    /// peers.
     pub probes: Vec<ReplicaId>,
-}
-
-impl Barrier {
-    /// Begins a barrier. The poll with this number must be new, and stay open.
-    #[must_use]
-    pub fn new(kind: BarrierKind, poll: u64) -> Self {
-        Self {
-            kind,
-            poll,
-            scope: None,
-            target: vec![VersionVector::default(); PARTITIONS],
-            sources: BTreeSet::new(),
-            covering: BTreeSet::new(),
-            lacking: BTreeMap::new(),
-            unverified: PartitionSet::ALL,
-            probes: BTreeMap::new(),
-        }
-    }
-
-    fn add_source(&mut self, node: ReplicaId, vectors: &Vectors) {
-        self.sources.insert(node);
-        for (id, vector) in vectors {
-            let target = &mut self.target[id.index()];
-            if !target.includes(vector) {
-                target.join(vector);
-                self.covering.clear();
-            }
-        }
-    }
-
-    fn is_covered_by(&self, vectors: &Vectors) -> bool {
-        (vectors.iter()).all(|(id, vector)| vector.includes(&self.target[id.index()]))
-    }
 }
 
 impl ShardScope {
@@ -171,33 +142,74 @@ impl ShardScope {
     }
 }
 
-impl Engine {
-    /// Advances `barrier` by the newest reports.
-    pub fn check_barrier(&self, barrier: &mut Barrier, view: &dyn View, now: Now) -> BarrierStatus {
+impl Barrier {
+    /// Begins a barrier. The poll with this number must be new, and stay open.
+    #[must_use]
+    pub fn new(kind: BarrierKind, poll: u64) -> Self {
+        Self {
+            kind,
+            poll,
+            scope: None,
+            target: vec![VersionVector::default(); PARTITIONS],
+            sources: BTreeSet::new(),
+            covering: BTreeSet::new(),
+            lacking: BTreeMap::new(),
+            unverified: PartitionSet::ALL,
+            probes: BTreeMap::new(),
+        }
+    }
+
+    fn add_source(&mut self, node: ReplicaId, vectors: &Vectors) {
+        self.sources.insert(node);
+        for (id, vector) in vectors {
+            let target = &mut self.target[id.index()];
+            if !target.includes(vector) {
+                target.join(vector);
+                self.covering.clear();
+            }
+        }
+    }
+
+    fn is_covered_by(&self, vectors: &Vectors) -> bool {
+        (vectors.iter()).all(|(id, vector)| vector.includes(&self.target[id.index()]))
+    }
+
+    /// Advances the barrier by the newest reports.
+    pub(crate) fn check(
+        &mut self,
+        cluster: &ClusterState,
+        divergences: &Divergences,
+        view: &dyn View,
+        now: Now,
+    ) -> BarrierStatus {
         let us = view.replica();
-        let mut nodes: BTreeSet<ReplicaId> = self.topology.reachable().chain(us).collect();
-        nodes.retain(|node| barrier.kind.waits_for(*node, self.is_leaf(*node)));
+        let mut nodes: BTreeSet<ReplicaId> =
+            cluster.reports.topology().reachable().chain(us).collect();
+        nodes.retain(|node| {
+            self.kind
+                .waits_for(*node, cluster.reports.is_leaf(&cluster.peers, *node))
+        });
         let mut agreeing = nodes.clone();
         agreeing.retain(|node| {
-            let response = self.poll_response(barrier, view, *node);
+            let response = self.poll_response(cluster, view, *node);
             Some(*node) == us || response.is_some_and(|report| report.agrees(view))
         });
-        let is_exact = agreeing == nodes && self.disputed(view).is_empty();
+        let is_exact = agreeing == nodes && replicas::disputed(cluster, view).is_empty();
         let mut probes = Vec::new();
         let passed = if is_exact {
             agreeing
         } else {
-            self.update_target(barrier, view, &nodes);
-            let mut passed = self.covering_nodes(barrier, view, &nodes);
-            match barrier.kind {
+            self.update_target(cluster, view, &nodes);
+            let mut passed = self.covering_nodes(cluster, view, &nodes);
+            match self.kind {
                 BarrierKind::Handover(_) => {}
-                BarrierKind::Convergence if passed == nodes && barrier.scope.is_some() => {
-                    self.verify_replicas(barrier, view, &mut passed);
+                BarrierKind::Convergence if passed == nodes && self.scope.is_some() => {
+                    self.verify_replicas(cluster, view, &mut passed);
                 }
                 BarrierKind::Convergence if passed == nodes => passed.retain(|node| {
                     agreeing.contains(node)
-                        || (!self.has_our_vectors(view, *node)
-                            && self.verify_peer(barrier, *node, now, &mut probes))
+                        || (!has_our_vectors(cluster, view, *node)
+                            && self.verify_peer(cluster, divergences, *node, now, &mut probes))
                 }),
                 // If this node lacks writes, an operator wants to know which nodes have them.
                 BarrierKind::Convergence => {
@@ -217,14 +229,14 @@ impl Engine {
     }
 
     /// Returns the report of `node`, if it was made after the barrier began.
-    fn poll_response(
+    fn poll_response<'a>(
         &self,
-        barrier: &Barrier,
+        cluster: &'a ClusterState,
         view: &dyn View,
         node: ReplicaId,
-    ) -> Option<&Report> {
+    ) -> Option<&'a Report> {
         let us = view.replica()?;
-        let stored = self.reports.stored.get(&node);
+        let stored = cluster.reports.stored(node);
         let report = &stored.filter(|stored| !stored.is_outdated)?.report;
         let seen = if node == us {
             report.poll
@@ -232,18 +244,18 @@ impl Engine {
             let ours = report.polls_seen.iter().find(|(origin, _)| *origin == us);
             ours.map(|(_, number)| *number)
         };
-        (seen >= Some(barrier.poll) || !self.config.rules.waits_for_poll).then_some(report)
+        (seen >= Some(self.poll) || !cluster.config.rules.waits_for_poll).then_some(report)
     }
 
     /// Returns the writes that `node` had at some moment after the barrier began.
     fn polled_vectors(
         &self,
-        barrier: &Barrier,
+        cluster: &ClusterState,
         view: &dyn View,
         node: ReplicaId,
     ) -> Option<Vectors> {
-        let response = self.poll_response(barrier, view, node);
-        if let Some(scope) = &barrier.scope {
+        let response = self.poll_response(cluster, view, node);
+        if let Some(scope) = &self.scope {
             return scope.vectors(response?);
         }
         if Some(node) == view.replica() || response?.agrees(view) {
@@ -254,7 +266,7 @@ impl Engine {
                     .collect(),
             );
         }
-        let vectors = PartitionId::all().zip(self.reports.stored.get(&node)?.current_vectors()?);
+        let vectors = PartitionId::all().zip(cluster.reports.stored(node)?.current_vectors()?);
         let shared = vectors.filter(|(_, theirs)| !matches!(theirs, KnownVector::Unshared));
         Some(
             shared
@@ -264,106 +276,107 @@ impl Engine {
     }
 
     /// Adds the writes of the nodes that have responded for the first time.
-    fn update_target(&self, barrier: &mut Barrier, view: &dyn View, nodes: &BTreeSet<ReplicaId>) {
-        let layout = self
+    fn update_target(
+        &mut self,
+        cluster: &ClusterState,
+        view: &dyn View,
+        nodes: &BTreeSet<ReplicaId>,
+    ) {
+        let layout = cluster
             .shards
             .layout_id()
-            .filter(|_| barrier.kind == BarrierKind::Convergence);
+            .filter(|_| self.kind == BarrierKind::Convergence);
         let scope = layout.map(|layout| ShardScope {
             layout,
-            members: self.gc.members().collect(),
+            members: cluster.members.iter().collect(),
         });
         // A node that has gone may have the only copy of some writes of the target.
-        let has_target = scope.is_none()
-            && view
-                .replica()
-                .is_some_and(|us| barrier.covering.contains(&us));
-        if scope != barrier.scope || !(has_target || barrier.sources.is_subset(nodes)) {
-            *barrier = Barrier::new(barrier.kind, barrier.poll);
-            barrier.scope = scope;
+        let has_target =
+            scope.is_none() && view.replica().is_some_and(|us| self.covering.contains(&us));
+        if scope != self.scope || !(has_target || self.sources.is_subset(nodes)) {
+            *self = Self::new(self.kind, self.poll);
+            self.scope = scope;
         }
-        let max_sources = barrier.sources.len() + MAX_REPORTS_PER_CHECK;
-        for node in nodes - &barrier.sources {
-            if barrier.sources.len() < max_sources
-                && source_for(barrier.kind, node) == node
-                && let Some(vectors) = self.polled_vectors(barrier, view, node)
+        let max_sources = self.sources.len() + MAX_REPORTS_PER_CHECK;
+        for node in nodes - &self.sources {
+            if self.sources.len() < max_sources
+                && source_for(self.kind, node) == node
+                && let Some(vectors) = self.polled_vectors(cluster, view, node)
             {
-                barrier.add_source(node, &vectors);
+                self.add_source(node, &vectors);
             }
         }
     }
 
     /// Returns those of `nodes` that have all writes of the target.
     fn covering_nodes(
-        &self,
-        barrier: &mut Barrier,
+        &mut self,
+        cluster: &ClusterState,
         view: &dyn View,
         nodes: &BTreeSet<ReplicaId>,
     ) -> BTreeSet<ReplicaId> {
         let mut compared = 0;
-        for node in nodes - &barrier.covering {
-            let serial = self.reports.get(node).map_or(0, |report| report.serial);
+        for node in nodes - &self.covering {
+            let serial = cluster.reports.get(node).map_or(0, |report| report.serial);
             let is_due =
-                compared < MAX_REPORTS_PER_CHECK && barrier.lacking.get(&node) != Some(&serial);
+                compared < MAX_REPORTS_PER_CHECK && self.lacking.get(&node) != Some(&serial);
             if (is_due || Some(node) == view.replica())
-                && barrier.sources.contains(&source_for(barrier.kind, node))
-                && let Some(vectors) = self.polled_vectors(barrier, view, node)
+                && self.sources.contains(&source_for(self.kind, node))
+                && let Some(vectors) = self.polled_vectors(cluster, view, node)
             {
                 compared += 1;
-                if barrier.is_covered_by(&vectors) {
-                    barrier.covering.insert(node);
+                if self.is_covered_by(&vectors) {
+                    self.covering.insert(node);
                 } else {
-                    barrier.lacking.insert(node, serial);
+                    self.lacking.insert(node, serial);
                 }
             }
         }
-        nodes & &barrier.covering
+        nodes & &self.covering
     }
 
     /// Removes the other replicas of the partitions that have differed in every comparison.
     fn verify_replicas(
-        &self,
-        barrier: &mut Barrier,
+        &mut self,
+        cluster: &ClusterState,
         view: &dyn View,
         nodes: &mut BTreeSet<ReplicaId>,
     ) {
-        let reports = nodes.iter().filter_map(|node| self.reports.get(*node));
-        if let Some(mismatches) = barrier
+        let reports = nodes.iter().filter_map(|node| cluster.reports.get(*node));
+        if let Some(mismatches) = self
             .scope
             .as_ref()
             .and_then(|scope| scope.mismatches(reports))
         {
-            barrier.unverified = barrier.unverified.intersection(mismatches);
+            self.unverified = self.unverified.intersection(mismatches);
         }
         nodes.retain(|node| {
-            let present = self.reported_status(*node).map(|status| status.present);
+            let present = cluster
+                .reports
+                .shard_status(*node)
+                .map(|status| status.present);
             let present = present
                 .unwrap_or(PartitionSet::ALL)
                 .union(PartitionSet::SYSTEM);
-            Some(*node) == view.replica() || present.intersection(barrier.unverified).is_empty()
+            Some(*node) == view.replica() || present.intersection(self.unverified).is_empty()
         });
-    }
-
-    fn has_our_vectors(&self, view: &dyn View, node: ReplicaId) -> bool {
-        self.reports
-            .get(node)
-            .is_some_and(|report| report.cut.equals(view))
     }
 
     /// Returns true if probes have found no difference at equal vectors. A report without a layout
     /// has only the root digest, which says nothing while writes are on their way. A node without a
     /// link cannot be probed.
     fn verify_peer(
-        &self,
-        barrier: &mut Barrier,
+        &mut self,
+        cluster: &ClusterState,
+        divergences: &Divergences,
         node: ReplicaId,
         now: Now,
         probes: &mut Vec<ReplicaId>,
     ) -> bool {
-        let Some(peer) = self.peers.get(node).filter(|peer| peer.up) else {
+        let Some(peer) = cluster.peers.connected(node) else {
             return true;
         };
-        let (unverified, probed_ms) = barrier.probes.entry(node).or_insert_with(|| {
+        let (unverified, probed_ms) = self.probes.entry(node).or_insert_with(|| {
             probes.push(node);
             (PartitionSet::ALL, now.monotonic_ms)
         });
@@ -373,13 +386,20 @@ impl Engine {
         {
             *unverified = unverified.intersection(mismatches);
         }
-        let is_verified = unverified.is_empty() && !self.divergences.has_peer(node);
+        let is_verified = unverified.is_empty() && !divergences.has_peer(node);
         if !is_verified && now.monotonic_ms >= *probed_ms + PROBE_PERIOD_MS {
             *probed_ms = now.monotonic_ms;
             probes.push(node);
         }
         is_verified
     }
+}
+
+fn has_our_vectors(cluster: &ClusterState, view: &dyn View, node: ReplicaId) -> bool {
+    cluster
+        .reports
+        .get(node)
+        .is_some_and(|report| report.cut.equals(view))
 }
 
 /// Returns the node whose writes must be in the target before `node` can pass.

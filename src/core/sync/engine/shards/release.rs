@@ -7,7 +7,7 @@
 //! Invariants: every owner confirms, under our layout, on a connection that is still open (15). The
 //! store releases only the state that was confirmed (17). An evicted store releases nothing (20).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{ReplicaId, Seq};
 use grapevine_model::{LayoutId, PartitionId, PartitionSet, ReleaseCondition, Transition};
@@ -16,11 +16,8 @@ use uuid::Uuid;
 use crate::{
     Message,
     engine::{
-        Engine,
-        peers::peer::PullReason,
-        state::shards::{ConfirmationRequest, Release},
-        step::Step,
-        view::is_blank,
+        EngineCommand, cluster_state::ClusterState, gc::cycle::Gc, peers::peer::PullReason,
+        step::Step, transfer::transfers::Transfers, view::is_blank,
     },
 };
 
@@ -36,122 +33,129 @@ const RELEASE_RETRY_MS: u64 = 1_000;
 /// The connected owners that can confirm, by store.
 type Owners = BTreeMap<Uuid, ReplicaId>;
 
-impl Engine {
-    /// Drops the partitions without data. The node is new, so no owner depends on it.
-    pub(super) fn release_empty(&mut self, step: &mut Step<'_>) {
-        for partition in PartitionSet::USER.iter() {
-            if self.shards.inventory.present.contains(partition) && is_blank(step.view, partition) {
-                self.begin_release(step, partition);
-                self.commit_release(step, partition);
-            }
-        }
-    }
+/// A running release.
+#[derive(Debug)]
+struct Release {
+    began_ms: u64,
+    request: Option<ConfirmationRequest>,
+}
 
-    pub(super) fn advance_releases(&mut self, step: &mut Step<'_>) {
-        let surplus = (self.shards.inventory.present)
+/// The request to confirm one state of the partition.
+#[derive(Debug)]
+struct ConfirmationRequest {
+    id: u64,
+    steps: u64,
+    /// The time at which it is sent again, in case it was lost.
+    due_ms: u64,
+    /// The owners that have not confirmed yet.
+    awaited: BTreeSet<Uuid>,
+}
+
+/// The releases of this node.
+#[derive(Debug, Default)]
+pub(crate) struct Releases {
+    running: BTreeMap<PartitionId, Release>,
+    /// After a release has failed, the earliest time of the next one.
+    postponed: BTreeMap<PartitionId, u64>,
+    /// For each released partition, our incarnation at that time if it had written there.
+    released_by: BTreeMap<PartitionId, ReplicaId>,
+}
+
+impl Releases {
+    pub(super) fn advance(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        transfers: &mut Transfers,
+        gc: &Gc,
+    ) {
+        let surplus = cluster
+            .shards
+            .inventory()
+            .present
             .intersection(PartitionSet::USER)
-            .difference(self.shards.owned_by(self.config.store))
-            .difference(self.shards.committing);
+            .difference(cluster.owned_partitions())
+            .difference(cluster.shards.committing());
         if surplus.is_empty() {
             return;
         }
-        let (owners, ready) = self.confirming_owners();
-        self.cancel_releases(surplus.difference(ready));
+        let (owners, ready) = confirming_owners(cluster);
+        self.cancel(cluster, surplus.difference(ready));
         let now_ms = step.now.monotonic_ms;
-        self.shards
-            .postponed
-            .retain(|_, until_ms| now_ms < *until_ms);
-        let transferring = self.transferring();
+        self.postponed.retain(|_, until_ms| now_ms < *until_ms);
+        let transferring = cluster.peers.transferring();
         for partition in surplus.intersection(ready).iter() {
-            let may_begin = self.shards.releases.len() < MAX_RELEASES
-                && !self.shards.postponed.contains_key(&partition)
+            let may_begin = self.running.len() < MAX_RELEASES
+                && !self.postponed.contains_key(&partition)
                 && !transferring.contains(partition)
-                && !self.is_rejoining(partition);
-            if may_begin && !self.shards.releasing.contains(partition) {
-                self.begin_release(step, partition);
+                && !transfers.rejoins.is_rejoining(partition);
+            if may_begin && !cluster.shards.releasing().contains(partition) {
+                self.begin(step, cluster, transfers, partition);
             }
-            self.advance_release(step, partition, &owners);
+            self.advance_one(step, cluster, transfers, gc, partition, &owners);
         }
     }
 
-    /// Returns the owners that can confirm, and the partitions that all their owners can confirm.
-    fn confirming_owners(&self) -> (Owners, PartitionSet) {
-        let mut owners = Owners::new();
-        if self.is_excluded(self.config.store) {
-            return (owners, PartitionSet::EMPTY);
-        }
-        for replica in self.peers.all_up() {
-            let store = self.peers.get(replica).map(|peer| peer.store);
-            if let Some(store) = store.filter(|store| !self.is_excluded(*store))
-                && self.matching_status(replica).is_some()
+    /// Drops the partitions without data. The node is new, so no owner depends on it.
+    pub(super) fn release_empty(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        transfers: &mut Transfers,
+    ) {
+        for partition in PartitionSet::USER.iter() {
+            if cluster.shards.inventory().present.contains(partition)
+                && is_blank(step.view, partition)
             {
-                owners.insert(store, replica);
+                self.begin(step, cluster, transfers, partition);
+                self.commit(step, cluster, partition);
             }
         }
-        let mut owned = PartitionSet::EMPTY;
-        let mut lacking = PartitionSet::EMPTY;
-        for (store, theirs) in &self.shards.owned {
-            let status = owners
-                .get(store)
-                .and_then(|replica| self.matching_status(*replica));
-            let present = status.map_or(PartitionSet::EMPTY, |status| status.whole());
-            owned = owned.union(*theirs);
-            lacking = lacking.union(theirs.difference(present));
-        }
-        (owners, owned.difference(lacking))
     }
 
-    fn begin_release(&mut self, step: &Step<'_>, partition: PartitionId) {
+    fn begin(
+        &mut self,
+        step: &Step<'_>,
+        cluster: &mut ClusterState,
+        transfers: &mut Transfers,
+        partition: PartitionId,
+    ) {
         let release = Release {
             began_ms: step.now.monotonic_ms,
             request: None,
         };
-        self.shards.releases.insert(partition, release);
-        self.shards.releasing.insert(partition);
-        self.shards.version += 1;
-        self.pulls.forget_interrupted(partition);
-        self.forget_interrupted_rejoin(partition);
-    }
-
-    /// Ends the releases of these partitions. This node takes their data again, if it has them.
-    pub(super) fn cancel_releases(&mut self, partitions: PartitionSet) {
-        let releasing = self.shards.releasing.difference(partitions);
-        if releasing != self.shards.releasing {
-            self.shards.releasing = releasing;
-            (self.shards.releases).retain(|partition, _| releasing.contains(*partition));
-            self.shards.version += 1;
-        }
-    }
-
-    fn postpone_release(&mut self, step: &Step<'_>, partition: PartitionId) {
-        self.cancel_releases(partition.into());
-        let until_ms = step.now.monotonic_ms.saturating_add(RELEASE_RETRY_MS);
-        self.shards.postponed.insert(partition, until_ms);
-    }
-
-    fn advance_release(&mut self, step: &mut Step<'_>, partition: PartitionId, owners: &Owners) {
-        let now_ms = step.now.monotonic_ms;
-        let Some(began_ms) = self
+        self.running.insert(partition, release);
+        cluster
             .shards
-            .releases
-            .get(&partition)
-            .map(|release| release.began_ms)
-        else {
+            .set_releasing(cluster.shards.releasing().union(partition.into()));
+        transfers.forget_interrupted(partition);
+    }
+
+    fn advance_one(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        transfers: &Transfers,
+        gc: &Gc,
+        partition: PartitionId,
+        owners: &Owners,
+    ) {
+        let now_ms = step.now.monotonic_ms;
+        let Some(began_ms) = self.running.get(&partition).map(|release| release.began_ms) else {
             return;
         };
         if now_ms >= began_ms.saturating_add(CONFIRMED_WITHIN_MS) {
-            return self.postpone_release(step, partition);
+            return self.postpone(step, cluster, partition);
         }
-        if self.is_applying(partition)
-            || self.is_repairing(partition)
-            || self.gc.is_collecting(partition)
+        if step.queue.has_cells(partition)
+            || transfers.repairs.is_repairing(partition)
+            || gc.is_collecting(partition)
         {
             return;
         }
-        let (Some(stored), Some(release)) = (
-            &self.shards.layout,
-            self.shards.releases.get_mut(&partition),
-        ) else {
+        let (Some(stored), Some(release)) =
+            (cluster.shards.layout(), self.running.get_mut(&partition))
+        else {
             return;
         };
         let state = step.view.partition(partition);
@@ -159,7 +163,7 @@ impl Engine {
             .request
             .take_if(|request| request.steps != state.steps);
         let request = release.request.get_or_insert_with(|| ConfirmationRequest {
-            id: self.pulls.next_id(),
+            id: step.request_ids.allocate(),
             steps: state.steps,
             due_ms: now_ms,
             awaited: stored
@@ -168,11 +172,11 @@ impl Engine {
                 .map(|owner| owner.store)
                 .collect(),
         });
-        if request.awaited.is_empty() || !self.config.rules.waits_for_confirmations {
-            return self.commit_release(step, partition);
+        if request.awaited.is_empty() || !cluster.config.rules.waits_for_confirmations {
+            return self.commit(step, cluster, partition);
         }
         if now_ms >= request.due_ms {
-            request.due_ms = now_ms + self.config.report_period_ms;
+            request.due_ms = now_ms + cluster.config.report_period_ms;
             let message = Message::Confirm {
                 release: request.id,
                 layout: stored.id,
@@ -185,9 +189,38 @@ impl Engine {
         }
     }
 
+    /// Handles the response of an owner.
+    pub(crate) fn on_confirmed(
+        &mut self,
+        step: &Step<'_>,
+        cluster: &mut ClusterState,
+        sender: ReplicaId,
+        (id, layout, partition): (u64, LayoutId, PartitionId),
+        is_confirmed: bool,
+    ) {
+        let is_current = cluster.shards.layout_id() == Some(layout)
+            && !cluster.shards.committing().contains(partition);
+        let release = self.running.get_mut(&partition);
+        let request = release.and_then(|release| release.request.as_mut());
+        let (Some(request), Some(peer)) = (
+            request.filter(|request| request.id == id && is_current),
+            cluster.peers.up(sender),
+        ) else {
+            return;
+        };
+        if is_confirmed {
+            request.awaited.remove(&peer.store);
+            cluster.shards.wake();
+        } else {
+            // This pull shows whether this node has to rejoin first.
+            peer.schedule_pull(partition, PullReason::Gap);
+            self.postpone(step, cluster, partition);
+        }
+    }
+
     /// Releases the partition, if the store still has the state of this step.
-    fn commit_release(&mut self, step: &mut Step<'_>, partition: PartitionId) {
-        let Some(layout) = self.shards.layout_id() else {
+    fn commit(&mut self, step: &mut Step<'_>, cluster: &mut ClusterState, partition: PartitionId) {
+        let Some(layout) = cluster.shards.layout_id() else {
             return;
         };
         let state = step.view.partition(partition);
@@ -195,42 +228,90 @@ impl Engine {
             .view
             .replica()
             .filter(|us| state.vector.get(*us) > Seq::ZERO);
-        self.shards
-            .released_by
-            .extend(writer.map(|us| (partition, us)));
+        self.released_by.extend(writer.map(|us| (partition, us)));
         let condition = ReleaseCondition {
             layout,
             steps: state.steps,
         };
-        let condition = self.config.rules.rechecks_releases.then_some(condition);
-        self.commit_transition(step, partition, Transition::Release(condition));
+        let condition = cluster.config.rules.rechecks_releases.then_some(condition);
+        cluster
+            .shards
+            .commit_transition(step, partition, Transition::Release(condition));
     }
 
-    /// Handles the response of an owner.
-    pub(in crate::engine) fn on_confirmed(
-        &mut self,
-        step: &Step<'_>,
-        sender: ReplicaId,
-        (id, layout, partition): (u64, LayoutId, PartitionId),
-        is_confirmed: bool,
-    ) {
-        let is_current =
-            self.shards.layout_id() == Some(layout) && !self.shards.committing.contains(partition);
-        let release = self.shards.releases.get_mut(&partition);
-        let request = release.and_then(|release| release.request.as_mut());
-        let (Some(request), Some(peer)) = (
-            request.filter(|request| request.id == id && is_current),
-            self.peers.up(sender),
-        ) else {
-            return;
-        };
-        if is_confirmed {
-            request.awaited.remove(&peer.store);
-            self.shards.wake();
-        } else {
-            // This pull shows whether this node has to rejoin first.
-            peer.schedule_pull(partition, PullReason::Gap);
-            self.postpone_release(step, partition);
+    fn postpone(&mut self, step: &Step<'_>, cluster: &mut ClusterState, partition: PartitionId) {
+        self.cancel(cluster, partition.into());
+        let until_ms = step.now.monotonic_ms.saturating_add(RELEASE_RETRY_MS);
+        self.postponed.insert(partition, until_ms);
+    }
+
+    /// Ends the releases of these partitions. This node takes their data again, if it has them.
+    pub(super) fn cancel(&mut self, cluster: &mut ClusterState, partitions: PartitionSet) {
+        let releasing = cluster.shards.releasing().difference(partitions);
+        if releasing != cluster.shards.releasing() {
+            cluster.shards.set_releasing(releasing);
+            self.running
+                .retain(|partition, _| releasing.contains(*partition));
         }
     }
+
+    /// Ends all releases and their pauses, because the layout has changed.
+    pub(super) fn reset(&mut self, cluster: &mut ClusterState) {
+        self.cancel(cluster, PartitionSet::ALL);
+        self.postponed.clear();
+    }
+
+    /// Makes each release ask all its owners again.
+    pub(super) fn reset_requests(&mut self) {
+        for release in self.running.values_mut() {
+            release.request = None;
+        }
+    }
+
+    /// Returns true if this incarnation may bootstrap these partitions. It may not if it has
+    /// written to one and then released it (invariant 18). Then this asks for a new incarnation.
+    pub(super) fn has_fresh_incarnation(
+        &self,
+        step: &mut Step<'_>,
+        cluster: &ClusterState,
+        partitions: PartitionSet,
+    ) -> bool {
+        let Some(us) = step.view.replica() else {
+            return false;
+        };
+        let mut released = self.released_by.iter();
+        let has_released = released.any(|(id, by)| *by == us && partitions.contains(*id));
+        if has_released && cluster.config.rules.renews_incarnation {
+            step.commands.push(EngineCommand::RenewIncarnation(us));
+            return false;
+        }
+        true
+    }
+}
+
+/// Returns the owners that can confirm, and the partitions that all their owners can confirm.
+fn confirming_owners(cluster: &ClusterState) -> (Owners, PartitionSet) {
+    let mut owners = Owners::new();
+    if cluster.is_excluded(cluster.config.store) {
+        return (owners, PartitionSet::EMPTY);
+    }
+    for replica in cluster.peers.all_up() {
+        let store = cluster.peers.get(replica).map(|peer| peer.store);
+        if let Some(store) = store.filter(|store| !cluster.is_excluded(*store))
+            && cluster.matching_status(replica).is_some()
+        {
+            owners.insert(store, replica);
+        }
+    }
+    let mut owned = PartitionSet::EMPTY;
+    let mut lacking = PartitionSet::EMPTY;
+    for (store, theirs) in cluster.shards.owned() {
+        let status = owners
+            .get(store)
+            .and_then(|replica| cluster.matching_status(*replica));
+        let present = status.map_or(PartitionSet::EMPTY, |status| status.whole());
+        owned = owned.union(*theirs);
+        lacking = lacking.union(theirs.difference(present));
+    }
+    (owners, owned.difference(lacking))
 }

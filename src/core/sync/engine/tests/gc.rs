@@ -240,8 +240,9 @@ fn a_connected_member_that_lacks_our_writes_for_long_is_reported_as_behind() {
         }
     }
     assert!(
-        named_after
-            .is_some_and(|cycles| cycles * 5_000 <= 2 * super::super::state::gc::BEHIND_AFTER_MS),
+        named_after.is_some_and(
+            |cycles| cycles * 5_000 <= 2 * crate::engine::gc::stability::BEHIND_AFTER_MS
+        ),
         "{named_after:?}"
     );
 }

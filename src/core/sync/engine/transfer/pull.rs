@@ -125,7 +125,8 @@ impl Pull {
         self.awaiting && self.peer == peer && id.is_last_of(self.id, self.next_page, self.partition)
     }
 
-    /// Returns since when the pull has waited for the peer. `None` while it waits for our own store.
+    /// Returns since when the pull has waited for the peer. `None` while it waits for our own
+    /// store.
     pub(crate) fn waiting_since_ms(&self) -> Option<u64> {
         self.awaiting.then_some(self.progress_ms)
     }

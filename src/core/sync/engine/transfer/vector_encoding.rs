@@ -13,9 +13,9 @@
 //!    the whole vector is sent.
 //!
 //! The vector in a response is encoded by its difference from the vector in the request, which the
-//! requester keeps. If the requester also has the vector of an earlier page ([`EncodingHints::has_earlier_vector`]), a
-//! shorter encoding may be tried first. If the requester cannot decode it, it requests the page
-//! again, in full.
+//! requester keeps. If the requester also has the vector of an earlier page
+//! ([`EncodingHints::has_earlier_vector`]), a shorter encoding may be tried first. If the requester
+//! cannot decode it, it requests the page again, in full.
 //!
 //! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another
 //! request, and there are at most [`MAX_ATTEMPTS`] for a page.
@@ -29,7 +29,8 @@ use super::request_encoding::RequestEncoding;
 use crate::{
     CompactDelta, CompactFrontier, CompactState, EncodingHints, Message, PageId,
     engine::{
-        Engine, KnownVector, MAX_ATTEMPTS, PullRequest, StateRequest, VectorEncoding, View,
+        KnownVector, MAX_ATTEMPTS, PullRequest, StateRequest, VectorEncoding, View,
+        cluster_state::ClusterState,
         peers::{validate, violation::Violation},
         step::Step,
     },
@@ -135,147 +136,123 @@ pub(crate) fn frontier(
     })
 }
 
-impl Engine {
-    /// Returns the replicas whose entries are likely to differ between this node and a peer.
-    pub(crate) fn likely(
-        &self,
-        view: &dyn View,
-        peer: ReplicaId,
-        partition: PartitionId,
-    ) -> Vec<ReplicaId> {
-        let ours = view.partition(partition);
-        let mut likely: Vec<ReplicaId> = ours.vector.recent().collect();
-        likely.extend(view.replica());
-        likely.push(peer);
-        // A metered link does not pay for each member once it has shown where the difference is.
-        let is_metered = self.peers.get(peer).is_some_and(|peer| peer.is_metered);
-        if !is_metered || self.peers.vector(peer, partition).is_none() {
-            likely.extend(self.peers.all_up().into_iter().take(MAX_NAMED));
-            likely.extend(self.gc.members().take(MAX_NAMED));
-        }
-        if let Some(report) = self.peers.vector(peer, partition).map(KnownVector::vector) {
-            let above = ours.vector.raised_above(report);
-            let differing = above.chain(report.raised_above(&ours.vector));
-            let differing: Vec<_> = differing.take(MAX_NAMED + 1).collect();
-            if differing.len() <= MAX_NAMED {
-                likely.extend(differing.into_iter().map(|(replica, _)| replica));
-            }
-        }
-        likely.sort_unstable();
-        likely.dedup();
-        likely
+/// Returns the replicas whose entries are likely to differ between this node and a peer.
+pub(super) fn likely_to_differ(
+    cluster: &ClusterState,
+    view: &dyn View,
+    peer: ReplicaId,
+    partition: PartitionId,
+) -> Vec<ReplicaId> {
+    let ours = view.partition(partition);
+    let mut likely: Vec<ReplicaId> = ours.vector.recent().collect();
+    likely.extend(view.replica());
+    likely.push(peer);
+    // A metered link does not pay for each member once it has shown where the difference is.
+    let is_metered = cluster.peers.get(peer).is_some_and(|peer| peer.is_metered);
+    if !is_metered || cluster.peers.vector(peer, partition).is_none() {
+        likely.extend(cluster.peers.all_up().into_iter().take(MAX_NAMED));
+        likely.extend(cluster.members.iter().take(MAX_NAMED));
     }
+    if let Some(report) = cluster
+        .peers
+        .vector(peer, partition)
+        .map(KnownVector::vector)
+    {
+        let above = ours.vector.raised_above(report);
+        let differing = above.chain(report.raised_above(&ours.vector));
+        let differing: Vec<_> = differing.take(MAX_NAMED + 1).collect();
+        if differing.len() <= MAX_NAMED {
+            likely.extend(differing.into_iter().map(|(replica, _)| replica));
+        }
+    }
+    likely.sort_unstable();
+    likely.dedup();
+    likely
+}
 
-    /// Returns our vector for a request. `likely` is the result of [`Self::likely`].
-    pub(crate) fn encode_request(
-        &self,
-        ours: &PartitionState,
-        likely: &[ReplicaId],
-        encoding: &mut RequestEncoding,
-    ) -> CompactVector {
-        encoding.sent = ours.hashed();
-        match &encoding.table {
-            Some(table) if encoding.attempts + 1 < MAX_ATTEMPTS => {
-                CompactVector::beside(&encoding.sent, table, likely.to_vec())
-            }
-            Some(_) => CompactVector::whole(&ours.vector),
-            None => self.guess(&encoding.sent, likely),
+/// Returns our vector for a request. `likely` is the result of [`likely_to_differ`].
+pub(super) fn encode_request(
+    cluster: &ClusterState,
+    ours: &PartitionState,
+    likely: &[ReplicaId],
+    encoding: &mut RequestEncoding,
+) -> CompactVector {
+    encoding.sent = ours.hashed();
+    match &encoding.table {
+        Some(table) if encoding.attempts + 1 < MAX_ATTEMPTS => {
+            CompactVector::beside(&encoding.sent, table, likely.to_vec())
         }
+        Some(_) => CompactVector::whole(&ours.vector),
+        None => guess(cluster, &encoding.sent, likely),
     }
+}
 
-    /// Encodes the base of a pull, relative to the vector in the same message.
-    pub(crate) fn base(
-        &self,
-        likely: &[ReplicaId],
-        encoding: &RequestEncoding,
-        base: &HashedVector,
-    ) -> CompactVector {
-        let exact = CompactVector::against(base, &encoding.sent);
-        if exact.named() <= MAX_NAMED || encoding.attempts > 0 {
-            return exact;
-        }
-        self.guess(base, likely)
+/// Encodes the base of a pull, relative to the vector in the same message.
+pub(super) fn encode_base(
+    cluster: &ClusterState,
+    likely: &[ReplicaId],
+    encoding: &RequestEncoding,
+    base: &HashedVector,
+) -> CompactVector {
+    let exact = CompactVector::against(base, &encoding.sent);
+    if exact.named() <= MAX_NAMED || encoding.attempts > 0 {
+        return exact;
     }
+    guess(cluster, base, likely)
+}
 
-    fn guess(&self, vector: &HashedVector, likely: &[ReplicaId]) -> CompactVector {
-        if vector.vector().len() <= self.config.max_full_vector_entries.max(likely.len()) {
-            return CompactVector::whole(vector.vector());
-        }
-        CompactVector::naming(vector, likely.iter().copied())
+fn guess(cluster: &ClusterState, vector: &HashedVector, likely: &[ReplicaId]) -> CompactVector {
+    if vector.vector().len() <= cluster.config.max_full_vector_entries.max(likely.len()) {
+        return CompactVector::whole(vector.vector());
     }
+    CompactVector::naming(vector, likely.iter().copied())
+}
 
-    /// Decodes a peer's vector. Returns `None` if neither our vector nor the peer's last report
-    /// helps to decode it.
-    pub(crate) fn decode_vector(
-        &self,
-        view: &dyn View,
-        (peer, partition): (ReplicaId, PartitionId),
-        compact: &CompactVector,
-    ) -> Result<Option<HashedVector>, Violation> {
-        validate::compact_vector(partition, compact)?;
-        let ours = || compact.resolve(&view.partition(partition).hashed());
-        let before = || compact.resolve(&self.peers.vector(peer, partition)?.hashed());
-        Ok(ours().or_else(before))
-    }
+/// Decodes a peer's vector. Returns `None` if neither our vector nor the peer's last report
+/// helps to decode it.
+pub(super) fn decode(
+    cluster: &ClusterState,
+    view: &dyn View,
+    (peer, partition): (ReplicaId, PartitionId),
+    compact: &CompactVector,
+) -> Result<Option<HashedVector>, Violation> {
+    validate::compact_vector(partition, compact)?;
+    let ours = || compact.resolve(&view.partition(partition).hashed());
+    let before = || compact.resolve(&cluster.peers.vector(peer, partition)?.hashed());
+    Ok(ours().or_else(before))
+}
 
-    /// Returns how to encode the vectors of a response.
-    pub(crate) fn vector_encoding(
-        &self,
-        view: &dyn View,
-        (peer, partition): (ReplicaId, PartitionId),
-        known: HashedVector,
-        hints: EncodingHints,
-    ) -> VectorEncoding {
-        VectorEncoding {
-            known,
-            hints,
-            likely: self.likely(view, peer, partition),
-            max_whole: self.config.max_full_vector_entries,
-        }
+/// Returns how to encode the vectors of a response.
+pub(super) fn for_response(
+    cluster: &ClusterState,
+    view: &dyn View,
+    (peer, partition): (ReplicaId, PartitionId),
+    known: HashedVector,
+    hints: EncodingHints,
+) -> VectorEncoding {
+    VectorEncoding {
+        known,
+        hints,
+        likely: likely_to_differ(cluster, view, peer, partition),
+        max_whole: cluster.config.max_full_vector_entries,
     }
+}
 
-    /// Tells a peer that its vector could not be decoded, and sends a table of ours.
-    pub(crate) fn send_unknown(&self, step: &mut Step<'_>, peer: ReplicaId, id: PageId) {
-        let ours = step.view.partition(id.partition);
-        let message = Message::Unknown {
-            id,
-            unclaimed: ours.unclaimed > 0,
-            table: Table::new(&ours.vector, self.likely(step.view, peer, id.partition)),
-        };
-        step.send(peer, message);
-    }
-
-    /// Handles [`Message::Unknown`]: the peer could not decode our vector.
-    pub(crate) fn on_unknown_vector(
-        &mut self,
-        step: &mut Step<'_>,
-        sender: ReplicaId,
-        page_id: PageId,
-        unclaimed: bool,
-        table: Table,
-    ) -> Result<(), Violation> {
-        let partition = page_id.partition;
-        if table.check().is_err() {
-            return Err(Violation::CompactVector(partition));
-        }
-        if let Some(pull) = self.pulls.awaited(sender, page_id) {
-            if table.is_empty() && !unclaimed {
-                // The peer has no data that this node lacks. It will pull from this node.
-                self.abandon(page_id.pull);
-                self.record_complete(sender, partition, page_id.pull);
-                self.record_vector(step, sender, partition, HashedVector::default());
-                return Ok(());
-            }
-            pull.encoding.misunderstood(partition, table)?;
-            self.request_page(step, page_id.pull);
-        } else if let Some(rejoin) = self
-            .rejoin
-            .as_mut()
-            .filter(|rejoin| rejoin.awaits(sender, page_id))
-        {
-            rejoin.encoding.misunderstood(partition, table)?;
-            self.request_state(step);
-        }
-        Ok(())
-    }
+/// Tells a peer that its vector could not be decoded, and sends a table of ours.
+pub(super) fn send_unknown(
+    step: &mut Step<'_>,
+    cluster: &ClusterState,
+    peer: ReplicaId,
+    id: PageId,
+) {
+    let ours = step.view.partition(id.partition);
+    let message = Message::Unknown {
+        id,
+        unclaimed: ours.unclaimed > 0,
+        table: Table::new(
+            &ours.vector,
+            likely_to_differ(cluster, step.view, peer, id.partition),
+        ),
+    };
+    step.send(peer, message);
 }

@@ -32,24 +32,24 @@ pub(crate) enum RepairPhase {
 /// A running repair.
 #[derive(Debug)]
 pub(crate) struct RepairSession {
-    pub(crate) id: u64,
-    pub(crate) peer: ReplicaId,
-    pub(crate) partition: PartitionId,
+    pub(super) id: u64,
+    pub(super) peer: ReplicaId,
+    pub(super) partition: PartitionId,
     /// The claim under which the fetched entities are stored.
-    pub(crate) claim: Claim,
+    pub(super) claim: Claim,
     /// The number of requests sent.
-    pub(crate) next_page: u32,
-    pub(crate) phase: RepairPhase,
+    pub(super) next_page: u32,
+    pub(super) phase: RepairPhase,
     /// The time of its last progress.
-    pub(crate) progress_ms: u64,
+    pub(super) progress_ms: u64,
     /// The entity after which the listing goes on.
-    pub(crate) cursor: Option<EntityId>,
+    pub(super) cursor: Option<EntityId>,
     /// True if the last page of the listing has arrived.
-    pub(crate) is_listing_complete: bool,
+    pub(super) is_listing_complete: bool,
     /// The entities to fetch, in order.
-    pub(crate) ids: Vec<EntityId>,
+    pub(super) ids: Vec<EntityId>,
     /// How many of them the last request named.
-    pub(crate) ids_requested: usize,
+    pub(super) ids_requested: usize,
 }
 
 impl RepairSession {

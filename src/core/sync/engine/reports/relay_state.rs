@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::ReplicaId;
 
-use super::leaves::SentReport;
 use crate::{
     Report,
     engine::{EngineConfig, Now},
 };
 
-/// No batch is sent for this long after a link was congested, in milliseconds. Newer reports replace
-/// the waiting ones meanwhile.
+/// No batch is sent for this long after a link was congested, in milliseconds. Newer reports
+/// replace the waiting ones meanwhile.
 const CONGESTED_FOR_MS: u64 = 250;
 
 /// How soon a metered link has to carry a report.
@@ -42,13 +41,11 @@ pub(crate) struct RelayState {
     /// For each origin, the highest serial that the peer has sent or was sent.
     known: BTreeMap<ReplicaId, u64>,
     /// Set if the peer may lack a report.
-    pub(crate) due: Option<Urgency>,
+    pub(super) due: Option<Urgency>,
     /// The time of the last batch.
-    pub(crate) sent_ms: Option<u64>,
-    pub(crate) connected_ms: u64,
-    pub(crate) congested_until_ms: u64,
-    /// A leaf gets no batches, but only this report.
-    pub(crate) hub_report: Option<SentReport>,
+    pub(super) sent_ms: Option<u64>,
+    pub(super) connected_ms: u64,
+    pub(super) congested_until_ms: u64,
 }
 
 impl RelayState {
@@ -65,8 +62,9 @@ impl RelayState {
         self.congested_until_ms = now.monotonic_ms + CONGESTED_FOR_MS;
     }
 
-    pub(crate) fn hub_report_ms(&self) -> Option<u64> {
-        self.hub_report.as_ref().map(|sent| sent.sent_ms)
+    /// Records that the peer may lack a report.
+    pub(crate) fn schedule(&mut self, urgency: Urgency) {
+        self.due = self.due.max(Some(urgency));
     }
 
     pub(crate) fn record_known(&mut self, report: &Report) {

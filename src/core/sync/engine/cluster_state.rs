@@ -1,0 +1,63 @@
+//! The knowledge that all parts of the engine share: peers, reports, members and the layout.
+//!
+//! The parts that do the work, such as pulls and garbage collection, get it as a parameter. It does
+//! not know them.
+
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::{PartitionId, PartitionSet};
+use uuid::Uuid;
+
+use super::{
+    EngineConfig,
+    membership::{evictions::Evictions, members::Members},
+    peers::peer::Peers,
+    reports::newest::Reports,
+    shards::local::Shards,
+};
+use crate::ShardStatus;
+
+/// The settings of this node, and all that it knows of the other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct ClusterState {
+    pub(super) config: EngineConfig,
+    pub(super) peers: Peers,
+    pub(super) reports: Reports,
+    pub(super) members: Members,
+    pub(super) evictions: Evictions,
+    pub(super) shards: Shards,
+}
+
+impl ClusterState {
+    /// Returns the partitions that the layout gives to this node.
+    pub(super) fn owned_partitions(&self) -> PartitionSet {
+        self.shards.owned_by(self.config.store)
+    }
+
+    /// Returns the status of a node that has our layout.
+    pub(crate) fn matching_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
+        let ours = self.shards.layout_id()?;
+        let status = self.reports.shard_status(replica);
+        status.filter(|status| status.layout == ours || !self.config.rules.compares_layouts)
+    }
+
+    /// Returns true if the store is evicted, and so takes no part in moves (invariant 20).
+    pub(crate) fn is_excluded(&self, store: Uuid) -> bool {
+        self.config.rules.excludes_evicted_replicas && self.evictions.is_evicted(store)
+    }
+
+    /// Records that the pull with this id has brought all that a peer has of a partition.
+    /// Only moves of partitions wait for that.
+    pub(crate) fn record_complete_pull(
+        &mut self,
+        replica: ReplicaId,
+        partition: PartitionId,
+        id: u64,
+    ) {
+        if self.shards.layout().is_some()
+            && let Some(peer) = self.peers.up(replica)
+        {
+            peer.completed.insert(partition, id);
+            self.shards.wake();
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! A report as this node retains it: with its decoded vectors, its sender and its age.
+
+use std::sync::Arc;
+
+use grapevine_crdt::raw::ReplicaId;
+
+use super::history::History;
+use crate::{
+    Report,
+    engine::{KnownVector, Snapshot},
+};
+
+/// The newest report of an incarnation.
+#[derive(Debug)]
+pub(crate) struct StoredReport {
+    pub(crate) report: Report,
+    /// Its vector of each partition; `None` until it can be decoded.
+    pub(crate) vectors: Option<Arc<[KnownVector]>>,
+    /// The peer that sent it. `None` for our own, and for one from a bundle.
+    pub(crate) from: Option<ReplicaId>,
+    /// True if the origin has connected since. Its machine may have gone back to a snapshot, so the
+    /// report may show more than it has.
+    pub(crate) is_outdated: bool,
+    pub(crate) received_ms: u64,
+    /// True if the report is short, and this node is known to have all its writes.
+    pub(crate) is_covered: bool,
+}
+
+impl StoredReport {
+    /// Decodes a short report if that is still needed, and compares it with our `current` vectors.
+    pub(crate) fn decode_short(&mut self, history: &History, current: &Snapshot) {
+        if self.vectors.is_none() {
+            self.vectors = history
+                .decode(&self.report, current)
+                .map(|decoded| decoded.vectors);
+        }
+        self.is_covered =
+            self.vectors.is_some() && self.report.difference().backlog(current).incoming == 0;
+    }
+
+    /// Returns the vectors if they can be trusted.
+    pub(crate) fn current_vectors(&self) -> Option<&[KnownVector]> {
+        self.vectors.as_deref().filter(|_| !self.is_outdated)
+    }
+}

@@ -1,0 +1,77 @@
+//! Chooses the next of the partitions that wait to be pulled from a peer.
+
+use std::collections::BTreeMap;
+
+use grapevine_model::{Cursor, PARTITIONS, PartitionId};
+use uuid::Uuid;
+
+use super::pull::Pull;
+use crate::engine::{
+    View,
+    peers::peer::{Peer, PullReason},
+};
+
+/// Returns the pending partition that is pulled next from a peer.
+///
+/// Each `store` has its own order. So several nodes that pull the backlog of one slow peer get
+/// different partitions from it, and the others from each other.
+pub(super) fn next(
+    peer: &Peer,
+    store: Uuid,
+    in_flight: &BTreeMap<u64, Pull>,
+    interrupted: &BTreeMap<PartitionId, Pull>,
+) -> Option<PartitionId> {
+    let member_list = PartitionId::member_list();
+    let mut pending = peer.pending.iter();
+    let gap = pending.find(|(_, reason)| **reason == PullReason::Gap);
+    let urgent = peer.pending.get_key_value(&member_list).or(gap);
+    if let Some((partition, _)) = urgent {
+        return Some(*partition);
+    }
+    if peer.pending.is_empty() || peer.pulls.len() >= peer.window.pulls() {
+        return None;
+    }
+    let mut is_pulled = [false; PARTITIONS];
+    for pull in in_flight.values() {
+        is_pulled[pull.partition.index()] = true;
+    }
+    let [.., factor, offset] = *store.as_bytes();
+    let free = peer
+        .pending
+        .keys()
+        .filter(|partition| !is_pulled[partition.index()]);
+    free.copied().min_by_key(|partition| {
+        // An interrupted pull goes first: the peer may not have to send all of its page again.
+        let interrupted = interrupted.get(partition);
+        let is_new = interrupted.is_none();
+        // But idempotency records come after the data of all partitions.
+        let reads_records = matches!(interrupted.and_then(Pull::cursor), Some(Cursor::Records(_)));
+        let rank = partition
+            .get()
+            .wrapping_mul(factor | 1)
+            .wrapping_add(offset);
+        (reads_records, is_new, rank)
+    })
+}
+
+/// Returns true if a pending pull can still bring something.
+pub(super) fn is_useful(
+    view: &dyn View,
+    peer: &Peer,
+    partition: PartitionId,
+    reason: PullReason,
+) -> bool {
+    match reason {
+        PullReason::Gap | PullReason::Open | PullReason::Bootstrap => true,
+        PullReason::Ahead => {
+            let ours = view.partition(partition);
+            let theirs = peer.vector(partition);
+            theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))
+        }
+        PullReason::Differs(theirs) => {
+            let ours = view.summary(partition);
+            let same_vector = ours.vector_hash == theirs.vector_hash;
+            ours != theirs && (!same_vector || ours.open || theirs.open)
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! Rejoin: takes the whole state of a partition from a peer that garbage-collected something that
+//! this node never had.
+//!
+//! The peer sends, page by page, the dots of all its cells, and the cells that our vector does not
+//! cover. The cells are stored as they arrive, but our vector does not cover (*claim*) them yet.
+//! The dots are collected in memory. Once every page is durable, one operation ([`Claim::Rejoin`])
+//! finishes the rejoin: it deletes what the peer covers but does not have, and keeps what only
+//! this node has.
+//!
+//! This operation claims the vector of the *first* page, and the GC frontier of the last page,
+//! limited to this vector. That is safe. If the first vector covers a write but a later page lacks
+//! it, the peer has collected or replaced the write, and never gets it back. The replacement is on
+//! a page, or is newer than the claimed vector.
+//!
+//! If each side is behind the other's GC frontier, the one with the smaller replica id goes first.
+//! If both rejoined at once, each would drop data that the other is about to write again.
+//!
+//! Invariants: a node does one rejoin at a time, because the dots of a whole partition are in
+//! memory, and later in one row of the write-ahead log. They take at most
+//! [`MAX_REJOIN_BYTES`](grapevine_model::MAX_REJOIN_BYTES).
+//! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
+//! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
+
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_model::{
+    Claim, Frontier, Op, PartitionId, PartitionSet, RejoinCause, StatePage, Table,
+};
+
+use super::{probes, rejoin::RejoinSession, scope, vector_encoding};
+use crate::{
+    CompactState, Message, PageId,
+    engine::{
+        EngineCommand, MAX_PAGES_APPLYING, Now, Ticket,
+        apply_queue::Purpose,
+        cluster_state::ClusterState,
+        membership::{evictions::Relation, relation},
+        peers::{validate, violation::Violation},
+        shards::horizon,
+        step::Step,
+    },
+};
+
+/// The wait after a failed rejoin, in milliseconds.
+pub const REJOIN_RETRY_MS: u64 = 10_000;
+
+/// The running rejoin, and the one that may resume.
+#[derive(Debug, Default)]
+pub(crate) struct Rejoins {
+    running: Option<RejoinSession>,
+    /// The rejoin whose connection was lost. It goes on unless other data arrives before.
+    interrupted: Option<RejoinSession>,
+    /// The first operation after that interruption.
+    interrupted_at: Ticket,
+    /// After a failed rejoin, none begins before this time.
+    not_before_ms: u64,
+}
+
+impl Rejoins {
+    /// Begins the next rejoin that is needed, if none is running. Returns its partition.
+    pub(super) fn start(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+    ) -> Option<PartitionId> {
+        if self.running.is_some() || step.now.monotonic_ms < self.not_before_ms {
+            return None;
+        }
+        for replica in cluster.peers.all_up() {
+            let relation = relation::with_peer(cluster, replica);
+            let is_mutual = relation::is_in_other_half(cluster, replica);
+            while let Some((partition, frontier)) = self.next_pending(cluster, replica) {
+                if step.is_paused(partition) {
+                    continue;
+                }
+                let ours = step.view.partition(partition);
+                let cause = match relation {
+                    _ if partition == PartitionId::member_list() => RejoinCause::Frontier,
+                    Relation::Normal => RejoinCause::Frontier,
+                    Relation::WeRejoin if is_mutual => RejoinCause::MutualEviction,
+                    Relation::WeRejoin => RejoinCause::Evicted,
+                    // The peer rejoins first.
+                    Relation::PeerRejoins | Relation::BothRejoin => continue,
+                };
+                let is_over = if cause == RejoinCause::Frontier {
+                    ours.vector.includes(&frontier.vector)
+                } else {
+                    cluster.evictions.has_rejoined(partition)
+                };
+                if is_over || !scope::accepts_from(cluster, replica, partition) {
+                    continue;
+                }
+                let is_same = |session: &mut RejoinSession| {
+                    (session.peer, session.partition, session.builder.cause())
+                        == (replica, partition, cause)
+                };
+                self.running = self.interrupted.take_if(is_same);
+                if self.running.is_some() {
+                    self.request_if_ready(step, cluster);
+                    return Some(partition);
+                }
+                let id = step.request_ids.allocate();
+                self.running = Some(RejoinSession::new(id, replica, partition, cause, step.now));
+                self.request_page(step, cluster);
+                return Some(partition);
+            }
+        }
+        None
+    }
+
+    fn next_pending(
+        &self,
+        cluster: &mut ClusterState,
+        replica: ReplicaId,
+    ) -> Option<(PartitionId, Frontier)> {
+        let peer = cluster
+            .peers
+            .up(replica)
+            .filter(|peer| !peer.is_unresponsive)?;
+        let interrupted = self.interrupted.as_ref();
+        let interrupted =
+            interrupted.and_then(|session| peer.rejoins.remove_entry(&session.partition));
+        // With a layout, the checkpoints go first. They contain the horizon, and the rejoins of
+        // other partitions wait for it.
+        let checkpoints = cluster
+            .shards
+            .layout_id()
+            .map(|_| PartitionId::checkpoints());
+        let next = interrupted
+            .or_else(|| peer.rejoins.remove_entry(&checkpoints?))
+            .or_else(|| peer.rejoins.pop_first())?;
+        peer.recheck = true;
+        Some(next)
+    }
+
+    /// Requests the next page, unless too many pages wait for the store.
+    fn request_if_ready(&mut self, step: &mut Step<'_>, cluster: &ClusterState) {
+        if self
+            .running
+            .as_ref()
+            .is_some_and(|rejoin| rejoin.pending_applies < MAX_PAGES_APPLYING)
+        {
+            self.request_page(step, cluster);
+        }
+    }
+
+    fn request_page(&mut self, step: &mut Step<'_>, cluster: &ClusterState) {
+        let Some(mut rejoin) = self.running.take() else {
+            return;
+        };
+        let ours = step.view.partition(rejoin.partition);
+        let likely =
+            vector_encoding::likely_to_differ(cluster, step.view, rejoin.peer, rejoin.partition);
+        let vector = vector_encoding::encode_request(cluster, &ours, &likely, &mut rejoin.encoding);
+        let page = rejoin.next_page;
+        rejoin.next_page = page.saturating_add(1);
+        rejoin.is_request_in_flight = true;
+        rejoin.requested_ms = step.now.monotonic_ms;
+        let message = Message::RejoinPull {
+            id: PageId::new(rejoin.id, page, rejoin.partition),
+            vector,
+            cursor: rejoin.cursor.clone(),
+            hints: rejoin.encoding.hints(&ours, rejoin.vector.is_some()),
+        };
+        step.send(rejoin.peer, message);
+        self.running = Some(rejoin);
+    }
+
+    /// Handles a page of a peer's state. Returns true if the rejoin can advance.
+    pub(crate) fn on_page(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &ClusterState,
+        sender: ReplicaId,
+        page_id: PageId,
+        announced: Timestamp,
+        compact: CompactState,
+    ) -> Result<bool, Violation> {
+        let Some(rejoin) = self
+            .running
+            .as_mut()
+            .filter(|session| session.awaits(sender, page_id))
+        else {
+            return Ok(false);
+        };
+        let partition = rejoin.partition;
+        validate::compact_vector(partition, &compact.vector)?;
+        validate::compact_vector(partition, &compact.frontier.vector)?;
+        let before = rejoin.vector.clone().unwrap_or_default();
+        let vector = rejoin.encoding.vector(&compact.vector, &before);
+        let theirs = vector_encoding::frontier(step.view, partition, &compact.frontier);
+        let (Some(vector), Some(frontier)) = (vector, theirs) else {
+            rejoin.encoding.request_in_full(partition)?;
+            self.request_page(step, cluster);
+            return Ok(false);
+        };
+        let page = StatePage {
+            entities: compact.entities,
+            vector: vector.vector().clone(),
+            frontier,
+            next: compact.next,
+        };
+        rejoin.check(&page, announced, step)?;
+        let cells = rejoin.accept_page(page, vector, announced);
+        if rejoin.builder.is_too_large() {
+            let reason = format!("cannot rejoin partition {partition}: it is too large");
+            step.commands.push(EngineCommand::Warn(reason));
+            self.running = None;
+            self.not_before_ms = step.now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
+            return Ok(false);
+        }
+        if !cells.is_empty() {
+            rejoin.pending_applies += 1;
+            let id = rejoin.id;
+            let op = Op {
+                partition,
+                entities: cells,
+                claim: Claim::Nothing,
+            };
+            step.apply(Purpose::StatePage(id), op, announced);
+        }
+        Ok(true)
+    }
+
+    /// Repeats a request whose vector the peer could not decode. `table` describes the peer's
+    /// vector.
+    pub(super) fn on_unknown_vector(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &ClusterState,
+        table: Table,
+    ) -> Result<(), Violation> {
+        if let Some(rejoin) = &mut self.running {
+            rejoin.encoding.misunderstood(rejoin.partition, table)?;
+            self.request_page(step, cluster);
+        }
+        Ok(())
+    }
+
+    /// Records that a page of a peer's state is durable. Returns true if the rejoin can advance.
+    pub(crate) fn on_page_applied(&mut self, id: u64) -> bool {
+        if let Some(rejoin) = &mut self.running
+            && rejoin.id == id
+        {
+            rejoin.pending_applies = rejoin.pending_applies.saturating_sub(1);
+            return true;
+        }
+        if let Some(interrupted) = self.interrupted.as_mut().filter(|session| session.id == id) {
+            interrupted.pending_applies = interrupted.pending_applies.saturating_sub(1);
+        }
+        false
+    }
+
+    /// Requests the next page, or finishes the rejoin when all pages are durable.
+    ///
+    /// Returns a peer if the rejoin waits for its horizon (invariant 21). The caller must pull
+    /// that.
+    #[must_use]
+    pub(super) fn advance(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+    ) -> Option<ReplicaId> {
+        let rejoin = self.running.as_mut()?;
+        if rejoin.is_request_in_flight || rejoin.is_finishing {
+            return None;
+        }
+        let Some(frontier) = &rejoin.frontier else {
+            self.request_if_ready(step, cluster);
+            return None;
+        };
+        if rejoin.pending_applies > 0 {
+            return None;
+        }
+        if horizon::is_needed(cluster, rejoin.partition, frontier) {
+            let barrier = *rejoin
+                .horizon_barrier
+                .get_or_insert_with(|| step.request_ids.allocate());
+            let checkpoints = PartitionId::checkpoints();
+            let may_pull = scope::may_pull(cluster, rejoin.peer, checkpoints, false);
+            if let Some(peer) = cluster.peers.up(rejoin.peer)
+                && (!may_pull || peer.rejoins.contains_key(&checkpoints))
+            {
+                // The horizon is in the checkpoints, which need a rejoin themselves. Only one
+                // rejoin runs at a time, so this one begins again later.
+                peer.rejoins.entry(checkpoints).or_default();
+                peer.recheck = true;
+                self.running = None;
+                return None;
+            }
+            if !cluster
+                .peers
+                .has_pulled_since(rejoin.peer, checkpoints, barrier)
+            {
+                return Some(rejoin.peer);
+            }
+        }
+        let ours = step.view.partition(rejoin.partition);
+        let op = rejoin.claim(&ours.frontier);
+        rejoin.is_finishing = true;
+        step.apply(Purpose::Rejoin(rejoin.id), op, rejoin.announced);
+        None
+    }
+
+    /// Ends a rejoin, successful or not. The received cells stay.
+    pub(crate) fn end(&mut self, step: &mut Step<'_>, cluster: &mut ClusterState, id: u64) {
+        let ended = self.running.take_if(|rejoin| rejoin.id == id);
+        let Some(ended) = ended else {
+            return;
+        };
+        if let Some(peer) = cluster.peers.up(ended.peer) {
+            peer.recheck_soon();
+        }
+        probes::recheck(step, cluster, self.source());
+    }
+
+    /// Ends a rejoin after an error of the store.
+    pub(crate) fn fail(&mut self, now: Now, id: u64) {
+        self.interrupted.take_if(|session| session.id == id);
+        let failed = self.running.take_if(|rejoin| rejoin.id == id);
+        if failed.is_some() {
+            self.not_before_ms = now.monotonic_ms.saturating_add(REJOIN_RETRY_MS);
+        }
+    }
+
+    /// Drops the rejoin from a peer if its partition is not in `scope`.
+    pub(super) fn restrict(&mut self, peer: ReplicaId, scope: PartitionSet) {
+        self.running
+            .take_if(|rejoin| rejoin.peer == peer && !scope.contains(rejoin.partition));
+    }
+
+    /// Stops the rejoin from a peer. If some pages have arrived, but not all, the session is saved
+    /// so that it can resume.
+    pub(super) fn interrupt(&mut self, step: &Step<'_>, peer: ReplicaId) {
+        let stopped = self.running.take_if(|rejoin| rejoin.peer == peer);
+        if let Some(mut stopped) = stopped.filter(|stopped| stopped.cursor.is_some()) {
+            stopped.is_request_in_flight = false;
+            self.interrupted = Some(stopped);
+            self.interrupted_at = step.queue.next_ticket();
+        }
+    }
+
+    /// Drops the interrupted rejoin of a partition, because the partition changes in another way.
+    pub(super) fn forget_interrupted(&mut self, partition: PartitionId) {
+        self.interrupted
+            .take_if(|interrupted| interrupted.partition == partition);
+    }
+
+    pub(crate) fn clear_interrupted(&mut self) {
+        self.interrupted = None;
+    }
+
+    /// Drops the interrupted rejoin if other data of its partition has arrived since.
+    pub(super) fn drop_outdated(&mut self, step: &Step<'_>) {
+        self.interrupted.take_if(|rejoin| {
+            step.queue
+                .has_changed_since(rejoin.partition, self.interrupted_at)
+        });
+    }
+
+    /// Returns true if the partition is being rejoined.
+    pub(crate) fn is_rejoining(&self, partition: PartitionId) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|rejoin| rejoin.partition == partition)
+    }
+
+    /// Returns the peer of the running rejoin.
+    pub(crate) fn source(&self) -> Option<ReplicaId> {
+        self.running.as_ref().map(|rejoin| rejoin.peer)
+    }
+
+    /// Returns true if the rejoin with this id has an eviction as its cause.
+    pub(crate) fn is_after_eviction(&self, id: u64) -> bool {
+        self.running.as_ref().is_some_and(|rejoin| {
+            rejoin.id == id && rejoin.builder.cause() != RejoinCause::Frontier
+        })
+    }
+
+    pub(super) fn awaits(&self, peer: ReplicaId, page_id: PageId) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|rejoin| rejoin.awaits(peer, page_id))
+    }
+
+    pub(super) fn awaits_horizon(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|rejoin| rejoin.horizon_barrier.is_some())
+    }
+
+    /// Returns the peer of the rejoin, if it has waited too long for a page.
+    pub(super) fn stalled(&self, is_stalled: impl Fn(ReplicaId, u64) -> bool) -> Option<ReplicaId> {
+        let rejoin = self.running.as_ref()?;
+        (rejoin.is_request_in_flight && is_stalled(rejoin.peer, rejoin.requested_ms))
+            .then_some(rejoin.peer)
+    }
+}
