@@ -13,30 +13,15 @@ pub struct EvictionId {
     pub by: Uuid,
     /// Distinguishes several evictions of one store. A store rejoins because of the evictions that
     /// it knows of. If another member evicted it again without knowing of its return, it rejoins
-    /// once more. The highest bit says if the eviction is binding, and the rest is its timestamp.
+    /// once more. The mark is the timestamp of the eviction.
     pub mark: u64,
 }
 
 impl EvictionId {
-    const BINDING: u64 = 1 << 63;
-
-    /// Names an eviction by an operator or by a majority of the hubs.
-    #[must_use]
-    pub const fn binding(by: Uuid, time: Timestamp) -> Self {
-        let mark = time.as_u64() | Self::BINDING;
-        Self { by, mark }
-    }
-
-    /// Returns false for an eviction of release 0.3.0 or earlier, which any node could make.
-    #[must_use]
-    pub const fn is_binding(&self) -> bool {
-        self.mark & Self::BINDING != 0
-    }
-
     /// Returns when the eviction was made.
     #[must_use]
     pub const fn time(&self) -> Timestamp {
-        Timestamp::from_u64(self.mark & !Self::BINDING)
+        Timestamp::from_u64(self.mark)
     }
 }
 
