@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     context::NodeContext,
-    hub_requests::{BarrierResult, HubRequest},
+    hub_requests::{BarrierResult, request_barrier},
 };
 
 /// The longest pause between two checks, unless a check is slow.
@@ -118,11 +118,7 @@ async fn wait_at_leaf(
     let was_offline = live_peers(view).await.is_empty();
     loop {
         let left = deadline - Instant::now();
-        let request = match kind {
-            BarrierKind::Convergence => HubRequest::Convergence(left),
-            BarrierKind::Handover(_) => HubRequest::Handover(left),
-        };
-        let response: Option<BarrierResult> = request.send(&node.driver).await;
+        let response = request_barrier(&node.driver, kind, left).await;
         let is_late = Instant::now() >= deadline;
         let is_ready = has_joined(node, view, is_late).await;
         let pending = match response {

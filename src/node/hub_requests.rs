@@ -6,41 +6,63 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{MemberStatus, Route, driver::Driver};
+use grapevine_cluster::{MemberStatus, Route, calls::Call, driver::Driver};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Condition, Root};
-use grapevine_util::codec;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tokio::time::timeout;
+use grapevine_sync::engine::BarrierKind;
+use serde::{Deserialize, Serialize};
 
 /// The time for a request and its response to cross a slow link.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request of a leaf.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum HubRequest {
-    /// The response is a [`HubView`].
-    Members,
-    /// Waits at most this long for the writes of all members. The response is a [`BarrierResult`].
-    Convergence(Duration),
-    /// The same for the writes that the leaf has.
-    Handover(Duration),
+/// Asks for the members as the hub sees them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct MembersCall;
+
+impl Call for MembersCall {
+    const NAME: &'static str = "members";
+    type Response = HubView;
+    type Error = HubBusy;
+}
+
+/// Waits at most `within` until the live members have passed a barrier.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct BarrierCall {
+    /// If this is set, the members need only the writes that this leaf has. Otherwise they need
+    /// the writes of all members.
+    pub(super) leaver: Option<ReplicaId>,
+    pub(super) within: Duration,
+}
+
+impl Call for BarrierCall {
+    const NAME: &'static str = "barrier";
+    type Response = BarrierResult;
+    type Error = HubBusy;
 }
 
 /// The error has the members that have not passed a barrier.
 pub(super) type BarrierResult = Result<(), BTreeSet<ReplicaId>>;
 
-impl HubRequest {
-    /// Returns `None` if no hub responds.
-    pub(super) async fn send<T: DeserializeOwned>(self, driver: &Driver) -> Option<T> {
-        let wait = match self {
-            Self::Members => Duration::ZERO,
-            Self::Convergence(wait) | Self::Handover(wait) => wait,
-        };
-        let call = driver.call_hub(codec::encode(&self).ok()?);
-        let response = timeout(wait + RESPONSE_TIMEOUT, call).await.ok()??;
-        codec::decode(&response).ok()
-    }
+/// Too many calls of leaves wait at the hub.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HubBusy;
+
+/// Returns `None` if no hub responds.
+pub(super) async fn fetch_hub_view(driver: &Driver) -> Option<HubView> {
+    let (hub, _) = driver.hub_connection().await?;
+    hub.call(&MembersCall, RESPONSE_TIMEOUT).await.ok()
+}
+
+/// Lets the hub run a barrier. Returns `None` if no hub responds.
+pub(super) async fn request_barrier(
+    driver: &Driver,
+    kind: BarrierKind,
+    within: Duration,
+) -> Option<BarrierResult> {
+    let (hub, ourselves) = driver.hub_connection().await?;
+    let leaver = (kind != BarrierKind::Convergence).then_some(ourselves);
+    let call = BarrierCall { leaver, within };
+    hub.call(&call, within + RESPONSE_TIMEOUT).await.ok()
 }
 
 /// The members as a hub sees them. The leaf has their names and addresses in its member list.

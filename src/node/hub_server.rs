@@ -2,51 +2,73 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use grapevine_cluster::{ClusterView, driver::LeafCall};
+use grapevine_cluster::{
+    ClusterView,
+    calls::{Channel, Endpoint, Handler},
+};
 use grapevine_sync::engine::BarrierKind;
-use grapevine_util::codec;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
     barrier,
     context::NodeContext,
-    hub_requests::{HubRequest, HubView},
+    hub_requests::{BarrierCall, BarrierResult, HubBusy, HubView, MembersCall},
 };
 
-/// Maximum number of requests in progress. Further ones wait.
+/// Maximum number of requests of all leaves in progress. Further ones wait.
 const MAX_RUNNING: usize = 256;
+/// Maximum number of requests that wait. Further ones are refused.
+const MAX_WAITING: usize = 1_024;
 
-/// The longest barrier for a leaf. It also runs on if the caller at the leaf has given up.
+/// The longest barrier for a leaf.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Serves requests until it is dropped.
-pub(super) async fn run(node: Arc<NodeContext>, view: Arc<dyn ClusterView>) {
-    let mut running = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            call = node.driver.accept_leaf_call(), if running.len() < MAX_RUNNING => {
-                running.push(respond(&node, &*view, call));
-            }
-            Some(()) = running.next() => {}
-        }
+struct HubServer {
+    node: Arc<NodeContext>,
+    view: Arc<dyn ClusterView>,
+    running: Semaphore,
+    waiting: Semaphore,
+}
+
+/// Serves requests until the node stops.
+pub(super) fn start(node: &Arc<NodeContext>, view: Arc<dyn ClusterView>) {
+    let server = Arc::new(HubServer {
+        node: Arc::clone(node),
+        view,
+        running: Semaphore::new(MAX_RUNNING),
+        waiting: Semaphore::new(MAX_WAITING),
+    });
+    let mut endpoint = Endpoint::default();
+    endpoint.register::<MembersCall>(Arc::clone(&server));
+    endpoint.register::<BarrierCall>(server);
+    if let Some(links) = node.driver.call_links(Channel::Leaves) {
+        let serving = endpoint.serve(links, node.stopping.clone(), Duration::ZERO);
+        node.tasks.spawn(serving);
     }
 }
 
-async fn respond(node: &NodeContext, view: &dyn ClusterView, call: LeafCall) {
-    let pass = |kind, wait: Duration| barrier::wait_at_hub(node, view, kind, wait.min(MAX_WAIT));
-    let response = match codec::decode(&call.request) {
-        Ok(HubRequest::Members) => {
-            let members = view.known_members().await;
-            codec::encode(&HubView::new(view.node().root, members))
-        }
-        Ok(HubRequest::Convergence(wait)) => {
-            codec::encode(&pass(BarrierKind::Convergence, wait).await)
-        }
-        Ok(HubRequest::Handover(wait)) => {
-            codec::encode(&pass(BarrierKind::Handover(call.leaf), wait).await)
-        }
-        Err(error) => Err(error),
-    };
-    // The leaf cannot decode an empty response, and treats it as none.
-    call.respond(response.unwrap_or_default());
+impl HubServer {
+    async fn acquire(&self) -> Result<SemaphorePermit<'_>, HubBusy> {
+        let _waiting = self.waiting.try_acquire().map_err(|_| HubBusy)?;
+        self.running.acquire().await.map_err(|_| HubBusy)
+    }
+}
+
+impl Handler<MembersCall> for HubServer {
+    async fn handle(&self, _: MembersCall) -> Result<HubView, HubBusy> {
+        let _permit = self.acquire().await?;
+        let members = self.view.known_members().await;
+        Ok(HubView::new(self.view.node().root, members))
+    }
+}
+
+impl Handler<BarrierCall> for HubServer {
+    async fn handle(&self, call: BarrierCall) -> Result<BarrierResult, HubBusy> {
+        let _permit = self.acquire().await?;
+        let kind = call
+            .leaver
+            .map_or(BarrierKind::Convergence, BarrierKind::Handover);
+        let within = call.within.min(MAX_WAIT);
+        Ok(barrier::wait_at_hub(&self.node, &*self.view, kind, within).await)
+    }
 }

@@ -258,7 +258,7 @@ impl NodeCore {
             catching_up: catch_up.start(),
         });
         start_workers(&node, &cluster, metrics);
-        node.spawn(hub_server::run(Arc::clone(&node), Arc::clone(&cluster)));
+        hub_server::start(&node, Arc::clone(&cluster));
 
         let mut options = ServiceOptions {
             clock: Arc::clone(&node.clock),
@@ -281,7 +281,7 @@ impl NodeCore {
         if let Some(audit) = &peering.audit {
             node.spawn_worker(audit.clone());
         }
-        let calls = Arc::clone(&service).serve_calls(features.calls.clone(), node.stopping.clone());
+        let calls = Arc::clone(&service).serve_calls(features.endpoint(), node.stopping.clone());
         node.tasks.spawn(calls);
         Ok(Self {
             node,

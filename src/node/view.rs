@@ -20,7 +20,7 @@ use super::{
     barrier,
     catching_up::{CatchUpStatus, has_downloaded},
     context::{KnownMembers, NodeContext, read_member_list},
-    hub_requests::{HubRequest, HubView},
+    hub_requests::fetch_hub_view,
     metrics::{self, WorkerMetrics},
     seed_check::SeedCheck,
     takeover::Takeover,
@@ -59,7 +59,7 @@ impl ClusterView for NodeView {
         let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
         if self.node.driver.local().metered
             && !members.iter().all(is_known)
-            && let Some(view) = HubRequest::Members.send::<HubView>(&self.node.driver).await
+            && let Some(view) = fetch_hub_view(&self.node.driver).await
         {
             view.apply(self.node().root, &mut members);
         }

@@ -3,10 +3,13 @@
 use ciborium::{Value, cbor};
 use grapevine_api::Counter;
 use grapevine_contacts::{ContactCommand, ContactReply, SCHEMA};
-use grapevine_model::Schema;
+use grapevine_model::{Collection, EntityId, Schema};
 use grapevine_redis::keyspace::{KeyReply, KeysCommand, KeysReply};
-use grapevine_service::{Command, Features, KvCommand, Lifetime, Reply, cbor};
-use serde::{Serialize, de::DeserializeOwned};
+use grapevine_service::{
+    Command, Features, KvCommand, Lifetime, Preconditions, Reply, Write, cbor,
+    commands::{EncodedReply, EncodedWrite},
+};
+use serde::Serialize;
 
 fn all_features() -> Features {
     let all = [
@@ -18,52 +21,81 @@ fn all_features() -> Features {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    cbor::encode(value, &mut bytes).expect("the value can be encoded");
-    bytes
+    cbor::to_vec(value).expect("the value can be encoded")
+}
+
+type Literal = Result<Value, ciborium::value::Error>;
+
+fn id() -> EntityId {
+    EntityId::new(Collection::Kv, "key").expect("the key is valid")
+}
+
+/// Returns the byte string in which the value of a feature travels.
+fn embedded(value: Literal) -> Value {
+    Value::Bytes(encode(&value.expect("the value is valid")))
 }
 
 /// Decodes `sent`, and checks that the result has the same encoding.
-fn round_trip<T: Serialize + DeserializeOwned>(sent: Result<Value, ciborium::value::Error>) -> T {
+fn command(sent: Literal) -> Command {
+    let sent = sent.expect("the value is valid");
+    let bytes = encode(&(id(), sent, Preconditions::default()));
+    let encoded: EncodedWrite = cbor::decode(&bytes).expect("it is a write");
+    let write = encoded.decode(&all_features()).expect("a feature knows it");
+    let again = EncodedWrite::new(write.clone()).expect("it can be encoded");
+    assert_eq!(encode(&again), bytes);
+    write.command
+}
+
+fn feature_command(tag: &str, sent: Literal) -> Command {
+    let bytes = embedded(sent);
+    command(cbor!({"Feature" => [tag, bytes]}))
+}
+
+/// Like [`command`], for a reply.
+fn reply(sent: Literal) -> Reply {
     let bytes = encode(&sent.expect("the value is valid"));
-    let decoded = all_features().decode(&bytes).expect("a feature knows it");
-    assert_eq!(encode(&decoded), bytes);
-    decoded
+    let encoded: EncodedReply = cbor::decode(&bytes).expect("it is a reply");
+    let reply = encoded.decode(&all_features()).expect("a feature knows it");
+    let again = EncodedReply::new(reply.clone()).expect("it can be encoded");
+    assert_eq!(encode(&again), bytes);
+    reply
 }
 
 #[test]
 fn a_command_is_decoded_by_the_feature_that_knows_it() {
-    let core = round_trip(cbor!({"Kv" => {"Add" => [-5, "Keep"]}}));
+    let core = command(cbor!({"Core" => {"Kv" => {"Add" => [-5, "Keep"]}}}));
     assert!(matches!(
         core,
         Command::Kv(KvCommand::Add(-5, Lifetime::Keep))
     ));
-    let contact: Command = round_trip(cbor!({"Contact" => {"Patch" => {"note" => 0.1}}}));
+    let contact = feature_command("Contact", cbor!({"Patch" => {"note" => 0.1}}));
     assert!(matches!(
         contact.as_feature(),
         Some(ContactCommand::Patch(_))
     ));
-    let keys: Command = round_trip(cbor!({"Keys" => []}));
+    let keys = feature_command("Keys", cbor!([]));
     assert_eq!(keys.as_feature(), Some(&KeysCommand(Vec::new())));
     // CardDAV shares its tag with contacts.
-    for card in [
-        cbor!({"Contact" => "DeleteCard"}),
-        cbor!({"Contact" => {"NameBook" => null}}),
-    ] {
-        let card: Command = round_trip(card);
+    for card in [cbor!("DeleteCard"), cbor!({"NameBook" => null})] {
+        let card = feature_command("Contact", card);
         assert!(card.as_feature::<ContactCommand>().is_none());
     }
 }
 
 #[test]
 fn a_reply_is_decoded_by_the_feature_that_knows_it() {
-    assert!(matches!(round_trip(cbor!("Deleted")), Reply::Deleted));
-    let card: Reply = round_trip(cbor!({"Card" => {"is_new" => true}}));
+    assert!(matches!(
+        reply(cbor!({"Core" => "Deleted"})),
+        Reply::Deleted
+    ));
+    let card = embedded(cbor!({"Card" => {"is_new" => true}}));
+    let card = reply(cbor!({"Replayed" => {"Feature" => card}}));
     assert_eq!(
-        card.as_feature(),
+        card.original().as_feature(),
         Some(&ContactReply::Card { is_new: true })
     );
-    let transaction = round_trip(cbor!({"Transaction" => [{"Keys" => ["Done"]}]}));
+    let keys = embedded(cbor!({"Keys" => ["Done"]}));
+    let transaction = reply(cbor!({"Transaction" => [{"Feature" => keys}]}));
     let Reply::Transaction(replies) = transaction else {
         panic!("{transaction:?}");
     };
@@ -76,20 +108,22 @@ fn a_reply_keeps_counts_beyond_64_bits() {
     let limit = i128::from(u64::MAX);
     for value in [-3 * limit, -limit, -1, limit, 3 * limit] {
         let key = "visits".to_owned();
-        let bytes = encode(&Reply::Counter(Counter {
+        let bytes = encode(&EncodedReply::Core(Reply::Counter(Counter {
             key,
             value,
             expires_at: None,
-        }));
-        let reply = all_features().decode(&bytes).expect("it is a reply");
+        })));
+        let encoded: EncodedReply = cbor::decode(&bytes).expect("it is a reply");
+        let reply = encoded.decode(&all_features()).expect("the core knows it");
         assert!(matches!(reply, Reply::Counter(counter) if counter.value == value));
     }
 }
 
 #[test]
 fn a_node_without_the_feature_refuses_its_command() {
-    let bytes = encode(&Command::from(ContactCommand::Delete));
-    let decoded = Features::new(Schema::CORE, &[]).decode::<Command>(&bytes);
+    let write = Write::new(id(), ContactCommand::Delete);
+    let encoded = EncodedWrite::new(write).expect("it can be encoded");
+    let decoded = encoded.decode(&Features::new(Schema::CORE, &[]));
     let error = decoded.expect_err("no feature knows it").to_string();
     assert!(
         error.contains("no feature knows this Contact command"),

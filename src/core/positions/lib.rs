@@ -53,5 +53,5 @@ pub use cut_view::CutView;
 pub use known_cut::{FollowGuard, KnownCut, LOWER_AFTER};
 pub use positions::{Positions, loss_count_of};
 pub use reading::{ChangesRead, PositionError, base_hash, begin_page, last_position, read_since};
-pub use required_writes::RequiredWrites;
+pub use required_writes::{CompactWrites, RequiredWrites};
 pub use tombstone_retention::TombstoneRetention;

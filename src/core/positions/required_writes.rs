@@ -4,37 +4,23 @@
 //! names only the recent ones, and the replica takes the others from its own vector. If their hash
 //! differs there, the coordinator sends the call again with whole vectors.
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{
     CompactVector, Cut, HashedVector, MAX_VECTOR_ENTRIES, PartitionId, PartitionSet, PartitionState,
 };
 use grapevine_store::{Snapshot, State};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde::{Deserialize, Serialize};
 
 /// A vector of at most this length is always sent whole.
 const SHORT_VECTOR_ENTRIES: usize = 64;
 
-thread_local! {
-    /// The reference state of [`RequiredWrites::with_reference`], and whether a vector has used it.
-    /// It is thread-local because serde cannot pass an argument to `serialize` or `deserialize`.
-    static REFERENCE: RefCell<Option<(State, bool)>> = const { RefCell::new(None) };
-}
-
 /// The writes that a replica must have before it runs a call, for each partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequiredWrites(pub BTreeMap<PartitionId, VersionVector>);
 
 impl RequiredWrites {
-    /// Runs `code`, which encodes or decodes a call, with `state` as the reference for long
-    /// vectors. The encoder leaves out their old entries, and the decoder takes these from `state`.
-    /// Returns the result of `code`, and true if a vector used the reference.
-    pub fn with_reference<T>(state: State, code: impl FnOnce() -> T) -> (T, bool) {
-        REFERENCE.set(Some((state, false)));
-        (code(), REFERENCE.take().is_some_and(|(_, is_used)| is_used))
-    }
-
     /// Collects the vectors of `partitions`.
     pub fn from_vectors<'a>(
         partitions: PartitionSet,
@@ -97,73 +83,50 @@ impl RequiredWrites {
         let lag = |(id, vector): (&PartitionId, _)| state.partition(*id).vector.lag_behind(vector);
         self.0.iter().map(lag).fold(0, u64::saturating_add)
     }
-}
 
-#[derive(Serialize, Deserialize)]
-enum EncodedVector {
-    Whole(VersionVector),
-    Compact(CompactVector),
-}
-
-impl Serialize for RequiredWrites {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().map(|(id, vector)| {
-            let compact = |known: &PartitionState| {
-                let named = vector.recent().chain(known.vector.recent());
-                Some(CompactVector::naming(
-                    &hash_incrementally(vector, known),
-                    named,
-                ))
-            };
-            let compact =
-                (vector.len() > SHORT_VECTOR_ENTRIES).then(|| read_reference(*id, compact));
-            let whole = || EncodedVector::Whole(vector.clone());
-            (
-                id,
-                compact.flatten().map_or_else(whole, EncodedVector::Compact),
-            )
-        }))
-    }
-}
-
-impl<'de> Deserialize<'de> for RequiredWrites {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let decode = |(id, encoded)| match encoded {
-            EncodedVector::Whole(vector) => Some((id, vector)),
-            EncodedVector::Compact(compact) => read_reference(id, |ours| {
-                compact.check(MAX_VECTOR_ENTRIES).ok()?;
-                // Our vector may have new incarnations that the coordinator does not know yet. Then
-                // the hash differs, so the second attempt leaves out our recent entries.
-                let without_recent =
-                    || compact.resolve(&hash_incrementally(&ours.vector.settled(), ours));
-                Some((
-                    id,
-                    compact
-                        .resolve(&ours.hashed())
-                        .or_else(without_recent)?
-                        .into_vector(),
-                ))
-            }),
-        };
-        let vectors: Option<_> = BTreeMap::deserialize(deserializer)?
+    /// Removes the vectors that are too long to be sent whole, and returns them.
+    #[must_use]
+    pub fn take_long(&mut self) -> Self {
+        let (short, long) = std::mem::take(&mut self.0)
             .into_iter()
-            .map(decode)
-            .collect();
-        vectors
-            .map(Self)
-            .ok_or_else(|| D::Error::custom("a compact vector cannot be resolved"))
+            .partition(|(_, vector)| vector.len() <= SHORT_VECTOR_ENTRIES);
+        self.0 = short;
+        Self(long)
     }
 }
 
-fn read_reference<T>(
-    id: PartitionId,
-    read: impl FnOnce(&PartitionState) -> Option<T>,
-) -> Option<T> {
-    REFERENCE.with_borrow_mut(|reference| {
-        let (state, is_used) = reference.as_mut()?;
-        *is_used = true;
-        read(state.partition(id))
-    })
+/// [`RequiredWrites`] without the old entries of their vectors.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CompactWrites(BTreeMap<PartitionId, CompactVector>);
+
+impl CompactWrites {
+    /// Names the entries that are recent in `writes`, or in the vectors that the sender knows.
+    #[must_use]
+    pub fn new(writes: &RequiredWrites, known: &State) -> Self {
+        let vectors = writes.0.iter().map(|(id, vector)| {
+            let known = known.partition(*id);
+            let named = vector.recent().chain(known.vector.recent());
+            let hashed = hash_incrementally(vector, known);
+            (*id, CompactVector::naming(&hashed, named))
+        });
+        Self(vectors.collect())
+    }
+
+    /// Takes the other entries from `ours`. Returns `None` if they differ from those of the sender.
+    #[must_use]
+    pub fn resolve(&self, ours: &State) -> Option<RequiredWrites> {
+        let vectors = self.0.iter().map(|(id, compact)| {
+            compact.check(MAX_VECTOR_ENTRIES).ok()?;
+            let ours = ours.partition(*id);
+            // Our vector may have new incarnations that the coordinator does not know yet. Then
+            // the hash differs, so the second attempt leaves out our recent entries.
+            let without_recent =
+                || compact.resolve(&hash_incrementally(&ours.vector.settled(), ours));
+            let vector = compact.resolve(&ours.hashed()).or_else(without_recent)?;
+            Some((*id, vector.into_vector()))
+        });
+        vectors.collect::<Option<_>>().map(RequiredWrites)
+    }
 }
 
 /// Returns `vector` with its hash. To save work, it starts from the hash of `similar` and updates
@@ -201,13 +164,11 @@ mod tests {
             state
         };
         let sent = RequiredWrites([(id, old.with([entry(9_000, 5)]))].into());
-        let (bytes, _) =
-            RequiredWrites::with_reference(state(&[entry(9_000, 8)]), || codec::encode(&sent));
-        let bytes = bytes.expect("it can be encoded");
+        let compact = CompactWrites::new(&sent.clone().take_long(), &state(&[entry(9_000, 8)]));
+        let bytes = codec::encode(&compact).expect("it can be encoded");
         assert!(bytes.len() < 100);
-        let receive = |entries| {
-            RequiredWrites::with_reference(state(entries), || codec::decode(&bytes).ok()).0
-        };
+        let received: CompactWrites = codec::decode(&bytes).expect("it can be decoded");
+        let receive = |entries| received.resolve(&state(entries));
         let ahead = [entry(9_000, 9), entry(9_001, 1)];
         let behind = [entry(17, 2)];
         assert_eq!(

@@ -15,8 +15,8 @@ use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
 
 use crate::{
-    EditSource, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand, Reply, ServiceError,
-    Write, Writer, commands::HintEdit,
+    Command, EditSource, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand, Reply,
+    ServiceError, Write, Writer, commands::HintEdit,
 };
 
 /// A feature that has commands.
@@ -130,16 +130,19 @@ impl Features {
         Ok(())
     }
 
-    pub(crate) fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
+    pub(crate) fn decode_command(&self, tag: &str, cbor: &[u8]) -> Result<Command, ServiceError> {
         self.all
             .iter()
             .find_map(|feature| feature.decode_command(tag, cbor))
+            .map(Command::Feature)
+            .ok_or_else(|| ServiceError::internal(format!("no feature knows this {tag} command")))
     }
 
-    pub(crate) fn decode_reply(&self, cbor: &[u8]) -> Option<Reply> {
+    pub(crate) fn decode_reply(&self, cbor: &[u8]) -> Result<Reply, ServiceError> {
         self.all
             .iter()
             .find_map(|feature| feature.decode_reply(cbor))
+            .ok_or_else(|| ServiceError::internal("no feature knows this reply"))
     }
 
     /// Reads the JSON of an offline edit. The error says why it is not valid.

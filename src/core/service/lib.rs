@@ -55,7 +55,7 @@ pub use access::{AccessEnded, ClientAddress, RequestId, RequestSource};
 pub use audit::AuditEntry;
 pub use bundles::BundleImport;
 pub use caller::{Caller, author};
-pub use calls::{Call, CallFailure, CallKind, FeatureCalls};
+pub use calls::ServiceCall;
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
     Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
@@ -70,7 +70,10 @@ pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
 pub use fencing::checks::{check_lease, check_lease_text, read_holder};
 pub use grapevine_access as access;
-pub use grapevine_cluster::name_list;
+pub use grapevine_cluster::{
+    calls::{Call, CallError, Endpoint, Handler},
+    name_list,
+};
 pub use grapevine_positions::{
     ChangesRead, Checkpoints, CutView, PositionError, Positions, RequiredWrites, TombstoneRetention,
 };

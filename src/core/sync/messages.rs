@@ -351,4 +351,6 @@ pub enum Channel {
     Replicas,
     /// The hand-over of replica ids, before and after a restart.
     ReplicaIds,
+    /// Requests of a leaf to its hub. They use the sync link, and no connection of their own.
+    Leaves,
 }

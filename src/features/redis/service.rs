@@ -2,12 +2,11 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use bytes::Bytes;
 use grapevine_config::NodeConfig;
 use grapevine_server::{RequestMemory, ResponseMemory};
 use grapevine_service::{
-    Call as _, CallKind, Caller, Command, FeatureCalls, Replies, Reply, Service, ServiceError,
-    Session, SharedCommits, Write, WriteList,
+    Caller, Command, Endpoint, Replies, Reply, Service, ServiceError, Session, SharedCommits,
+    Write, WriteList,
 };
 use tokio::sync::Semaphore;
 
@@ -123,6 +122,13 @@ impl RedisService {
             Some(_) | None => Err(ServiceError::internal("a transaction has another reply")),
         }
     }
+
+    /// Lets other nodes ask for the numbers of keys and of subscribers.
+    pub fn register_calls(&self, endpoint: &mut Endpoint) {
+        let service = &self.service;
+        service.register::<CountKeys>(endpoint, Arc::clone(service));
+        service.register::<SubscribersCall>(endpoint, Arc::new(self.subscribers.clone()));
+    }
 }
 
 impl Deref for RedisService {
@@ -130,17 +136,5 @@ impl Deref for RedisService {
 
     fn deref(&self) -> &Service {
         &self.service
-    }
-}
-
-#[async_trait::async_trait]
-impl FeatureCalls for RedisService {
-    async fn respond(&self, kind: CallKind, request: &[u8]) -> Option<Bytes> {
-        let count = |call: SubscribersCall| std::future::ready(Ok(call.read(&self.subscribers)));
-        Some(match kind {
-            CountKeys::KIND => self.service.respond::<CountKeys>(request).await,
-            SubscribersCall::KIND => self.service.respond_with(request, count).await,
-            _ => return None,
-        })
     }
 }

@@ -15,7 +15,7 @@ use grapevine_model::{Channel, Role};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 
-use grapevine_service::{CallKind, Caller, Service, ServiceError};
+use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError};
 
 /// The subscribers of a member that does not respond in this time are left out.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,13 +88,25 @@ impl Drop for SubscriberGuard {
 }
 
 /// Asks a member for its subscribers: of these subjects, or of all.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SubscribersCall(Option<BTreeSet<Subject>>);
 
-impl SubscribersCall {
-    pub(crate) const KIND: CallKind = CallKind(21);
+impl Call for SubscribersCall {
+    const NAME: &'static str = "subscribers";
+    type Response = Counts;
+    type Error = ServiceError;
+}
 
-    pub(crate) fn read(&self, subscribers: &Subscribers) -> Counts {
+impl ServiceCall for SubscribersCall {}
+
+impl Handler<SubscribersCall> for Subscribers {
+    async fn handle(&self, call: SubscribersCall) -> Result<Counts, ServiceError> {
+        Ok(call.read(self))
+    }
+}
+
+impl SubscribersCall {
+    fn read(&self, subscribers: &Subscribers) -> Counts {
         let counts = lock(&subscribers.0);
         let Self(Some(subjects)) = self else {
             return counts.clone();
@@ -125,9 +137,9 @@ impl Subscribers {
         };
         let mut members = service.member_entries().await?;
         members.retain(|store, member| *store != ours && is_alive(&member.name));
-        let calls = members.keys().map(|store| {
-            service.call_member::<Counts>(*store, SubscribersCall::KIND, &call, CALL_TIMEOUT)
-        });
+        let calls = members
+            .keys()
+            .map(|store| service.call_member(*store, call.clone(), CALL_TIMEOUT));
         let mut counts = call.read(self);
         for (subject, count) in join_all(calls).await.into_iter().flatten().flatten() {
             *counts.entry(subject).or_default() += count;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use grapevine_cluster::driver::Driver;
 use grapevine_config::NodeConfig;
 use grapevine_model::{FeatureName, FeatureSet, Schema};
-use grapevine_service::{FeatureCalls, Service, ServiceOptions};
+use grapevine_service::{Endpoint, Service, ServiceOptions};
 use grapevine_store::Store;
 use grapevine_util::clock::WallClock;
 
@@ -36,8 +36,6 @@ pub(crate) struct RunningFeatures {
     pub(crate) leases: Option<Arc<grapevine_lease::Leases>>,
     #[cfg(feature = "redis")]
     redis: Option<Arc<grapevine_redis::RedisService>>,
-    /// They respond to the calls of other nodes.
-    pub(crate) calls: Vec<Arc<dyn FeatureCalls>>,
 }
 
 impl StartingFeatures {
@@ -107,7 +105,6 @@ impl StartingFeatures {
                 let export = Box::new(move |out: &mut _| meter.measure(out));
                 node.feature_metrics.get_or_init(|| export);
             }
-            running.calls.push(redis.clone());
             running.redis = Some(redis);
         }
         running
@@ -115,6 +112,16 @@ impl StartingFeatures {
 }
 
 impl RunningFeatures {
+    /// Returns the calls that the features serve beside those of the service.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        let mut endpoint = Endpoint::default();
+        #[cfg(feature = "redis")]
+        if let Some(redis) = &self.redis {
+            redis.register_calls(&mut endpoint);
+        }
+        endpoint
+    }
+
     /// Serves Redis clients on `listener` until `stopping` is cancelled.
     pub(crate) fn serve_redis(
         &self,

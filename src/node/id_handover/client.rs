@@ -4,15 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use grapevine_cluster::{
+    calls::{Call, CallConnection},
     driver::DriverConfig,
     transport::{Connector, Frame, Link, Role, admit},
 };
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_sync::{Channel, Message, PeerInfo};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
-
-use super::messages::{IdPermit, Request, receive, send};
 
 /// How long a node looks for a hub. Without a network, it must accept writes within two seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_400);
@@ -30,19 +29,12 @@ pub(crate) struct HandoverClient {
 }
 
 /// A connection to a hub, for one request.
-pub(super) struct HubConnection(Link);
+pub(super) struct HubConnection(CallConnection);
 
 impl HubConnection {
     /// Returns `None` if no response came. The hub may have handled the request.
-    pub(super) async fn call(mut self, request: Request) -> Option<Vec<IdPermit>> {
-        send(&self.0, &request)?;
-        timeout(RESPONSE_TIMEOUT, receive(&mut self.0)).await.ok()?
-    }
-}
-
-impl Drop for HubConnection {
-    fn drop(&mut self) {
-        self.0.sender.abort();
+    pub(super) async fn call<C: Call>(self, call: C) -> Option<C::Response> {
+        self.0.call(&call, RESPONSE_TIMEOUT).await.ok()
     }
 }
 
@@ -85,15 +77,15 @@ impl HandoverClient {
                 admit(connection, role, &config.keyring, cluster, config.versions).await
             {
                 let link = Link::open(admitted.connection, &config.link, Arc::default());
-                return self.introduce(HubConnection(link)).await;
+                return self.introduce(link).await;
             }
         }
         None
     }
 
     /// Waits for the introduction of the hub, which shows that it is running, and sends ours.
-    async fn introduce(&self, mut hub: HubConnection) -> Option<HubConnection> {
-        let Message::Hello(theirs) = hub.0.receiver.receive().await.ok()??.message else {
+    async fn introduce(&self, mut link: Link) -> Option<HubConnection> {
+        let Message::Hello(theirs) = link.receiver.receive().await.ok()??.message else {
             return None;
         };
         let local = &self.config.local;
@@ -115,7 +107,8 @@ impl HandoverClient {
             clock: Timestamp::ZERO,
         };
         let hello = Frame::encode(&Message::CallHello(ours, Channel::ReplicaIds)).ok()?;
-        hub.0.receiver.trust();
-        hub.0.sender.send_control(hello).then_some(hub)
+        link.receiver.trust();
+        let is_sent = link.sender.send_control(hello);
+        is_sent.then(|| HubConnection(CallConnection::new(link.into())))
     }
 }

@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use grapevine_cluster::{MemberList, transport::Link};
+use grapevine_cluster::{
+    MemberList,
+    calls::{CallLink, Endpoint, Handler},
+};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_store::ClockWatch;
 use grapevine_sync::MAX_REPORTED;
@@ -17,7 +20,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::messages::{IdPermit, Request, receive, send};
+use super::messages::{ClaimCall, DepositCall, IdPermit};
 use crate::context::read_member_list;
 
 /// Maximum number of permits: one for each member. A further node takes a new id.
@@ -41,10 +44,11 @@ pub(super) struct IdKeeper {
     clock: Arc<dyn WallClock>,
     clock_watch: Mutex<ClockWatch>,
     started: Instant,
+    member_list: MemberList,
 }
 
 impl IdKeeper {
-    pub(super) fn new(clock: Arc<dyn WallClock>) -> Self {
+    pub(super) fn new(clock: Arc<dyn WallClock>, member_list: MemberList) -> Self {
         let mut clock_watch = ClockWatch::default();
         clock_watch.sample(clock.unix_ms(), 0);
         Self {
@@ -52,6 +56,7 @@ impl IdKeeper {
             clock,
             clock_watch: Mutex::new(clock_watch),
             started: Instant::now(),
+            member_list,
         }
     }
 
@@ -89,16 +94,15 @@ impl IdKeeper {
     }
 
     /// Serves the connections of other nodes.
-    pub(super) async fn serve(
-        self: Arc<Self>,
-        mut links: mpsc::Receiver<Link>,
-        member_list: MemberList,
-    ) {
+    pub(super) async fn serve(self: Arc<Self>, mut links: mpsc::Receiver<CallLink>) {
+        let mut endpoint = Endpoint::default();
+        endpoint.register::<DepositCall>(Arc::clone(&self));
+        endpoint.register::<ClaimCall>(Arc::clone(&self));
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
                 link = links.recv() => match link {
-                    Some(link) => connections.push(self.serve_link(link, &member_list)),
+                    Some(link) => connections.push(self.serve_link(link, &endpoint)),
                     None => return,
                 },
                 Some(()) = connections.next() => {}
@@ -108,37 +112,10 @@ impl IdKeeper {
     }
 
     /// Serves only one request, so a repeated frame cannot bring a permit back.
-    async fn serve_link(&self, mut link: Link, member_list: &MemberList) {
+    async fn serve_link(&self, link: CallLink, endpoint: &Endpoint) {
         // An earlier jump of the clock must not cost the permits of this connection.
         drop(self.entries());
-        let exchange = async {
-            let request = receive(&mut link).await?;
-            let permits = self.respond(request, member_list).await;
-            send(&link, &permits)?;
-            // The caller closes the connection when it has the response.
-            link.receiver.receive().await.ok()
-        };
-        let _too_slow = timeout(CONNECTION_TIMEOUT, exchange).await;
-        link.sender.abort();
-    }
-
-    async fn respond(&self, request: Request, member_list: &MemberList) -> Vec<IdPermit> {
-        match request {
-            Request::Deposit { depositor, permits } => {
-                self.insert(depositor, permits);
-                Vec::new()
-            }
-            Request::Claim {
-                replica,
-                fingerprint,
-            } => {
-                // An id that has left the list was evicted, or its node has taken a new one.
-                if let Ok(list) = read_member_list(member_list).await {
-                    self.entries().retain(|id, _| list.members.contains_key(id));
-                }
-                self.take(replica, fingerprint)
-            }
-        }
+        let _too_slow = timeout(CONNECTION_TIMEOUT, endpoint.serve_once(link)).await;
     }
 
     /// Returns the entries. After a jump of the clock there are none: this process may be the restored
@@ -152,5 +129,22 @@ impl IdKeeper {
             entries.clear();
         }
         entries
+    }
+}
+
+impl Handler<DepositCall> for IdKeeper {
+    async fn handle(&self, call: DepositCall) -> Result<(), ()> {
+        self.insert(call.depositor, call.permits);
+        Ok(())
+    }
+}
+
+impl Handler<ClaimCall> for IdKeeper {
+    async fn handle(&self, call: ClaimCall) -> Result<Vec<IdPermit>, ()> {
+        // An id that has left the list was evicted, or its node has taken a new one.
+        if let Ok(list) = read_member_list(&self.member_list).await {
+            self.entries().retain(|id, _| list.members.contains_key(id));
+        }
+        Ok(self.take(call.replica, call.fingerprint))
     }
 }

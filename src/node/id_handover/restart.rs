@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use super::{
     client::{HandoverClient, HubConnection},
     keeper::IdKeeper,
-    messages::{IdPermit, Request},
+    messages::{ClaimCall, DepositCall, IdPermit},
 };
 use crate::context::read_member_list;
 
@@ -77,12 +77,13 @@ impl IdHandover {
         client: HandoverClient,
         clock: Arc<dyn WallClock>,
     ) -> Self {
+        let member_list = MemberList::new(store.clone());
         Self {
             path: directory.join(FILE_NAME),
             store,
             checkpoints,
             client,
-            keeper: Arc::new(IdKeeper::new(clock)),
+            keeper: Arc::new(IdKeeper::new(clock, member_list)),
             server: JoinSet::new(),
         }
     }
@@ -98,7 +99,7 @@ impl IdHandover {
         let fingerprint = saved.fingerprint(self.store.fingerprint())?;
         let claim_at = |hub: HubConnection| async move {
             let mut permits = hub
-                .call(Request::Claim {
+                .call(ClaimCall {
                     replica,
                     fingerprint,
                 })
@@ -126,9 +127,7 @@ impl IdHandover {
     /// Begins to keep the ids of other nodes.
     pub(crate) fn serve(&mut self, driver: &Driver) {
         if let Some(links) = driver.call_links(Channel::ReplicaIds) {
-            let member_list = MemberList::new(self.store.clone());
-            self.server
-                .spawn(Arc::clone(&self.keeper).serve(links, member_list));
+            self.server.spawn(Arc::clone(&self.keeper).serve(links));
         }
     }
 
@@ -164,11 +163,7 @@ impl IdHandover {
         let depositor = saved.as_ref().map(|saved| saved.replica);
         let permits = self.keeper.take_all();
         // There is no second attempt: this hub may have the permits although its response is lost.
-        if hub
-            .call(Request::Deposit { depositor, permits })
-            .await
-            .is_none()
-        {
+        if hub.call(DepositCall { depositor, permits }).await.is_none() {
             tracing::info!("the hub has not confirmed that it keeps the replica id of this node");
         }
         let _takes_new_id = run_blocking(move || saved?.write(&self.path)).await;

@@ -20,7 +20,7 @@ use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCom
 use grapevine_service::{
     Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, Lifetime,
     MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Tags,
-    Write, cbor, read_set,
+    Write, cbor, commands::EncodedWrite, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -129,9 +129,8 @@ impl Node {
         // earlier writes with the test, so they stay as they are.
         let write =
             if self.replica.is_multiple_of(2) && !matches!(write.command, Command::Offline(_)) {
-                let mut bytes = Vec::new();
-                cbor::encode(&write, &mut bytes)?;
-                context.features.decode(&bytes)?
+                let bytes = cbor::to_vec(&EncodedWrite::new(write)?)?;
+                cbor::decode::<EncodedWrite>(&bytes)?.decode(&context.features)?
             } else {
                 write
             };

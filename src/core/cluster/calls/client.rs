@@ -1,31 +1,22 @@
 //! Calls other nodes, over connections that are opened when they are needed.
 //!
-//! Invariants: there is at most one connection to each node, a call without a response ends after
-//! its time, and the node that is called learns when nobody waits for its response any more.
+//! Invariant: there is at most one connection to each node.
 
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use bytes::Bytes;
 use tokio::{
-    sync::{oneshot, watch},
-    time::{Instant, sleep, timeout, timeout_at},
+    sync::watch,
+    time::{Instant, timeout},
 };
 use uuid::Uuid;
 
-use super::{Channel, envelope::Envelope};
-use crate::{
-    driver::Driver,
-    mutex::lock,
-    transport::{LinkReceiver, LinkSender},
-};
+use super::{Call, CallConnection, CallError, Channel};
+use crate::{driver::Driver, mutex::lock};
 
 /// The timeout for a new connection. It takes up to five round trips.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,23 +27,8 @@ const REPLICAS_IDLE_AFTER: Duration = Duration::from_secs(120);
 /// The same times on a metered link, which is often slow too.
 const METERED_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 const METERED_IDLE_AFTER: Duration = Duration::from_secs(2);
-/// A call to a replica probes it after each such time without any bytes from it.
-const PROBE_AFTER: Duration = Duration::from_millis(500);
-/// The connection ends when so many probes in a row have no response.
-const MAX_PROBES: usize = 2;
 /// A call that may take this long waits for an event, and sends no probes.
 pub const LONG_POLL: Duration = Duration::from_secs(60);
-
-/// The reason why a call has no response.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum CallError {
-    /// The other node did not run the request.
-    #[error("{0}")]
-    NotRun(String),
-    /// The other node may have run the request.
-    #[error("{0}")]
-    NoResponse(String),
-}
 
 /// The node that gets a call.
 #[derive(Clone, Copy, Debug)]
@@ -77,17 +53,7 @@ struct Inner {
 }
 
 /// The result of an attempt to connect; `None` until it ends.
-type DialState = watch::Receiver<Option<Result<Arc<PeerConnection>, CallError>>>;
-
-/// An open connection.
-struct PeerConnection {
-    sender: LinkSender,
-    /// The calls that wait for a response; `None` once the connection has ended. A call gets `None`
-    /// if the other node has not run it.
-    waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Option<Bytes>>>>>,
-    next: AtomicU64,
-    last_used: Mutex<Instant>,
-}
+type DialState = watch::Receiver<Option<Result<Arc<CallConnection>, String>>>;
 
 impl CallClient {
     /// Returns a client without connections.
@@ -106,27 +72,26 @@ impl CallClient {
         self.0.driver.local().metered
     }
 
-    /// Sends `request` to `node`, and waits for the response at most for `within`.
-    pub async fn call(
+    /// Sends `call` to `node`. Waits at most `within`, including the time to connect.
+    pub async fn call<C: Call>(
         &self,
         node: Callee<'_>,
-        request: Bytes,
+        call: &C,
         within: Duration,
-    ) -> Result<Bytes, CallError> {
-        let deadline = Instant::now() + within;
-        let late = || format!("no answer within {within:?}");
-        let connection = timeout_at(deadline, self.connection(node)).await;
-        let connection = connection.map_err(|_| CallError::NotRun(late()))??;
+    ) -> Result<C::Response, CallError<C::Error>> {
+        let began = Instant::now();
+        let connection = timeout(within, self.connection(node))
+            .await
+            .map_err(|_| CallError::NotRun(format!("no connection within {within:?}")))?
+            .map_err(CallError::NotRun)?;
         let is_probed = self.0.channel == Channel::Replicas && within < LONG_POLL;
-        let response = timeout_at(deadline, async {
-            tokio::select! {
-                biased;
-                response = connection.call(request) => response,
-                silent = connection.probe(), if is_probed => Err(silent),
+        tokio::select! {
+            biased;
+            response = connection.call(call, within.saturating_sub(began.elapsed())) => response,
+            () = connection.probe(), if is_probed => {
+                Err(CallError::NoResponse("the node is silent".to_owned()))
             }
-        });
-        let response = response.await;
-        response.map_err(|_| CallError::NoResponse(late()))?
+        }
     }
 
     /// Returns true if a connection to the node with this store is open. So it was alive a moment
@@ -147,17 +112,13 @@ impl CallClient {
     pub fn close_idle(&self) {
         let idle_after = match self.0.channel {
             _ if self.is_metered() => METERED_IDLE_AFTER,
-            Channel::Leases | Channel::ReplicaIds => IDLE_AFTER,
+            Channel::Leases | Channel::ReplicaIds | Channel::Leaves => IDLE_AFTER,
             Channel::Replicas => REPLICAS_IDLE_AFTER,
         };
         lock(&self.0.connections).retain(|_, dialed| {
             if let Some(Ok(connection)) = &*dialed.borrow()
-                && lock(&connection.last_used).elapsed() > idle_after
-                && lock(&connection.waiting)
-                    .as_ref()
-                    .is_none_or(BTreeMap::is_empty)
+                && connection.is_idle_for(idle_after)
             {
-                connection.sender.abort();
                 return false;
             }
             !has_ended(dialed)
@@ -172,7 +133,7 @@ impl CallClient {
             .filter(|connection| !has_ended(connection))
         {
             if let Some(Ok(connection)) = &*dialed.borrow() {
-                *lock(&connection.last_used) = Instant::now();
+                connection.mark_used();
             }
             return dialed.clone();
         }
@@ -193,16 +154,16 @@ impl CallClient {
     }
 
     /// Returns the connection to `node`. Opens one if there is none.
-    async fn connection(&self, node: Callee<'_>) -> Result<Arc<PeerConnection>, CallError> {
+    async fn connection(&self, node: Callee<'_>) -> Result<Arc<CallConnection>, String> {
         let mut dialed = self.dial_state(node);
         let dialed = dialed.wait_for(Option::is_some).await;
-        let dialed = dialed.map_err(|_| CallError::NotRun("the node is stopping".to_owned()))?;
+        let dialed = dialed.map_err(|_| "the node is stopping")?;
         dialed.clone().expect("it was waited for")
     }
 
-    async fn dial(&self, node: Callee<'_>) -> Result<Arc<PeerConnection>, CallError> {
+    async fn dial(&self, node: Callee<'_>) -> Result<Arc<CallConnection>, String> {
         let peer = self.address(node)?;
-        let mut result = Err(CallError::NotRun("it has no address".to_owned()));
+        let mut result = Err("it has no address".to_owned());
         for address in self.0.driver.call_addresses(node.store, &peer) {
             result = self.dial_at(&address, node).await;
             if result.is_ok() {
@@ -216,7 +177,7 @@ impl CallClient {
         &self,
         address: &str,
         node: Callee<'_>,
-    ) -> Result<Arc<PeerConnection>, CallError> {
+    ) -> Result<Arc<CallConnection>, String> {
         let within = if self.is_metered() {
             METERED_DIAL_TIMEOUT
         } else {
@@ -224,36 +185,23 @@ impl CallClient {
         };
         let dialing = self.0.driver.dial_for_calls(address, self.0.channel);
         let dialed = timeout(within, dialing).await;
-        let dialed =
-            dialed.map_err(|_| CallError::NotRun("connecting took too long".to_owned()))?;
-        let (info, opened) = dialed.map_err(CallError::NotRun)?;
+        let (info, link) = dialed.map_err(|_| "connecting took too long")??;
         if info.store != node.store {
-            opened.sender.abort();
-            let name = &node.name;
-            let other = &info.name;
-            return Err(CallError::NotRun(format!(
-                "{other} listens at {address}, not {name}"
-            )));
+            return Err(format!(
+                "{} listens at {address}, not {}",
+                info.name, node.name
+            ));
         }
-        let connection = Arc::new(PeerConnection {
-            sender: opened.sender,
-            waiting: Mutex::new(Some(BTreeMap::new())),
-            next: AtomicU64::new(0),
-            last_used: Mutex::new(Instant::now()),
-        });
-        tokio::spawn(read_responses(connection.clone(), opened.receiver));
-        Ok(connection)
+        Ok(Arc::new(CallConnection::new(link)))
     }
 
     /// Returns the address at which a node listens now. It may have moved.
-    fn address(&self, node: Callee<'_>) -> Result<String, CallError> {
+    fn address(&self, node: Callee<'_>) -> Result<String, String> {
         let members = self.0.driver.member_list().members().unwrap_or_default();
         let mut newest_first = members.into_iter().rev();
         let member = newest_first.find(|(_, member)| member.store_id == node.store);
         match member {
-            Some((_, member)) if member.metered => {
-                Err(CallError::NotRun("its link is metered".to_owned()))
-            }
+            Some((_, member)) if member.metered => Err("its link is metered".to_owned()),
             Some((_, member)) => Ok(member.peer),
             None => Ok(node.peer.to_owned()),
         }
@@ -264,90 +212,9 @@ impl CallClient {
 fn has_ended(dialed: &DialState) -> bool {
     match &*dialed.borrow() {
         None => dialed.has_changed().is_err(),
-        Some(Ok(connection)) => lock(&connection.waiting).is_none(),
+        Some(Ok(connection)) => connection.has_ended(),
         Some(Err(_)) => true,
     }
-}
-
-impl PeerConnection {
-    fn take_waiting(&self, number: u64) -> Option<oneshot::Sender<Option<Bytes>>> {
-        lock(&self.waiting).as_mut()?.remove(&number)
-    }
-
-    /// Returns only when the other node has become silent, and ends the connection then.
-    async fn probe(&self) -> CallError {
-        let mut probes = 0;
-        loop {
-            let received = self.sender.received_bytes();
-            sleep(PROBE_AFTER).await;
-            if self.sender.received_bytes() != received {
-                probes = 0;
-            } else if probes < MAX_PROBES {
-                probes += 1;
-                let _ended = Envelope::Probe.send(&self.sender);
-            } else {
-                self.sender.abort();
-                return CallError::NoResponse("the node is silent".to_owned());
-            }
-        }
-    }
-
-    async fn call(&self, request: Bytes) -> Result<Bytes, CallError> {
-        let ended = || "the connection has ended".to_owned();
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
-        {
-            let mut waiting = lock(&self.waiting);
-            let waiting = waiting.as_mut().ok_or_else(|| CallError::NotRun(ended()))?;
-            waiting.insert(number, sender);
-        }
-        let _cancelled = PendingCall {
-            connection: self,
-            number,
-        };
-        let sent = Envelope::Request(number, request).send(&self.sender);
-        sent.map_err(CallError::NotRun)?;
-        let response = response.await.map_err(|_| CallError::NoResponse(ended()))?;
-        response
-            .ok_or_else(|| CallError::NotRun("it stops, or runs too many calls already".to_owned()))
-    }
-}
-
-/// A call that waits for a response. Dropping it tells the other node if the response has not come.
-struct PendingCall<'a> {
-    connection: &'a PeerConnection,
-    number: u64,
-}
-
-impl Drop for PendingCall<'_> {
-    fn drop(&mut self) {
-        *lock(&self.connection.last_used) = Instant::now();
-        if self.connection.take_waiting(self.number).is_some() {
-            let _ended = Envelope::Cancel(self.number).send(&self.connection.sender);
-        }
-    }
-}
-
-/// Passes the responses on until the connection ends.
-async fn read_responses(connection: Arc<PeerConnection>, mut receiver: LinkReceiver) {
-    while let Ok(Some(received)) = receiver.receive().await {
-        let (number, response) = match Envelope::from_message(&received.message) {
-            Some(Envelope::Response(number, response)) => (number, Some(response)),
-            Some(Envelope::Busy(number)) => (number, None),
-            Some(Envelope::Closing) => {
-                for (_, waiting) in lock(&connection.waiting).take().into_iter().flatten() {
-                    let _gave_up = waiting.send(None);
-                }
-                break;
-            }
-            Some(Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe) | None => break,
-        };
-        if let Some(waiting) = connection.take_waiting(number) {
-            let _gave_up = waiting.send(response);
-        }
-    }
-    lock(&connection.waiting).take();
-    connection.sender.abort();
 }
 
 impl fmt::Debug for CallClient {

@@ -1,12 +1,25 @@
 //! Calls between nodes: a request, and one response to it.
 //!
-//! Calls use connections of their own, so a large exchange of data cannot delay them. Each
-//! [`Channel`] has separate connections. The layers above encode the requests and responses.
+//! To add a call, implement [`Call`] for its request, and register a [`Handler`] at an
+//! [`Endpoint`]. Another node then sends the request with [`CallConnection::call`]. Usually a
+//! [`CallClient`] does that, and opens the connection when it is needed.
+//!
+//! Each [`Channel`] has its own endpoint and its own connections, so a large exchange of data
+//! cannot delay a lease. Only [`Channel::Leaves`] uses the sync link of a leaf, because a new
+//! connection costs several round trips.
 
+mod call;
 mod client;
-mod envelope;
+mod connection;
+mod endpoint;
+mod link;
 mod server;
+#[cfg(test)]
+mod tests;
 
-pub use client::{CallClient, CallError, Callee, LONG_POLL};
+pub use call::{Call, CallError, Handler};
+pub use client::{CallClient, Callee, LONG_POLL};
+pub use connection::CallConnection;
+pub use endpoint::Endpoint;
 pub use grapevine_sync::{Channel, engine::MAX_CLOCK_AHEAD_MS};
-pub use server::{CallHandler, MAX_CALLS, MAX_CALLS_BYTES, MAX_CONNECTIONS, serve};
+pub use link::CallLink;

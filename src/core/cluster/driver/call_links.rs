@@ -11,8 +11,9 @@
 //! Invariants: the number of those that wait to be taken is bounded. They end with the
 //! driver, and when the secret that seals them is no longer accepted.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use grapevine_secret::Fingerprint;
 use grapevine_sync::{Channel, engine::Refusal};
 use tokio::time::{sleep, timeout};
@@ -21,12 +22,18 @@ use uuid::Uuid;
 use super::{
     handshake::{Handshake, HandshakeError, Purpose, establish},
     hub_choice::addresses_of_hub,
-    shared::Shared,
+    shared::{OpenLink, Shared},
 };
-use crate::transport::{LinkSender, Role};
+use crate::{
+    calls::{CallConnection, CallLink},
+    transport::{LinkSender, Role},
+};
 
 /// Maximum number of accepted connections for leases, or of coordinators, that wait to be taken.
 pub(super) const MAX_CALL_LINKS_WAITING: usize = 64;
+
+/// Maximum length of a request on the sync link of a leaf, in bytes.
+const MAX_LEAF_REQUEST_BYTES: usize = 1_024;
 
 /// The time between two checks that the secret of a connection is still accepted.
 const SECRET_CHECK_PERIOD: Duration = Duration::from_millis(500);
@@ -69,12 +76,34 @@ pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Ch
     let sealed_with = handshake.sealed_with;
     let (_, link) = handshake.into_link(channel);
     let sender = link.sender.clone();
-    if shared.call_links[channel as usize].try_send(link).is_err() {
+    let queue = &shared.call_links[channel as usize];
+    if channel == Channel::Leaves || queue.try_send(link.into()).is_err() {
         tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
         sender.abort();
         return;
     }
     guard(shared, sealed_with, &sender).await;
+}
+
+/// Lets the sync link between a leaf and its hub carry the calls of the leaf.
+pub(super) fn share(shared: &Shared, open: &mut OpenLink) {
+    let (link, inbox) = CallLink::shared(open.sender.clone());
+    open.call_inbox = Some(inbox);
+    if shared.config.local.metered {
+        open.hub = Some(Arc::new(CallConnection::new(link)));
+    } else {
+        let _not_served = shared.call_links[Channel::Leaves as usize].try_send(link);
+    }
+}
+
+/// Passes on the message of a call that has arrived on a sync link. The event loop does this, so
+/// that the engine knows the leaf and its earlier messages before the call runs.
+pub(super) fn deliver(link: &OpenLink, message: Bytes) {
+    if let Some(inbox) = &link.call_inbox
+        && (link.hub.is_some() || message.len() <= MAX_LEAF_REQUEST_BYTES)
+    {
+        let _busy = inbox.try_send(message);
+    }
 }
 
 /// Returns when a connection has ended. Ends it when it must not go on.

@@ -218,7 +218,6 @@ impl EventLoop {
 
     /// Wakes the tasks that wait for a peer to come or go.
     pub(super) fn peers_changed(&mut self) {
-        self.shared.hub_calls.abort();
         self.publish_conditions();
         self.shared.up.send_replace(self.peers.up());
         self.shared.changes.send_modify(|number| *number += 1);

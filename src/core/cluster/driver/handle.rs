@@ -35,7 +35,6 @@ use super::{
     dialer,
     event_loop::{Control, EventLoop},
     guards::Guards,
-    hub_calls::{HubCalls, LeafCall},
     overlay::Hub,
     partials::PartialPages,
     refusals::Refusals,
@@ -48,9 +47,10 @@ use super::{
 };
 use crate::{
     MemberList, RefusedStatus, ShardMap,
+    calls::{CallConnection, CallLink},
     entries::{entry_id, write_entry},
     mutex::lock,
-    transport::{Connection, Connector, Link, Listener, Role, TrafficTotals},
+    transport::{Connection, Connector, Listener, Role, TrafficTotals},
 };
 
 /// Maximum number of messages, of all links, that wait for the event loop.
@@ -69,7 +69,7 @@ pub struct Driver {
     control: mpsc::Sender<Control>,
     addresses: watch::Sender<Arc<Addresses>>,
     gossip_receiver: Arc<tokio::sync::Mutex<FallbackReceiver>>,
-    call_links: Arc<Mutex<[Option<mpsc::Receiver<Link>>; 3]>>,
+    call_links: Arc<Mutex<[Option<mpsc::Receiver<CallLink>>; 4]>>,
 }
 
 impl Driver {
@@ -91,6 +91,8 @@ impl Driver {
         let (lease_sender, lease_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (replica_sender, replica_links) = mpsc::channel(MAX_CALL_LINKS_WAITING);
         let (id_sender, id_links) = mpsc::channel(config.max_links.max(1));
+        let (leaf_sender, leaf_links) = mpsc::channel(config.max_links.max(1));
+        let call_links = [lease_links, replica_links, id_links, leaf_links];
         // An incarnation can outlive a process. Responses to its earlier polls must not count.
         let last_poll = AtomicU64::new(store.identity().boots << u32::BITS);
         let clocks = Clocks::new(config.max_clock_skew_ms).into();
@@ -108,7 +110,7 @@ impl Driver {
             refusals: Refusals::default(),
             handshakes: Arc::default(),
             gossip_sender,
-            call_links: [lease_sender, replica_sender, id_sender],
+            call_links: [lease_sender, replica_sender, id_sender, leaf_sender],
             shards: watch::Sender::default(),
             phase: watch::Sender::new(Condition::CatchingUp),
             conditions: ArcSwap::default(),
@@ -118,7 +120,6 @@ impl Driver {
             returned: watch::Sender::new(BTreeSet::new()),
             horizon: ArcSwap::default(),
             stable: watch::Sender::default(),
-            hub_calls: HubCalls::new(),
             partials: PartialPages::default(),
             last_report_serial: AtomicU64::new(0),
             last_poll,
@@ -148,7 +149,7 @@ impl Driver {
             control: control_sender,
             addresses,
             gossip_receiver: Arc::new(gossip_receiver.into()),
-            call_links: Arc::new(Mutex::new([lease_links, replica_links, id_links].map(Some))),
+            call_links: Arc::new(Mutex::new(call_links.map(Some))),
         }
     }
 
@@ -215,22 +216,14 @@ impl Driver {
         response.await.ok()
     }
 
-    /// Sends a request of this leaf to its hub. Returns `None` without a link, or when the link
-    /// ends. The caller must limit the time.
-    pub async fn call_hub(&self, request: Vec<u8>) -> Option<Vec<u8>> {
-        let (sender, response) = oneshot::channel();
-        self.submit(move |driver| {
-            if let Some(link) = driver.peers.links().next() {
-                driver.shared.hub_calls.send(&link.sender, request, sender);
-            }
+    /// Returns the connection for the calls of this leaf to its hub, and the replica id under which
+    /// that hub knows the leaf. Returns `None` without a link.
+    pub async fn hub_connection(&self) -> Option<(Arc<CallConnection>, ReplicaId)> {
+        self.request(|event_loop| {
+            let link = event_loop.peers.links().next()?;
+            Some((link.hub.clone()?, link.ours))
         })
-        .await;
-        response.await.ok()
-    }
-
-    /// Returns the next request of a leaf. Cancel safe.
-    pub async fn accept_leaf_call(&self) -> LeafCall {
-        self.shared.hub_calls.accept().await
+        .await
     }
 
     /// Returns a new report of this node and the newest ones of the other members, for a bundle.
@@ -291,7 +284,7 @@ impl Driver {
     /// Returns the connections that other nodes open for the calls of `channel`. Returns `None`
     /// after the first call.
     #[must_use]
-    pub fn call_links(&self, channel: Channel) -> Option<mpsc::Receiver<Link>> {
+    pub fn call_links(&self, channel: Channel) -> Option<mpsc::Receiver<CallLink>> {
         lock(&self.call_links)[channel as usize].take()
     }
 
@@ -498,7 +491,7 @@ impl Driver {
         &self,
         address: &str,
         channel: Channel,
-    ) -> Result<(PeerInfo, Link), String> {
+    ) -> Result<(PeerInfo, CallLink), String> {
         let handshake = call_links::dial(&self.shared, address, channel).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
         let shared = Arc::clone(&self.shared);
@@ -506,7 +499,8 @@ impl Driver {
         let sender = handshake.link.sender.clone();
         let guarding = async move { guard(&shared, sealed_with, &sender).await };
         self.shared.tasks.spawn(guarding);
-        Ok(handshake.into_link(channel))
+        let (theirs, link) = handshake.into_link(channel);
+        Ok((theirs, link.into()))
     }
 
     /// Returns the incarnation that listens at `address`; `None` if it is this node itself.

@@ -237,7 +237,7 @@ pub(super) async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError
 const fn timing(channel: Channel) -> (Duration, Duration) {
     match channel {
         Channel::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
-        Channel::Replicas | Channel::ReplicaIds => {
+        Channel::Replicas | Channel::ReplicaIds | Channel::Leaves => {
             (Duration::from_secs(15), Duration::from_secs(45))
         }
     }

@@ -4,6 +4,7 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{Message, PeerInfo, engine::Event};
 
 use super::{
+    call_links,
     event_loop::EventLoop,
     peers::Closed,
     shared::{Inbound, MemoryPermits, OpenLink},
@@ -17,8 +18,11 @@ impl EventLoop {
     pub(super) fn inbound(&mut self, inbound: Inbound) {
         match inbound {
             Inbound::Up(link, info) => self.link_up(link, info),
-            Inbound::Message(link, ..) if !self.peers.is_open(link) => {}
-            Inbound::Message(link, message, memory) => self.receive(link.peer, message, &memory),
+            Inbound::Message(link, message, memory) => match (self.peers.get(link), message) {
+                (Some(open), Message::Call { message }) => call_links::deliver(open, message),
+                (Some(_), message) => self.receive(link.peer, message, &memory),
+                (None, _) => {}
+            },
             Inbound::Down(link) => match self.peers.close(link) {
                 Some(Closed::LastLink(name)) => {
                     tracing::info!(peer = name, replica = %link.peer, "a peer is disconnected");
@@ -56,11 +60,6 @@ impl EventLoop {
     fn receive(&mut self, replica: ReplicaId, message: Message, memory: &MemoryPermits) {
         if let Message::Gossip { message } = message {
             return self.receive_gossip(replica, message);
-        }
-        if let Message::Call { message } = &message
-            && let Some(link) = self.peers.sender(replica)
-        {
-            return self.shared.hub_calls.receive(replica, link, message);
         }
         if let Message::Condition(condition) = message {
             self.peers.set_condition(replica, condition);

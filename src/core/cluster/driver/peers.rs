@@ -124,8 +124,8 @@ impl Peers {
         }
     }
 
-    pub(super) fn is_open(&self, link: LinkId) -> bool {
-        self.links_of(link.peer).iter().any(|open| open.id == link)
+    pub(super) fn get(&self, link: LinkId) -> Option<&OpenLink> {
+        self.links_of(link.peer).iter().find(|open| open.id == link)
     }
 
     /// Returns the sender of a peer's oldest link.

@@ -131,14 +131,19 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
     let name = theirs.name.clone();
     let number = NEXT_LINK.fetch_add(1, Ordering::Relaxed);
     let link = LinkId { peer, number };
-    let open = OpenLink {
+    let mut open = OpenLink {
         id: link,
         ours: ours.replica,
         base_ms: handshake.base_ms,
         sealed_with: handshake.sealed_with,
         is_dialled: role != Role::Accepted,
         sender: sender.clone(),
+        call_inbox: None,
+        hub: None,
     };
+    if ours.metered || theirs.metered {
+        call_links::share(shared, &mut open);
+    }
     if shared
         .inbound
         .send(Inbound::Up(open, theirs.clone()))

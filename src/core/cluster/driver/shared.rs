@@ -24,13 +24,13 @@ use uuid::Uuid;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, guards::Guards,
-    handshake_limit::Handshakes, hub_calls::HubCalls, overlay::Selection, partials::PartialPages,
-    refusals::Refusals,
+    handshake_limit::Handshakes, overlay::Selection, partials::PartialPages, refusals::Refusals,
 };
 use crate::{
     ShardMap,
+    calls::{CallConnection, CallLink},
     mutex::lock,
-    transport::{Connector, Link, LinkSender},
+    transport::{Connector, LinkSender},
 };
 
 /// Identifies a link while the driver runs.
@@ -53,6 +53,10 @@ pub(super) struct OpenLink {
     /// True if this node has opened it.
     pub(super) is_dialled: bool,
     pub(super) sender: LinkSender,
+    /// Takes the messages of calls, on a link between a leaf and its hub.
+    pub(super) call_inbox: Option<mpsc::Sender<Bytes>>,
+    /// Sends calls over this link, if this node is the leaf.
+    pub(super) hub: Option<Arc<CallConnection>>,
 }
 
 /// The memory reserved for a received message until it is stored. One permit counts toward the
@@ -117,7 +121,7 @@ pub(super) struct Shared {
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.
-    pub(super) call_links: [mpsc::Sender<Link>; 3],
+    pub(super) call_links: [mpsc::Sender<CallLink>; 4],
     /// The shard map; `None` without a layout.
     pub(super) shards: watch::Sender<Option<Arc<ShardMap>>>,
     /// The condition of this node apart from its disk.
@@ -134,7 +138,6 @@ pub(super) struct Shared {
     pub(super) horizon: ArcSwap<Horizon>,
     /// For each partition, the writes that were causally stable at its last garbage collection.
     pub(super) stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
-    pub(super) hub_calls: HubCalls,
     pub(super) partials: PartialPages,
     /// The event loop sets this when it stops.
     pub(super) last_report_serial: AtomicU64,

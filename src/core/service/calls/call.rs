@@ -1,138 +1,89 @@
-//! Typed calls from a coordinator to a replica.
-//!
-//! A request is one byte for its kind, and then CBOR. Requests and responses carry the hybrid
-//! logical clock.
+//! Sends the calls of the service.
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use grapevine_cluster::calls::MAX_CLOCK_AHEAD_MS;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::PartitionSet;
-use serde::{
-    Serialize,
-    de::{DeserializeOwned, IgnoredAny},
-};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::CallFailure;
-use crate::{RequiredWrites, Service, ServiceError, cbor::encode, sharding::Attempts};
+use super::request::{Request, ServiceCall, UnknownVector};
+use crate::{CallError, Handler, Service, ServiceError, cbor::Cbor, sharding::Attempts};
 
 /// The time that a replica has for a call, after it has the writes that the call needs. The
 /// connection to a node that is cut off ends much earlier.
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The refusal of a call whose vectors leave out entries that the replica has differently.
-const UNKNOWN_VECTOR: &str = "this node needs the whole version vectors";
-
-/// The first byte of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallKind(pub u8);
-
-/// The calls of the core. Features use the numbers 6 and 21.
-impl CallKind {
-    pub(crate) const WRITE: Self = Self(1);
-    pub(crate) const ROWS: Self = Self(2);
-    pub(crate) const CHANGES: Self = Self(3);
-    pub(crate) const VECTORS: Self = Self(4);
-    pub(crate) const CONFIRM: Self = Self(5);
-    pub(crate) const MESSAGES: Self = Self(9);
-    pub(crate) const SESSION: Self = Self(10);
-    pub(crate) const CAPACITY: Self = Self(20);
-    pub(crate) const CONFIRM_ON_HUBS: Self = Self(30);
-}
-
-/// A request that a replica runs for a coordinator.
-pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The number that names the request between nodes.
-    const KIND: CallKind;
-    /// The result.
-    type Response: Serialize + DeserializeOwned + Send + 'static;
-
-    /// Runs on the replica. Returns [`ServiceError::NotReplica`] if it lacks a partition.
-    fn run(
-        self,
-        service: &Service,
-    ) -> impl Future<Output = Result<Self::Response, ServiceError>> + Send;
-}
-
 impl Service {
-    /// Runs `call` on the member with this store, which may be this node. Waits at most `within`.
-    /// Works without a layout too.
-    pub async fn call<C: Call>(
+    /// Runs `call` on the member with this store, which may be this node. Waits at most `within`
+    /// for another node. Works without a layout too.
+    pub async fn call<C: ServiceCall>(
         &self,
         store: Uuid,
-        call: &C,
+        call: C,
         within: Duration,
-    ) -> Result<C::Response, CallFailure> {
-        self.encode_and_send(C::KIND, call, |request| async move {
-            if store == self.store.identity().store_id {
-                return Ok(Box::pin(self.respond::<C>(&request[1..])).await);
-            }
-            self.router.send(store, request, within).await
-        })
-        .await
+    ) -> Result<C::Response, CallError<ServiceError>>
+    where
+        Self: Handler<C>,
+    {
+        if store == self.store.identity().store_id {
+            let result = Box::pin(self.handle(call)).await;
+            return Ok(result.map_err(|error| self.error_for_caller(error))?);
+        }
+        Box::pin(self.call_member(store, call, within)).await
     }
 
-    /// Sends a request of this kind to another member. Waits at most `within`.
-    pub async fn call_member<T: DeserializeOwned>(
+    /// Like [`Self::call`], for another node only. Its handler need not be the service.
+    pub async fn call_member<C: ServiceCall>(
         &self,
         store: Uuid,
-        kind: CallKind,
-        call: &(dyn erased_serde::Serialize + Sync),
+        call: C,
         within: Duration,
-    ) -> Result<T, CallFailure> {
-        let send = |request| self.router.send(store, request, within);
-        self.encode_and_send(kind, call, send).await
-    }
-
-    /// Sends a call with compact vectors, and if the replica cannot resolve them, with whole ones.
-    async fn encode_and_send<
-        T: DeserializeOwned,
-        F: Future<Output = Result<Bytes, CallFailure>>,
-    >(
-        &self,
-        CallKind(kind): CallKind,
-        call: &(dyn erased_serde::Serialize + Sync),
-        send: impl Fn(Bytes) -> F,
-    ) -> Result<T, CallFailure> {
-        let request = || {
-            let mut request = vec![kind];
-            encode(&(self.store.clock(), call), &mut request).map(|()| request.into())
-        };
+    ) -> Result<C::Response, CallError<ServiceError>> {
         let known = if self.is_sharded() {
             self.router.known.state().0
         } else {
             self.store.snapshot().state().clone()
         };
-        let (compact, _) = RequiredWrites::with_reference(known, request);
-        match self.read_response(&send(compact?).await?) {
-            Err(CallFailure::NotRun(detail)) if detail == UNKNOWN_VECTOR => {}
-            result => return result,
+        let (mut request, long_vectors) = Request::new(call, self.store.clock(), &known);
+        drop(known);
+        let mut response = self.router.send(store, &request, within).await;
+        if matches!(response, Err(CallError::Failed(UnknownVector))) {
+            request.restore(long_vectors);
+            response = self.router.send(store, &request, within).await;
         }
-        self.read_response(&send(request()?).await?)
+        let (clock, result) = response.map_err(|error| self.router.describe(store, error))?;
+        // The call has run, so its result counts also if the clock of the replica is wrong.
+        let _too_far_ahead = self.observe_time(clock);
+        result.map_err(|Cbor(error)| error.into())
     }
 
     /// Runs the call that `for_partitions` returns once for each partition of users: here, or with
     /// a layout on some replicas. Returns all responses.
-    pub async fn call_for_all_partitions<C: Call>(
+    pub async fn call_for_all_partitions<C: ServiceCall>(
         &self,
         for_partitions: fn(PartitionSet) -> C,
-    ) -> Result<Vec<C::Response>, ServiceError> {
+    ) -> Result<Vec<C::Response>, ServiceError>
+    where
+        Self: Handler<C>,
+    {
         if !self.is_sharded() {
-            return Ok(vec![for_partitions(PartitionSet::USER).run(self).await?]);
+            return Ok(vec![self.handle(for_partitions(PartitionSet::USER)).await?]);
         }
         self.call_replicas(PartitionSet::USER, for_partitions).await
     }
 
     /// Like [`Self::call_for_all_partitions`], for the partitions `left` of a cluster with a
     /// layout.
-    pub(crate) async fn call_replicas<C: Call>(
+    pub(crate) async fn call_replicas<C: ServiceCall>(
         &self,
         mut left: PartitionSet,
         for_partitions: impl Fn(PartitionSet) -> C,
-    ) -> Result<Vec<C::Response>, ServiceError> {
+    ) -> Result<Vec<C::Response>, ServiceError>
+    where
+        Self: Handler<C>,
+    {
         let mut attempts = Attempts::new(&self.router);
         let mut responses = Vec::new();
         while !left.is_empty() {
@@ -143,16 +94,16 @@ impl Service {
             for (store, partitions) in routes {
                 let began = Instant::now();
                 let call = for_partitions(partitions);
-                match self.call(store, &call, self.call_timeout()).await {
+                match self.call(store, call, self.call_timeout()).await {
                     Ok(response) => {
                         responses.push(response);
                         left = left.difference(partitions);
                     }
-                    Err(CallFailure::Failed(error @ ServiceError::Damaged(_))) => {
+                    Err(CallError::Failed(error @ ServiceError::Damaged(_))) => {
                         attempts.damaged(store, partitions, error);
                     }
-                    Err(CallFailure::Failed(error)) => return Err(error),
-                    Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
+                    Err(CallError::Failed(error)) => return Err(error),
+                    Err(CallError::NotRun(_) | CallError::NoResponse(_)) => {
                         attempts.failed(store, partitions, began.elapsed());
                     }
                 }
@@ -161,76 +112,20 @@ impl Service {
         Ok(responses)
     }
 
-    fn read_response<T: DeserializeOwned>(&self, response: &[u8]) -> Result<T, CallFailure> {
-        let result: Result<T, IgnoredAny> = self.decode_response(response)?;
-        result.or_else(|_| Err(self.read_error(response)?.into()))
-    }
-
-    /// Decodes a response that is an error. Not generic, so the large decoder is compiled once.
-    fn read_error(&self, response: &[u8]) -> Result<ServiceError, CallFailure> {
-        let result: Result<(), ServiceError> = self.decode_response(response)?;
-        Ok(result.expect_err("the response is an error"))
-    }
-
-    fn decode_response<T: DeserializeOwned>(&self, response: &[u8]) -> Result<T, CallFailure> {
-        let decoded = self.features.decode(response);
-        let (time, result) = decoded.map_err(|error| CallFailure::NoResponse(error.to_string()))?;
-        // The call has run, so its result counts also if the clock of the replica is wrong.
-        let _too_far_ahead = self.observe_time(time);
-        Ok(result)
-    }
-
     /// Returns the time after which a coordinator gives up a read or a write.
     pub(crate) fn call_timeout(&self) -> Duration {
         self.settings.token_wait + CALL_TIMEOUT
     }
 
-    /// Decodes and runs a request, and returns the encoded response.
-    pub async fn respond<C: Call>(&self, request: &[u8]) -> Bytes {
-        let run = |call: C| async {
-            match call.run(self).await {
-                // The stop has ended a wait before the call could write. Another replica can run it.
-                Err(ServiceError::Unavailable(detail)) if self.closing.is_cancelled() => {
-                    Err(ServiceError::NotReplica(detail))
-                }
-                result => result,
+    /// Returns the error of a handler as its caller should see it.
+    pub(super) fn error_for_caller(&self, error: ServiceError) -> ServiceError {
+        match error {
+            // The stop has ended a wait before the call could write. Another replica can run it.
+            ServiceError::Unavailable(detail) if self.closing.is_cancelled() => {
+                ServiceError::NotReplica(detail)
             }
-        };
-        self.respond_with(request, run).await
-    }
-
-    /// Like [`Self::respond`], for a request that `run` serves.
-    pub async fn respond_with<C: DeserializeOwned, T: Serialize, F>(
-        &self,
-        request: &[u8],
-        run: impl FnOnce(C) -> F,
-    ) -> Bytes
-    where
-        F: Future<Output = Result<T, ServiceError>>,
-    {
-        let response = async {
-            let ours = self.store.snapshot().state().clone();
-            let (time, call) = match RequiredWrites::with_reference(ours, || {
-                self.features.decode(request)
-            }) {
-                (Err(_), true) => return Err(ServiceError::NotReplica(UNKNOWN_VECTOR.to_owned())),
-                (decoded, _) => decoded?,
-            };
-            self.observe_time(time)?;
-            run(call).await
-        };
-        let response = response.await;
-        self.encode_response(response.as_ref().map(|value| value as _))
-    }
-
-    fn encode_response(
-        &self,
-        response: Result<&dyn erased_serde::Serialize, &ServiceError>,
-    ) -> Bytes {
-        let mut bytes = Vec::new();
-        // The caller cannot decode an incomplete response, and reports that.
-        let _incomplete = encode(&(self.store.clock(), response), &mut bytes);
-        bytes.into()
+            error => error,
+        }
     }
 
     /// Returns the service for work that outlives a request; `None` unless the node serves calls.
@@ -240,12 +135,31 @@ impl Service {
 
     /// Moves the clock of this node forward to that of another node, so that later writes here get
     /// later times.
-    fn observe_time(&self, time: Timestamp) -> Result<(), ServiceError> {
+    pub(super) fn observe_time(&self, time: Timestamp) -> Result<(), ServiceError> {
         if time.unix_ms().saturating_sub(self.now_ms()) > MAX_CLOCK_AHEAD_MS {
             let detail = "the clocks of two nodes differ too much; set them right";
             return Err(ServiceError::ClockOff(detail.to_owned()));
         }
         self.store.observe(time);
         Ok(())
+    }
+}
+
+impl From<CallError<Self>> for ServiceError {
+    fn from(error: CallError<Self>) -> Self {
+        match error {
+            CallError::NotRun(detail) => Self::NoReplica(detail),
+            CallError::NoResponse(detail) => Self::Timeout(detail),
+            CallError::Failed(error) => error,
+        }
+    }
+}
+
+impl From<ServiceError> for CallError<ServiceError> {
+    fn from(error: ServiceError) -> Self {
+        match error {
+            ServiceError::NotReplica(detail) => Self::NotRun(detail),
+            error => Self::Failed(error),
+        }
     }
 }

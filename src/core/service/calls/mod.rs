@@ -1,19 +1,16 @@
-//! Typed requests between nodes. Sharding and features use them, and so does write concern, also
-//! without a layout.
+//! The calls between the services of two nodes. Sharding and features use them, and so does write
+//! concern, also without a layout. [`grapevine_cluster::calls`] carries them.
 //!
-//! The `router` has the connections, and knows the layout if there is one. `call` sends a request,
-//! and `server` runs the requests of other nodes. `encoding` decodes the commands in them.
+//! The `router` has the connections, and knows the layout if there is one. `request` adds the clock
+//! to a call and shortens its vectors. `call` sends it, and `server` registers the handlers.
 
 mod call;
 mod counts;
-mod encoding;
-mod failure;
+mod request;
 mod router;
 mod server;
 mod suspects;
 
-pub use call::{Call, CallKind};
-pub use failure::CallFailure;
+pub use request::ServiceCall;
 pub(crate) use router::{Router, Routes};
-pub use server::FeatureCalls;
 pub(crate) use suspects::RECONNECT_WITHIN;

@@ -2,23 +2,22 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use grapevine_cluster::{
     METERED_WITH_LAYOUT, ShardMap,
-    calls::{CallClient, CallError, Callee, Channel},
+    calls::{Call, CallClient, CallError, Callee, Channel},
     driver::Driver,
 };
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::KnownCut;
-use grapevine_util::future::BoxFuture;
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
     counts::CallCounts,
+    request::UnknownVector,
     suspects::{MapChange, Suspects},
 };
-use crate::{CallFailure, ServiceError};
+use crate::ServiceError;
 
 /// The replicas that serve the partitions of a request, each with its partitions.
 pub(crate) type Routes = BTreeMap<Uuid, PartitionSet>;
@@ -121,29 +120,47 @@ impl Router {
         ))
     }
 
-    /// Sends an encoded request. An error begins with the name of the node.
-    pub(crate) fn send(
+    /// Sends a call to the member with this store, and counts it.
+    pub(super) async fn send<C: Call>(
         &self,
         store: Uuid,
-        request: Bytes,
+        call: &C,
         within: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, CallFailure>> {
-        Box::pin(async move {
-            let map = self.map();
-            let node = map.as_ref().and_then(|map| map.nodes.get(&store));
-            let name = node.map_or("a member", |node| &node.name);
-            let peer = node.map_or("", |node| &node.peer);
-            let callee = Callee { name, store, peer };
-            let response = match &self.client {
-                Some(client) => client.call(callee, request, within).await,
-                None => Err(CallError::NotRun("this node has no peers".to_owned())),
-            };
-            self.counts.sent.inc();
-            self.counts.failed.inc_by(response.is_err().into());
-            response.map_err(|error| match error {
-                CallError::NotRun(why) => CallFailure::NotRun(format!("{name}: {why}")),
-                CallError::NoResponse(why) => CallFailure::NoResponse(format!("{name}: {why}")),
-            })
-        })
+    ) -> Result<C::Response, CallError<C::Error>> {
+        let map = self.map();
+        let node = callee(map.as_deref(), store);
+        let response = match &self.client {
+            Some(client) => client.call(node, call, within).await,
+            None => Err(CallError::NotRun("this node has no peers".to_owned())),
+        };
+        self.counts.sent.inc();
+        if let Err(CallError::NotRun(_) | CallError::NoResponse(_)) = response {
+            self.counts.failed.inc();
+        }
+        response
     }
+
+    /// Puts the name of the member in front of the reason why it gave no result.
+    pub(super) fn describe(
+        &self,
+        store: Uuid,
+        error: CallError<UnknownVector>,
+    ) -> CallError<ServiceError> {
+        let map = self.map();
+        let name = callee(map.as_deref(), store).name;
+        match error {
+            CallError::NotRun(why) => CallError::NotRun(format!("{name}: {why}")),
+            CallError::NoResponse(why) => CallError::NoResponse(format!("{name}: {why}")),
+            CallError::Failed(UnknownVector) => {
+                CallError::NotRun(format!("{name}: it cannot read a version vector"))
+            }
+        }
+    }
+}
+
+fn callee(map: Option<&ShardMap>, store: Uuid) -> Callee<'_> {
+    let node = map.and_then(|map| map.nodes.get(&store));
+    let name = node.map_or("a member", |node| &node.name);
+    let peer = node.map_or("", |node| &node.peer);
+    Callee { name, store, peer }
 }

@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use grapevine_cluster::calls::{CallHandler, Channel, serve};
+use grapevine_cluster::calls::{Channel, Endpoint, Handler};
 use tokio_util::sync::CancellationToken;
 
-use super::CallKind;
+use super::request::{Request, Response, ServiceCall, UnknownVector};
 use crate::{
     Coordinator, Service,
+    cbor::Cbor,
     concern::{ConfirmCall, ConfirmOnHubsCall},
     hints::deliver_hints,
     sharding::{
@@ -22,30 +22,37 @@ const IDLE_CHECK_PERIOD: Duration = Duration::from_secs(5);
 /// The time that running calls have to finish when the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The calls that a feature serves.
-#[async_trait::async_trait]
-pub trait FeatureCalls: Send + Sync {
-    /// Returns the response to a request; `None` if the feature has no call of this kind.
-    async fn respond(&self, kind: CallKind, request: &[u8]) -> Option<Bytes>;
-}
-
-/// Serves the calls of the core, and those of features.
-struct Server {
-    service: Arc<Service>,
-    features: Vec<Arc<dyn FeatureCalls>>,
-}
-
 impl Service {
+    /// Lets `handler` run the calls of the type `C` that other nodes send with [`Self::call`].
+    pub fn register<C: ServiceCall>(
+        self: &Arc<Self>,
+        endpoint: &mut Endpoint,
+        handler: Arc<impl Handler<C>>,
+    ) {
+        let service = Arc::clone(self);
+        endpoint.register::<Request<C>>(Arc::new(RequestHandler { service, handler }));
+    }
+
     /// Serves the calls of other nodes and delivers hints, until `stopping` is cancelled. A node
-    /// without this future cannot take part in sharding, and confirms no writes.
+    /// without this future cannot take part in sharding, and confirms no writes. `endpoint` has the
+    /// calls of the features.
     pub fn serve_calls(
         self: Arc<Self>,
-        features: Vec<Arc<dyn FeatureCalls>>,
+        mut endpoint: Endpoint,
         stopping: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
         self.this.get_or_init(|| Arc::downgrade(&self));
         self.checkpoints
             .set_refresher(Arc::<Self>::downgrade(&self));
+        self.register::<WriteCall>(&mut endpoint, self.clone());
+        self.register::<RowsCall>(&mut endpoint, self.clone());
+        self.register::<ChangesCall>(&mut endpoint, self.clone());
+        self.register::<VectorsCall>(&mut endpoint, self.clone());
+        self.register::<ConfirmCall>(&mut endpoint, self.clone());
+        self.register::<ConfirmOnHubsCall>(&mut endpoint, self.clone());
+        self.register::<MessagesCall>(&mut endpoint, self.clone());
+        self.register::<SessionCall>(&mut endpoint, self.clone());
+        self.register::<CapacityCall>(&mut endpoint, self.clone());
         let driver = self.cluster.driver();
         let incoming = driver.and_then(|driver| driver.call_links(Channel::Replicas));
         async move {
@@ -61,45 +68,29 @@ impl Service {
             let coordinator = Coordinator::new(&self);
             let known_cut =
                 stopping.run_until_cancelled(Box::pin(coordinator.maintain_known_cut()));
-            let service = Arc::clone(&self);
-            let server = Arc::new(Server { service, features });
-            let calls = serve(incoming, server, stopping.clone());
+            let calls = endpoint.serve(incoming, stopping.clone(), DRAIN_TIMEOUT);
             let hints = deliver_hints(&self, &stopping);
             tokio::join!(calls, close_idle, known_cut, hints);
         }
     }
 }
 
-#[async_trait::async_trait]
-impl CallHandler for Server {
-    fn drain_timeout(&self) -> Duration {
-        DRAIN_TIMEOUT
-    }
+/// Unpacks a [`Request`] for the handler of its call.
+struct RequestHandler<H> {
+    service: Arc<Service>,
+    handler: Arc<H>,
+}
 
-    async fn handle(&self, request: Bytes) -> Bytes {
-        let Some((&kind, request)) = request.split_first() else {
-            return Bytes::new();
-        };
+impl<C: ServiceCall, H: Handler<C>> Handler<Request<C>> for RequestHandler<H> {
+    async fn handle(&self, request: Request<C>) -> Result<Response<C::Response>, UnknownVector> {
         let service = &self.service;
-        match CallKind(kind) {
-            CallKind::WRITE => service.respond::<WriteCall>(request).await,
-            CallKind::ROWS => service.respond::<RowsCall>(request).await,
-            CallKind::CHANGES => service.respond::<ChangesCall>(request).await,
-            CallKind::VECTORS => service.respond::<VectorsCall>(request).await,
-            CallKind::CONFIRM => service.respond::<ConfirmCall>(request).await,
-            CallKind::CONFIRM_ON_HUBS => service.respond::<ConfirmOnHubsCall>(request).await,
-            CallKind::MESSAGES => service.respond::<MessagesCall>(request).await,
-            CallKind::SESSION => service.respond::<SessionCall>(request).await,
-            CallKind::CAPACITY => service.respond::<CapacityCall>(request).await,
-            kind => {
-                for feature in &self.features {
-                    if let Some(response) = feature.respond(kind, request).await {
-                        return response;
-                    }
-                }
-                // The caller cannot decode an empty response, and reports that.
-                Bytes::new()
-            }
-        }
+        let clock = request.clock;
+        let call = request.resolve(service.store.snapshot().state())?;
+        let result = match service.observe_time(clock) {
+            Ok(()) => self.handler.handle(call).await,
+            Err(error) => Err(error),
+        };
+        let result = result.map_err(|error| Cbor(service.error_for_caller(error)));
+        Ok((service.store.clock(), result))
     }
 }

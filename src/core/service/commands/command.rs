@@ -6,7 +6,7 @@ use grapevine_model::{
     Collection, EntityId, FeatureName, IdempotencyKey, PartitionId, Role, read_topic_key,
 };
 use grapevine_store::Snapshot;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use super::{
     CounterCommand, FeatureCommand, HintedChange, KvCommand, Lifetime, MapCommand, OfflineCommand,
@@ -17,7 +17,9 @@ use crate::{
 };
 
 /// A change that a client asks for.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+// `EncodedWrite` uses the derived code, and adds the variants that it skips.
+#[serde(remote = "Self")]
 pub enum Command {
     /// Changes a key-value.
     Kv(KvCommand),
@@ -30,6 +32,7 @@ pub enum Command {
     /// Changes a set. The id of the write stands for the whole set.
     Set(SetCommand),
     /// Merges an edit that was made offline.
+    #[serde(skip)]
     Offline(Box<OfflineCommand>),
     /// Writes an entity of a backup again.
     Recover(Box<RecoverCommand>),
@@ -40,19 +43,11 @@ pub enum Command {
     /// Records the idempotency key of a batch, so that no other batch can use it.
     ReserveKey(IdempotencyKey),
     /// Makes all of these writes, or none. With a layout, they must be in one partition.
+    #[serde(skip)]
     Transaction(Vec<Write>),
     /// A command of a feature.
-    #[serde(untagged, serialize_with = "serialize_with_tag")]
+    #[serde(skip)]
     Feature(Arc<dyn FeatureCommand>),
-}
-
-/// Encodes the command of a feature like a variant of [`Command`].
-fn serialize_with_tag<S: Serializer>(
-    command: &Arc<dyn FeatureCommand>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    let value: &dyn erased_serde::Serialize = &**command;
-    serializer.collect_map([(command.tag(), value)])
 }
 
 impl From<KvCommand> for Command {
@@ -92,7 +87,7 @@ impl<T: FeatureCommand> From<T> for Command {
 }
 
 /// A write that a client asks for.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct Write {
     /// The entity to change.
     pub id: EntityId,

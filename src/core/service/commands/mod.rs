@@ -16,6 +16,7 @@ mod builders;
 mod command;
 mod commit;
 mod counters;
+mod encoding;
 mod feature_command;
 mod hint;
 mod hot_keys;
@@ -43,6 +44,7 @@ pub use self::{
     command::{Command, Write},
     commit::PendingWrites,
     counters::CounterCommand,
+    encoding::{EncodedReply, EncodedWrite},
     feature_command::{CommandPart, FeatureCommand},
     hint::HintedChange,
     kv::{KvCommand, delete as delete_value, value_tag},
@@ -58,6 +60,5 @@ pub use self::{
     writer::{OtherPartitions, RequestContext, Writer, bytes_of, map_edit},
 };
 pub(crate) use self::{
-    commit::Destination, hint::HintEdit, offline::EncodedOfflineCommand, run::Full,
-    topics::no_message,
+    commit::Destination, encoding::try_map, hint::HintEdit, run::Full, topics::no_message,
 };

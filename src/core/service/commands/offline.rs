@@ -13,7 +13,7 @@ use grapevine_model::{
 };
 use grapevine_store::Edit;
 use grapevine_util::mutex::lock;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
@@ -25,10 +25,9 @@ use crate::ServiceError;
 
 /// An edit that merges as if a replica had made it at the time `requested_time`. [`MergeContext`]
 /// explains the times.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug)]
 pub struct OfflineCommand {
     /// The edit.
-    #[serde(skip)]
     pub edit: OfflineEdit,
     /// The same edit, for another node.
     pub source: EditSource,
@@ -40,7 +39,6 @@ pub struct OfflineCommand {
     pub until: Timestamp,
     /// The writes of the earlier edits of this request to the same entity. The client had seen
     /// them.
-    #[serde(serialize_with = "serialize_dots")]
     pub own: Arc<Mutex<BTreeSet<Dot>>>,
 }
 
@@ -54,7 +52,7 @@ pub enum EditSource {
 }
 
 /// A command as a replica receives it. The edit is read from its source again.
-#[derive(Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EncodedOfflineCommand {
     pub(crate) source: EditSource,
     requested_time: Timestamp,
@@ -63,8 +61,16 @@ pub(crate) struct EncodedOfflineCommand {
     own: BTreeSet<Dot>,
 }
 
-fn serialize_dots<S: Serializer>(dots: &Mutex<BTreeSet<Dot>>, out: S) -> Result<S::Ok, S::Error> {
-    out.collect_seq(&*lock(dots))
+impl From<OfflineCommand> for EncodedOfflineCommand {
+    fn from(command: OfflineCommand) -> Self {
+        Self {
+            source: command.source,
+            requested_time: command.requested_time,
+            forgotten: command.forgotten,
+            until: command.until,
+            own: lock(&command.own).clone(),
+        }
+    }
 }
 
 impl EncodedOfflineCommand {

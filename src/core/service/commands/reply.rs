@@ -37,7 +37,7 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
 
 /// The reply to a write.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// `calls::encoding` adds the replies of features to the derived code.
+// `EncodedReply` uses the derived code, and adds the variants that it skips.
 #[serde(remote = "Self")]
 pub enum Reply {
     /// The entity, or its binding to a lease, does not exist any more.
@@ -45,6 +45,7 @@ pub enum Reply {
     /// The write has nothing to show.
     Done,
     /// The request was made before with its idempotency key. Nothing was written.
+    #[serde(skip)]
     Replayed(Box<Reply>),
     /// The value is stored.
     Stored {
@@ -107,6 +108,7 @@ pub enum Reply {
     /// The outcome of a recovery for the entity.
     Recovered(RecoveryOutcome),
     /// The replies to the writes of a transaction.
+    #[serde(skip)]
     Transaction(Vec<Reply>),
     /// No replica could be reached, so this node has stored the write as a hint.
     Hinted(Hinted),

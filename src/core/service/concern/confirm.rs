@@ -9,7 +9,7 @@ use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval_at};
 
-use crate::{Call, CallKind, Service, ServiceError};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
 const PROBE_PERIOD: Duration = Duration::from_millis(200);
@@ -25,28 +25,37 @@ pub(crate) struct ConfirmCall {
 }
 
 impl Call for ConfirmCall {
-    const KIND: CallKind = CallKind::CONFIRM;
+    const NAME: &'static str = "confirm";
     type Response = RequiredWrites;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<RequiredWrites, ServiceError> {
-        let partitions = self.needs.partitions().union(self.read);
-        let mut commits = service.store.changes();
+impl ServiceCall for ConfirmCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        vec![&mut self.needs]
+    }
+}
+
+impl Handler<ConfirmCall> for Service {
+    async fn handle(&self, call: ConfirmCall) -> Result<RequiredWrites, ServiceError> {
+        let partitions = call.needs.partitions().union(call.read);
+        let mut commits = self.store.changes();
         let mut probes = interval_at(Instant::now() + PROBE_PERIOD, PROBE_PERIOD);
         loop {
             commits.borrow_and_update();
             // A snapshot has only durable writes.
-            let snapshot = service.store.snapshot();
+            let snapshot = self.store.snapshot();
             snapshot.require(partitions)?;
-            if self.needs.lacking(&snapshot) == 0 {
-                check_not_evicted(service)?;
-                return Ok(service.writes_to_confirm(&snapshot, self.read));
+            if call.needs.lacking(&snapshot) == 0 {
+                check_not_evicted(self)?;
+                return Ok(self.writes_to_confirm(&snapshot, call.read));
             }
             drop(snapshot);
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
-                _ = probes.tick() => match service.store.disk_fault() {
-                    None if service.closing.is_cancelled() => return Err(ServiceError::closing()),
-                    None => service.limits.request_sync(&*service.cluster, None),
+                _ = probes.tick() => match self.store.disk_fault() {
+                    None if self.closing.is_cancelled() => return Err(ServiceError::closing()),
+                    None => self.limits.request_sync(&*self.cluster, None),
                     // This node could not store the writes that a probe finds.
                     Some(_) => {}
                 },

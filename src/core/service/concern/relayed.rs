@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
 use super::{replicas::RETRY_AFTER, tracker::TrackedWrites};
-use crate::{Call, CallKind, Service, ServiceError};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 
 /// The longest time that a hub waits in one call.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -33,21 +33,30 @@ pub(crate) struct HubConfirmations {
 }
 
 impl Call for ConfirmOnHubsCall {
-    const KIND: CallKind = CallKind::CONFIRM_ON_HUBS;
+    const NAME: &'static str = "confirm-on-hubs";
     type Response = HubConfirmations;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<HubConfirmations, ServiceError> {
+impl ServiceCall for ConfirmOnHubsCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        vec![&mut self.needs]
+    }
+}
+
+impl Handler<ConfirmOnHubsCall> for Service {
+    async fn handle(&self, call: ConfirmOnHubsCall) -> Result<HubConfirmations, ServiceError> {
         let mut writes = TrackedWrites {
-            needs: self.needs,
+            needs: call.needs,
             unread: PartitionSet::EMPTY,
         };
-        let replicas = service.confirming_replicas()?;
-        let own = service.extra_copies();
-        let required = self.required.saturating_add(own);
-        let live = service.live_stores(&replicas, &writes);
+        let replicas = self.confirming_replicas()?;
+        let own = self.extra_copies();
+        let required = call.required.saturating_add(own);
+        let live = self.live_stores(&replicas, &writes);
         let awaited = live.map_or(required, |live| required.min(live.max(1)));
-        let deadline = Instant::now() + self.within.min(MAX_WAIT);
-        let stores = service.count_stores(&mut writes, awaited, deadline).await;
+        let deadline = Instant::now() + call.within.min(MAX_WAIT);
+        let stores = self.count_stores(&mut writes, awaited, deadline).await;
         Ok(HubConfirmations {
             hubs: stores.saturating_sub(own),
             is_final: stores >= awaited,
@@ -107,7 +116,7 @@ impl Service {
                     .find(|store| *store != ours)
             });
             if let Some(hub) = hub
-                && let Ok(response) = self.call(hub, &call, within).await
+                && let Ok(response) = self.call(hub, call, within).await
             {
                 confirmed = confirmed.max(response.hubs);
                 if response.is_final {

@@ -22,7 +22,7 @@ use super::{
     replicas::{RETRY_AFTER, Replicas},
     tracker::TrackedWrites,
 };
-use crate::{Call as _, Caller, Service, ServiceError, WriteList};
+use crate::{Caller, Handler as _, Service, ServiceError, WriteList};
 
 impl Service {
     /// Returns the write concern of requests that name none.
@@ -314,7 +314,7 @@ impl Service {
             let calls = routes.into_iter().map(|(store, read)| async move {
                 let needs = RequiredWrites::default();
                 let within = deadline.saturating_duration_since(Instant::now());
-                self.call(store, &ConfirmCall { needs, read }, within).await
+                self.call(store, ConfirmCall { needs, read }, within).await
             });
             for vectors in try_join_all(calls).await? {
                 writes.needs.join(&vectors);
@@ -335,10 +335,10 @@ impl Service {
         let read = PartitionSet::EMPTY;
         let call = ConfirmCall { needs, read };
         let is_confirmed = if store == self.store.identity().store_id {
-            matches!(timeout_at(deadline, call.run(self)).await, Ok(Ok(_)))
+            matches!(timeout_at(deadline, self.handle(call)).await, Ok(Ok(_)))
         } else {
             let within = deadline.saturating_duration_since(Instant::now());
-            self.call(store, &call, within).await.is_ok()
+            self.call(store, call, within).await.is_ok()
         };
         if is_confirmed {
             return (store, partitions);

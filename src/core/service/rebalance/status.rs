@@ -242,7 +242,7 @@ async fn add_sizes(
                 return None;
             }
             let capacity = service
-                .call(member.store, &CapacityCall, SIZES_TIMEOUT)
+                .call(member.store, CapacityCall, SIZES_TIMEOUT)
                 .await
                 .ok()?;
             status.bytes = Some(

@@ -133,7 +133,7 @@ async fn ask(
     let mut conditions = statuses.iter().filter_map(|status| status.condition);
     let (present, capacity) =
         if conditions.any(Condition::can_commit) || store == service.store().identity().store_id {
-            let capacity = service.call(store, &CapacityCall, CAPACITY_TIMEOUT).await;
+            let capacity = service.call(store, CapacityCall, CAPACITY_TIMEOUT).await;
             let capacity = capacity.map_err(|error| {
                 refusal(format!(
                     "the member {name} does not respond ({error}); try again later"

@@ -4,7 +4,7 @@ use grapevine_cluster::Route;
 use grapevine_model::{LayoutId, PartitionId, PartitionSet};
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, CallKind, Service, ServiceError};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 
 /// Asks a member for its [`Capacity`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,24 +48,29 @@ impl Capacity {
 }
 
 impl Call for CapacityCall {
-    const KIND: CallKind = CallKind::CAPACITY;
+    const NAME: &'static str = "capacity";
     type Response = Capacity;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<Capacity, ServiceError> {
+impl ServiceCall for CapacityCall {}
+
+impl Handler<CapacityCall> for Service {
+    async fn handle(&self, _: CapacityCall) -> Result<Capacity, ServiceError> {
         // A layout needs links between all members. The caller asks again until they are there.
-        if let Some(driver) = service.cluster.driver() {
+        if let Some(driver) = self.cluster.driver() {
             driver.request_full_mesh().await;
         }
-        let members = service.cluster.members().await.into_iter();
+        let members = self.cluster.members().await.into_iter();
         let relayed =
             members.filter(|member| member.alive && matches!(member.route, Route::Relayed(_)));
-        let snapshot = service.store.snapshot();
+        let snapshot = self.store.snapshot();
         Ok(Capacity {
             present: snapshot.state().whole().intersection(PartitionSet::USER),
             layout: snapshot.state().layout().map(|stored| stored.id),
-            row_bytes: service.cluster.partition_bytes(),
-            total_bytes: service.store.capacity_bytes(),
-            write_fault: service.store.write_fault(),
+            row_bytes: self.cluster.partition_bytes(),
+            total_bytes: self.store.capacity_bytes(),
+            write_fault: self.store.write_fault(),
             relayed: relayed.map(|member| member.name).collect(),
         })
     }

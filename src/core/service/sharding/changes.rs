@@ -20,7 +20,7 @@ use super::{
     Attempts, Coordinator,
     sessions::{require_writes, wait_for_required},
 };
-use crate::{Call, CallFailure, CallKind, Service, ServiceError};
+use crate::{Call, CallError, Handler, Service, ServiceCall, ServiceError};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
@@ -121,16 +121,25 @@ impl ChangeRange<'_> {
 }
 
 impl Call for ChangesCall {
-    const KIND: CallKind = CallKind::CHANGES;
+    const NAME: &'static str = "changes";
     type Response = ChangesResponse;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<ChangesResponse, ServiceError> {
-        let owner = service.admit_owner();
-        wait_for_required(service, &owner, self.partitions, &self.needs).await?;
-        let snapshot = service.store.snapshot();
-        let positions = Arc::clone(service.checkpoints.positions());
-        let store = service.store.identity().store_id;
-        change_read(move || self.read(&snapshot, &*positions.horizon(&snapshot)?, store)).await
+impl ServiceCall for ChangesCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        self.base.iter_mut().chain([&mut self.needs]).collect()
+    }
+}
+
+impl Handler<ChangesCall> for Service {
+    async fn handle(&self, call: ChangesCall) -> Result<ChangesResponse, ServiceError> {
+        let owner = self.admit_owner();
+        wait_for_required(self, &owner, call.partitions, &call.needs).await?;
+        let snapshot = self.store.snapshot();
+        let positions = Arc::clone(self.checkpoints.positions());
+        let store = self.store.identity().store_id;
+        change_read(move || call.read(&snapshot, &*positions.horizon(&snapshot)?, store)).await
     }
 }
 
@@ -279,7 +288,7 @@ impl Coordinator<'_> {
                 let service = self.service;
                 let began = Instant::now();
                 async move {
-                    let response = service.call(replica, &call, service.call_timeout()).await;
+                    let response = service.call(replica, call, service.call_timeout()).await;
                     (response, began.elapsed())
                 }
             };
@@ -299,12 +308,12 @@ impl Coordinator<'_> {
                             pages.entry(next.partition).or_default().1 = Some(next);
                         }
                     }
-                    Err(CallFailure::Failed(error @ ServiceError::Gone(_))) => return Err(error),
-                    Err(CallFailure::Failed(error)) => {
+                    Err(CallError::Failed(error @ ServiceError::Gone(_))) => return Err(error),
+                    Err(CallError::Failed(error)) => {
                         attempts.refused(replica, ids);
                         last_error = Some(error);
                     }
-                    Err(CallFailure::NotRun(_) | CallFailure::NoResponse(_)) => {
+                    Err(CallError::NotRun(_) | CallError::NoResponse(_)) => {
                         attempts.failed(replica, ids, took);
                     }
                 }

@@ -202,7 +202,7 @@ impl Follower {
         loop {
             let call = range.call(partitions, start, PAGE);
             let within = self.service.call_timeout();
-            let page = self.service.call(replica, &call, within).await?;
+            let page = self.service.call(replica, call, within).await?;
             // Only a partition that one snapshot has given in full is complete up to its vector.
             let is_whole = |id: &PartitionId| {
                 (*id != start.partition || start.after.is_none())

@@ -13,11 +13,14 @@ use uuid::Uuid;
 
 use super::{
     Attempts,
-    replica::{WriteCall, WriteResponse, has_references},
+    replica::{WriteCall, WriteOptions, WriteResponse, has_references},
 };
 use crate::{
-    Call, CallFailure, Caller, Command, FeatureCommand, Outcome, Reply, RequiredWrites, Service,
-    ServiceError, Write, WriteReceipt, calls::Routes, commands::Full,
+    CallError, Caller, Command, FeatureCommand, Outcome, Reply, RequiredWrites, Service,
+    ServiceError, Write, WriteReceipt,
+    calls::Routes,
+    cbor::Cbor,
+    commands::{EncodedWrite, Full, try_map},
 };
 
 /// The approximate size limit for the replies of all replicas to one request. Further writes are
@@ -180,11 +183,11 @@ impl Forwarding<'_> {
             };
             let partitions = parts.iter().map(|part| part.write.id.partition()).collect();
             let may_repeat = match &failure {
-                CallFailure::NotRun(_) => true,
-                CallFailure::NoResponse(_) => self.commits == Commits::None,
-                CallFailure::Failed(_) => false,
+                CallError::NotRun(_) => true,
+                CallError::NoResponse(_) => self.commits == Commits::None,
+                CallError::Failed(_) => false,
             };
-            if !matches!(failure, CallFailure::Failed(_)) {
+            if !matches!(failure, CallError::Failed(_)) {
                 self.attempts.failed(store, partitions, took);
             }
             if may_repeat {
@@ -200,7 +203,11 @@ impl Forwarding<'_> {
         self.pending.sort_by_key(|part| part.index);
     }
 
-    async fn call(&self, store: Uuid, parts: &[Part]) -> Result<WriteResponse, CallFailure> {
+    async fn call(
+        &self,
+        store: Uuid,
+        parts: &[Part],
+    ) -> Result<WriteResponse, CallError<ServiceError>> {
         let writes: Vec<Write> = parts.iter().map(|part| part.write.clone()).collect();
         let partitions = writes.iter().flat_map(Write::partitions).collect();
         let routes = if writes.iter().any(has_references) {
@@ -209,18 +216,27 @@ impl Forwarding<'_> {
             Routes::new()
         };
         let service = self.service;
-        let call = WriteCall {
+        let options = WriteOptions {
             origin: service.origin(self.caller),
             needs: self.needs.within(partitions),
             routes,
             is_read: self.commits == Commits::None,
             is_tracked: self.caller.tracker().is_some(),
-            writes,
         };
         if store == service.store.identity().store_id {
-            return Ok(call.run(service).await?);
+            return Ok(options.run(service, writes).await?);
         }
-        service.call(store, &call, service.call_timeout()).await
+        let writes = Cbor(try_map(writes, EncodedWrite::new)?);
+        let call = WriteCall { options, writes };
+        let within = service.call_timeout();
+        let Cbor(response) = service.call_member(store, call, within).await?;
+        let features = &service.features;
+        response
+            .convert(
+                |reply| reply.decode(features),
+                |write| write.decode(features),
+            )
+            .map_err(|error| CallError::NoResponse(error.to_string()))
     }
 
     fn receive(&mut self, store: Uuid, parts: Vec<Part>, response: WriteResponse) {

@@ -12,7 +12,7 @@ use super::{
     sessions::{require_writes, wait_for_required},
 };
 use crate::{
-    Call, CallFailure, CallKind, ChangeItem, Service, ServiceError,
+    Call, CallError, ChangeItem, Handler, Service, ServiceCall, ServiceError,
     live::messages::{MessageRange, first_page, scan_page},
 };
 
@@ -55,29 +55,34 @@ impl MessagesCall {
 }
 
 impl Call for MessagesCall {
-    const KIND: CallKind = CallKind::MESSAGES;
+    const NAME: &'static str = "messages";
     type Response = MessagesResponse;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<MessagesResponse, ServiceError> {
-        let topic = Topic::new(&*self.topic)?;
+impl ServiceCall for MessagesCall {}
+
+impl Handler<MessagesCall> for Service {
+    async fn handle(&self, call: MessagesCall) -> Result<MessagesResponse, ServiceError> {
+        let topic = Topic::new(&*call.topic)?;
         let partition = topic.partition();
         let partitions = PartitionSet::from(partition);
-        let needs = RequiredWrites::from_vectors(partitions, |_| &self.upto);
-        let owner = service.admit_owner();
-        wait_for_required(service, &owner, partitions, &needs).await?;
-        let snapshot = service.store.snapshot();
+        let needs = RequiredWrites::from_vectors(partitions, |_| &call.upto);
+        let owner = self.admit_owner();
+        wait_for_required(self, &owner, partitions, &needs).await?;
+        let snapshot = self.store.snapshot();
         require_writes(&snapshot, partitions, &needs)?;
-        let positions = service.checkpoints.positions().clone();
+        let positions = self.checkpoints.positions().clone();
         change_read(move || {
             let range = MessageRange {
                 topic: &topic,
-                seen: &self.seen,
-                upto: Some(&self.upto),
+                seen: &call.seen,
+                upto: Some(&call.upto),
             };
-            let (items, next) = if let Some((from, exclusive)) = &self.from {
+            let (items, next) = if let Some((from, exclusive)) = &call.from {
                 scan_page(&snapshot, range, from, *exclusive)?
             } else {
-                let base = RequiredWrites::from_vectors(partitions, |_| &self.seen).to_cut();
+                let base = RequiredWrites::from_vectors(partitions, |_| &call.seen).to_cut();
                 let stored = snapshot.state().partition(partition);
                 if !retains_deletions_in(partition, stored, &*positions.horizon(&snapshot)?, &base)
                 {
@@ -103,9 +108,9 @@ impl Coordinator<'_> {
         let within = self.service.call_timeout();
         let mut error = self.router.no_replica(partition);
         for replica in self.router.candidates(partition) {
-            let response = match self.service.call(replica, &call, within).await {
+            let response = match self.service.call(replica, call.clone(), within).await {
                 Ok(response) => response,
-                Err(CallFailure::Failed(gone @ ServiceError::Gone(_))) => return Err(gone),
+                Err(CallError::Failed(gone @ ServiceError::Gone(_))) => return Err(gone),
                 Err(failure) => {
                     error = failure.into();
                     continue;

@@ -19,9 +19,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterRows, Origin, sessions::wait_for_required};
 use crate::{
-    Call, CallKind, Caller, Command, CommitContext, DataView, EditSource, Features,
-    OtherPartitions, Outcome, Reader, Reply, RequiredWrites, Service, ServiceError, Write,
-    calls::Routes, cbor, commands::Full, run_all,
+    Call, Caller, Command, CommitContext, DataView, EditSource, Features, Handler, OtherPartitions,
+    Reader, Reply, RequiredWrites, Service, ServiceCall, ServiceError, Write, WriteReceipt,
+    calls::Routes,
+    cbor::{self, Cbor},
+    commands::{EncodedReply, EncodedWrite, Full, try_map},
+    run_all,
 };
 
 /// The maximum number of commits for one call.
@@ -33,6 +36,13 @@ const MAX_READ_BYTES: usize = 1_024 * 1_024;
 /// Runs writes in one commit, or commands that only read on one snapshot.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WriteCall {
+    pub(super) options: WriteOptions,
+    pub(super) writes: Cbor<Vec<EncodedWrite>>,
+}
+
+/// The settings that all writes of a call share.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct WriteOptions {
     pub(super) origin: Origin,
     pub(super) needs: RequiredWrites,
     /// The replicas from which changes of entities with references read other partitions.
@@ -40,21 +50,42 @@ pub(crate) struct WriteCall {
     pub(super) is_read: bool,
     /// True if the response must have the version vectors, for a write concern.
     pub(super) is_tracked: bool,
-    pub(super) writes: Vec<Write>,
 }
 
 /// The outcome of a write, and its follow-ups.
-type WriteResult = (Outcome, Vec<Write>);
+type WriteResult<R = Reply, W = Write> = (Result<(R, Vec<WriteReceipt>), ServiceError>, Vec<W>);
 
-/// The results of a [`WriteCall`].
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct WriteResponse {
+/// The results of a [`WriteCall`], with replies of the type `R` and follow-ups of the type `W`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct WriteResponse<R = Reply, W = Write> {
     /// One entry for each write; `None` if it was not tried.
-    pub(super) results: Vec<Option<WriteResult>>,
+    pub(super) results: Vec<Option<WriteResult<R, W>>>,
     /// The reason why some writes were not tried.
     pub(super) full: Option<Full>,
     /// The version vectors of the partitions after the writes, if the call asks for them.
     pub(super) vectors: RequiredWrites,
+}
+
+impl<R, W> WriteResponse<R, W> {
+    /// Encodes or decodes each reply and each follow-up.
+    pub(super) fn convert<R2, W2>(
+        self,
+        convert_reply: impl Fn(R) -> Result<R2, ServiceError>,
+        convert_write: impl Fn(W) -> Result<W2, ServiceError>,
+    ) -> Result<WriteResponse<R2, W2>, ServiceError> {
+        let convert = |(outcome, follow_ups): WriteResult<R, W>| {
+            let outcome = match outcome {
+                Ok((reply, receipts)) => Ok((convert_reply(reply)?, receipts)),
+                Err(error) => Err(error),
+            };
+            Ok((outcome, try_map(follow_ups, &convert_write)?))
+        };
+        Ok(WriteResponse {
+            results: try_map(self.results, |result| result.map(convert).transpose())?,
+            full: self.full,
+            vectors: self.vectors,
+        })
+    }
 }
 
 /// The rows that the writes of a call read from other nodes, and their follow-ups.
@@ -84,9 +115,8 @@ impl OtherPartitions for RemoteAccess {
         tag: &str,
         command: &dyn erased_serde::Serialize,
     ) -> Result<(), ServiceError> {
-        let bytes = cbor::to_vec(&BTreeMap::from([(tag, command)]))?;
-        let write = Write::new(id.clone(), self.features.decode::<Command>(&bytes)?);
-        lock(&self.follow_ups).push(write);
+        let command = self.features.decode_command(tag, &cbor::to_vec(command)?)?;
+        lock(&self.follow_ups).push(Write::new(id.clone(), command));
         Ok(())
     }
 }
@@ -97,20 +127,40 @@ pub(super) const fn has_references(write: &Write) -> bool {
 }
 
 impl Call for WriteCall {
-    const KIND: CallKind = CallKind::WRITE;
-    type Response = WriteResponse;
+    const NAME: &'static str = "write";
+    type Response = Cbor<WriteResponse<EncodedReply, EncodedWrite>>;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<WriteResponse, ServiceError> {
+impl ServiceCall for WriteCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        vec![&mut self.options.needs]
+    }
+}
+
+impl Handler<WriteCall> for Service {
+    async fn handle(&self, call: WriteCall) -> Result<<WriteCall as Call>::Response, ServiceError> {
+        let writes = try_map(call.writes.0, |write| write.decode(&self.features))?;
+        let response = call.options.run(self, writes).await?;
+        response
+            .convert(EncodedReply::new, EncodedWrite::new)
+            .map(Cbor)
+    }
+}
+
+impl WriteOptions {
+    /// Runs `writes` on this node.
+    pub(super) async fn run(
+        self,
+        service: &Service,
+        writes: Vec<Write>,
+    ) -> Result<WriteResponse, ServiceError> {
         let caller = service.forwarded_caller(&self.origin);
-        let partitions: PartitionSet = self
-            .writes
-            .iter()
-            .map(|write| write.id.partition())
-            .collect();
+        let partitions: PartitionSet = writes.iter().map(|write| write.id.partition()).collect();
         let needs = self.needs.within(partitions);
         wait_for_required(service, &caller, partitions, &needs).await?;
         if self.is_read {
-            return self.read(service, caller, partitions);
+            return self.read(service, caller, partitions, writes);
         }
         // Another replica may accept the writes.
         if service.store.disk_fault() == Some(Condition::DiskFailed) {
@@ -119,8 +169,8 @@ impl Call for WriteCall {
         let writing = service.begin_writing();
         let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
         let counts = &service.router.counts;
-        counts.forwarded_writes.inc_by(self.writes.len() as u64);
-        let writes = service.prepare_forwarded(&caller, self.writes).await?;
+        counts.forwarded_writes.inc_by(writes.len() as u64);
+        let writes = service.prepare_forwarded(&caller, writes).await?;
         let mut context = service.context(&caller);
         context.request.now_ms = self.origin.now_ms;
         context.request.region = self.origin.region.as_deref().map(Arc::from);
@@ -145,14 +195,13 @@ impl Call for WriteCall {
         }
         Ok(response)
     }
-}
 
-impl WriteCall {
     fn read(
         self,
         service: &Service,
         caller: Caller,
         partitions: PartitionSet,
+        writes: Vec<Write>,
     ) -> Result<WriteResponse, ServiceError> {
         let snapshot = service.store.snapshot();
         snapshot.require(partitions)?;
@@ -163,7 +212,7 @@ impl WriteCall {
         };
         let mut results = Vec::new();
         let mut bytes = 0;
-        for write in self.writes {
+        for write in writes {
             if bytes >= MAX_READ_BYTES {
                 break;
             }
@@ -172,7 +221,8 @@ impl WriteCall {
         }
         Ok(WriteResponse {
             results,
-            ..WriteResponse::default()
+            full: None,
+            vectors: RequiredWrites::default(),
         })
     }
 }
@@ -218,7 +268,8 @@ impl Service {
     ) -> Result<WriteResponse, ServiceError> {
         let mut response = WriteResponse {
             results: writes.iter().map(|_| None).collect(),
-            ..WriteResponse::default()
+            full: None,
+            vectors: RequiredWrites::default(),
         };
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
         for _ in 0..MAX_COMMITS {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::{Coordinator, Origin};
 use crate::{
-    Call, CallKind, Caller, CutView, Service, ServiceError, Session,
+    Call, Caller, CutView, Handler, Service, ServiceCall, ServiceError, Session,
     session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
 
@@ -22,15 +22,24 @@ pub(crate) struct SessionCall {
 }
 
 impl Call for SessionCall {
-    const KIND: CallKind = CallKind::SESSION;
+    const NAME: &'static str = "session";
     /// The store of the replica, and the partitions in which it has the writes.
     type Response = (Uuid, PartitionSet);
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<Self::Response, ServiceError> {
-        let caller = service.forwarded_caller(&self.origin);
-        let partitions = self.needs.partitions();
-        wait_for_required(service, &caller, partitions, &self.needs).await?;
-        Ok((service.store.identity().store_id, partitions))
+impl ServiceCall for SessionCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        vec![&mut self.needs]
+    }
+}
+
+impl Handler<SessionCall> for Service {
+    async fn handle(&self, call: SessionCall) -> Result<(Uuid, PartitionSet), ServiceError> {
+        let caller = self.forwarded_caller(&call.origin);
+        let partitions = call.needs.partitions();
+        wait_for_required(self, &caller, partitions, &call.needs).await?;
+        Ok((self.store.identity().store_id, partitions))
     }
 }
 

@@ -16,7 +16,9 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::Coordinator;
-use crate::{Call, CallFailure, CallKind, RequiredWrites, Service, ServiceError, calls::Routes};
+use crate::{
+    Call, CallError, Handler, RequiredWrites, Service, ServiceCall, ServiceError, calls::Routes,
+};
 
 /// The time for a response that does not wait.
 const VECTORS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,19 +68,24 @@ pub(crate) struct StalePartitions {
 }
 
 impl Call for VectorsCall {
-    const KIND: CallKind = CallKind::VECTORS;
+    const NAME: &'static str = "vectors";
     type Response = VectorsResponse;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<VectorsResponse, ServiceError> {
+impl ServiceCall for VectorsCall {}
+
+impl Handler<VectorsCall> for Service {
+    async fn handle(&self, call: VectorsCall) -> Result<VectorsResponse, ServiceError> {
         let deadline = Instant::now() + MAX_CHANGE_WAIT;
-        let mut commits = service.store.changes();
+        let mut commits = self.store.changes();
         loop {
             commits.borrow_and_update();
-            let response = self.compare(service.store.snapshot().state());
-            if !self.waits || !response.changed.is_empty() || !response.absent.is_empty() {
+            let response = call.compare(self.store.snapshot().state());
+            if !call.waits || !response.changed.is_empty() || !response.absent.is_empty() {
                 return Ok(response);
             }
-            let changed = service.unless_closing(timeout_at(deadline, commits.changed()));
+            let changed = self.unless_closing(timeout_at(deadline, commits.changed()));
             if !matches!(changed.await?, Ok(Ok(()))) {
                 return Ok(response);
             }
@@ -246,7 +253,7 @@ impl Coordinator<'_> {
         replica: Uuid,
         partitions: PartitionSet,
         waits: bool,
-    ) -> BoxFuture<'_, Result<ReportedStates, CallFailure>> {
+    ) -> BoxFuture<'_, Result<ReportedStates, CallError<ServiceError>>> {
         Box::pin(async move {
             let mut reports = Vec::new();
             let mut calls = vec![(partitions, false)];
@@ -261,7 +268,7 @@ impl Coordinator<'_> {
                 };
                 let within = VECTORS_TIMEOUT + MAX_CHANGE_WAIT * u32::from(waits);
                 let VectorsResponse { changed, absent } =
-                    self.service.call(replica, &call, within).await?;
+                    self.service.call(replica, call, within).await?;
                 let known = self.checkpoints.positions().view().state;
                 let mut unresolved = Vec::new();
                 for (id, earlier) in partitions

@@ -11,6 +11,7 @@ use std::{
     iter::once,
 };
 
+use grapevine_cluster::calls::Callee;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -42,6 +43,16 @@ pub struct Voter {
     pub(super) store: Uuid,
     /// The address at which it listened for peers when it became a voter (`host:port`).
     pub(super) peer: String,
+}
+
+impl Voter {
+    pub(super) fn callee(&self) -> Callee<'_> {
+        Callee {
+            name: &self.name,
+            store: self.store,
+            peer: &self.peer,
+        }
+    }
 }
 
 /// The identity of a group. A later epoch is greater. Within an epoch, the older group is greater,

@@ -8,15 +8,14 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{
     MemberList,
-    calls::{CallHandler, Channel, serve},
+    calls::{CallClient, Channel, Endpoint, Handler},
     driver::Driver,
 };
 use grapevine_telemetry::metrics::{Exposition, to_f64};
-use grapevine_util::{clock::WallClock, codec};
+use grapevine_util::clock::WallClock;
 use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
@@ -27,12 +26,14 @@ use super::{
     data::LocalData,
     group::{Voter, VoterGroup},
     leases::{AcquireRequest, Leases},
-    messages::{Acquisition, Call, LeaderCommand, Reply, Response},
+    messages::{Acquisition, LeaderCommand, LeaseCall, Reply, Response},
     participant::Participant,
-    peers::Peers,
     running_voter::{Totals, VoterContext},
 };
-use crate::{messages::milliseconds, peers::QUERY_TIMEOUT, token::FencingToken};
+use crate::{
+    messages::{QUERY_TIMEOUT, milliseconds},
+    token::FencingToken,
+};
 
 /// How long the metrics show that two groups have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
@@ -66,7 +67,7 @@ pub(super) struct Inner {
     pub(super) seeds: Vec<String>,
     pub(super) members: MemberList,
     pub(super) driver: Driver,
-    pub(super) peers: Peers,
+    pub(super) peers: CallClient,
     pub(super) participant: Arc<Participant>,
     pub(super) data: OnceLock<Box<dyn LocalData>>,
     pub(super) clock: Arc<dyn WallClock>,
@@ -86,7 +87,7 @@ impl Leasing {
     pub fn start(options: LeaseOptions) -> BoxFuture<'static, Result<Self, LeaseFileError>> {
         Box::pin(async move {
             let context = VoterContext {
-                peers: Peers::new(options.driver.clone()),
+                peers: CallClient::new(options.driver.clone(), Channel::Leases),
                 clock: options.clock,
                 totals: Arc::default(),
             };
@@ -112,9 +113,10 @@ impl Leasing {
             }));
             let Inner { driver, tasks, .. } = &*leasing.0;
             if let Some(incoming) = driver.call_links(Channel::Leases) {
-                let handler = Arc::new(leasing.clone());
+                let mut endpoint = Endpoint::default();
+                endpoint.register::<LeaseCall>(Arc::new(leasing.clone()));
                 let stopping = leasing.0.stopping.clone();
-                tasks.spawn(serve(incoming, handler, stopping));
+                tasks.spawn(endpoint.serve(incoming, stopping, Duration::ZERO));
             }
             let stopping = leasing.0.stopping.clone();
             tasks.spawn(stopping.run_until_cancelled_owned(leasing.clone().maintain()));
@@ -300,37 +302,39 @@ impl Leasing {
         }
     }
 
-    /// Responds to a call of another node, or of this one.
-    pub(super) fn handle_call(&self, call: Call) -> BoxFuture<'_, Response> {
-        Box::pin(async { self.respond(call).await.unwrap_or_else(Response::Failed) })
+    /// Runs a call of this node to itself. The future is boxed because a handler may call again.
+    pub(super) fn call_locally(&self, call: LeaseCall) -> BoxFuture<'_, Result<Response, String>> {
+        Box::pin(self.handle(call))
     }
+}
 
-    async fn respond(&self, call: Call) -> Result<Response, String> {
+impl Handler<LeaseCall> for Leasing {
+    async fn handle(&self, call: LeaseCall) -> Result<Response, String> {
         let participant = &self.0.participant;
         let store = self.0.ours.store;
         let data = || self.0.data.get().ok_or("the node is starting");
         Ok(match call {
-            Call::Exchange(groups, handovers) => {
+            LeaseCall::Exchange(groups, handovers) => {
                 participant.expect(&handovers);
                 participant.learn(&groups).await;
                 Response::Report(Box::new(participant.settled_report().await))
             }
-            Call::Fences => Response::Fences(data()?.fences().await?),
-            Call::Proposals => Response::Proposals(data()?.proposals().await?),
-            Call::Members => Response::Members(self.listed_names().await?),
-            Call::RecordFloor => Response::Accepted(self.record_floor().await.is_ok()),
-            Call::Data(query) => Response::Data(data()?.respond(&query).await?),
-            Call::Accept(proposal) => {
+            LeaseCall::Fences => Response::Fences(data()?.fences().await?),
+            LeaseCall::Proposals => Response::Proposals(data()?.proposals().await?),
+            LeaseCall::Members => Response::Members(self.listed_names().await?),
+            LeaseCall::RecordFloor => Response::Accepted(self.record_floor().await.is_ok()),
+            LeaseCall::Data(query) => Response::Data(data()?.respond(&query).await?),
+            LeaseCall::Accept(proposal) => {
                 let accepted =
                     participant.update(move |record| record.state.accept(store, &proposal));
                 Response::Accepted(accepted.await.map_err(|error| error.to_string())?)
             }
-            Call::Prepare(groups, voter) => {
+            LeaseCall::Prepare(groups, voter) => {
                 let prepared =
                     participant.update(move |record| record.state.prepare(&groups, voter));
                 Response::Accepted(prepared.await.map_err(|error| error.to_string())?)
             }
-            Call::Join {
+            LeaseCall::Join {
                 groups,
                 seat,
                 expected,
@@ -339,7 +343,7 @@ impl Leasing {
                 let joined = participant.update(move |record| record.state.join(seat, expected));
                 Response::Accepted(joined.await.map_err(|error| error.to_string())?)
             }
-            Call::Raft {
+            LeaseCall::Raft {
                 to,
                 min_indexes,
                 has_quorum,
@@ -347,9 +351,9 @@ impl Leasing {
             } => {
                 let voter = participant.voter().filter(|voter| voter.seat().id == to);
                 let voter = voter.ok_or("this node does not vote under this id")?;
-                voter.handle_raft(*call, &min_indexes, has_quorum).await
+                voter.handle_raft(*call, &min_indexes, has_quorum).await?
             }
-            Call::LeaderCommand {
+            LeaseCall::LeaderCommand {
                 groups,
                 command,
                 may_relay,
@@ -373,16 +377,4 @@ pub(crate) struct Route {
     /// The voter that reported this leader. It relays commands while this node has no connection to
     /// the leader.
     pub(crate) via: Voter,
-}
-
-#[async_trait::async_trait]
-impl CallHandler for Leasing {
-    async fn handle(&self, request: Bytes) -> Bytes {
-        let response = match codec::decode(&request) {
-            Ok(call) => self.handle_call(call).await,
-            Err(error) => Response::Failed(error.to_string()),
-        };
-        // The caller cannot decode an empty response, and reports that.
-        codec::encode(&response).unwrap_or_default().into()
-    }
 }

@@ -26,8 +26,7 @@
 //!   the voters of a working group.
 //! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
 //!   `maintenance` spreads the groups to all members.
-//! * `members` chooses other nodes, `peers` calls them, and `messages`
-//!   has what they say.
+//! * `members` chooses other nodes and calls them, and `messages` has what they say.
 //!
 //! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
 //! the data means, or who may use which lease.
@@ -46,7 +45,6 @@ mod members;
 mod messages;
 mod mutex;
 mod participant;
-mod peers;
 mod proposers;
 mod raft;
 mod reconfiguration;

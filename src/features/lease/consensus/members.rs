@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use grapevine_cluster::Member;
+use grapevine_cluster::{Member, calls::CallError};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::FeatureName;
 use tokio::{
@@ -23,10 +23,8 @@ use super::{
     LeaseError, Leasing,
     bootstrap::Survey,
     group::{Voter, VoterGroup, Voters},
-    messages::{Call, Report, Response},
-    peers::CallError,
+    messages::{LeaseCall, QUERY_TIMEOUT, Report, Response},
 };
-use crate::peers::QUERY_TIMEOUT;
 
 const METERED_QUERY_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long after its start a node may still lack connections to members that it can reach.
@@ -126,7 +124,10 @@ impl Leasing {
 
     /// Returns the [`Self::listed_names`] of a member.
     async fn fetch_member_names(&self, member: &Voter) -> Option<BTreeMap<Uuid, String>> {
-        match self.call(member, Call::Members, self.query_timeout()).await {
+        match self
+            .call(member, LeaseCall::Members, self.query_timeout())
+            .await
+        {
             Ok(Response::Members(names)) => Some(names),
             Ok(_) | Err(_) => None,
         }
@@ -247,7 +248,7 @@ impl Leasing {
     pub fn ask<'a>(&'a self, member: &'a Voter, query: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
         Box::pin(async move {
             match self
-                .call(member, Call::Data(query), self.query_timeout())
+                .call(member, LeaseCall::Data(query), self.query_timeout())
                 .await
             {
                 Ok(Response::Data(response)) => Some(response),
@@ -259,7 +260,7 @@ impl Leasing {
     /// Tells a node the groups that this one knows, and learns those that it knows.
     pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
         let record = self.0.participant.record();
-        let call = Call::Exchange(record.state.groups.clone(), record.pending_handovers());
+        let call = LeaseCall::Exchange(record.state.groups.clone(), record.pending_handovers());
         let Ok(Response::Report(report)) = self.call(node, call, self.query_timeout()).await else {
             return None;
         };
@@ -292,13 +293,13 @@ impl Leasing {
     pub(super) async fn call(
         &self,
         node: &Voter,
-        call: Call,
+        call: LeaseCall,
         timeout: Duration,
-    ) -> Result<Response, CallError> {
+    ) -> Result<Response, CallError<String>> {
         if node.store == self.0.ours.store {
-            return Ok(self.handle_call(call).await);
+            return self.call_locally(call).await.map_err(CallError::Failed);
         }
-        self.0.peers.call(node, call, timeout).await
+        self.0.peers.call(node.callee(), &call, timeout).await
     }
 }
 

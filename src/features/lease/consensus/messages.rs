@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::calls::Call;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -21,9 +22,12 @@ use super::{
 };
 use crate::token::FencingToken;
 
+/// The timeout for a simple query to another node, including the time to connect.
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Call {
+pub(super) enum LeaseCall {
     /// Learn these groups, expect the leases of these former voters, and report your state.
     Exchange(VoterGroups, BTreeMap<VoterId, VoterGroupId>),
     /// Which fences are in your data?
@@ -65,6 +69,12 @@ pub(super) enum Call {
     RecordFloor,
 }
 
+impl Call for LeaseCall {
+    const NAME: &'static str = "lease";
+    type Response = Response;
+    type Error = String;
+}
+
 /// The messages of `openraft`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftCall {
@@ -96,8 +106,6 @@ pub(super) enum Response {
     Data(Vec<u8>),
     Done(Reply),
     CommandError(CommandError),
-    /// The node failed.
-    Failed(String),
     Proposals(ProposalRecords),
     /// The names of these members, by their stores.
     Members(BTreeMap<Uuid, String>),

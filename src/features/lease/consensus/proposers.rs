@@ -18,8 +18,7 @@ use super::{
     LeaseError, Leasing,
     data::{LocalData, ProposalRecords},
     group::{Voter, VoterGroupId, VoterGroups},
-    messages::{Call, Response},
-    peers::QUERY_TIMEOUT,
+    messages::{LeaseCall, QUERY_TIMEOUT, Response},
 };
 
 impl Leasing {
@@ -62,7 +61,7 @@ impl Leasing {
         let mut records = data.proposals().await?;
         let mut calls = Vec::new();
         for member in responders {
-            calls.push(self.call(member, Call::Proposals, QUERY_TIMEOUT));
+            calls.push(self.call(member, LeaseCall::Proposals, QUERY_TIMEOUT));
         }
         // If a call fails, this node relies on sync for the records of that member.
         for response in join_all(calls).await {

@@ -16,7 +16,7 @@ use super::{
     bootstrap::Seat,
     group::{Voter, VoterGroup, VoterId, Voters},
     leases::Change,
-    messages::{Call, Reply, Response},
+    messages::{LeaseCall, Reply, Response},
     running_voter::RunningVoter,
 };
 use crate::token::FencingToken;
@@ -132,7 +132,11 @@ impl RunningVoter {
         groups.insert(pending);
         let mut calls = FuturesUnordered::new();
         for (id, voter) in pending.all_voters() {
-            let call = node.call(voter, Call::Prepare(groups.clone(), *id), STORE_TIMEOUT);
+            let call = node.call(
+                voter,
+                LeaseCall::Prepare(groups.clone(), *id),
+                STORE_TIMEOUT,
+            );
             calls.push(call.map(move |response| (*id, response)));
         }
         let mut prepared = BTreeSet::new();
@@ -160,12 +164,13 @@ impl RunningVoter {
             since,
         };
         let failed = |reason: String| format!("{} cannot become a voter: {reason}", voter.name);
-        let join = Call::Join {
+        let join = LeaseCall::Join {
             groups: self.groups(),
             seat,
             expected,
         };
-        let response = self.context.peers.call(voter, join, STORE_TIMEOUT).await;
+        let peers = &self.context.peers;
+        let response = peers.call(voter.callee(), &join, STORE_TIMEOUT).await;
         let Response::Accepted(true) = response.map_err(|error| failed(error.to_string()))? else {
             return Err(failed("it has accepted other voters".to_owned()));
         };

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{
     LeaseError, Leasing,
     group::{Voter, VoterGroup, VoterGroupId},
-    messages::{Call, CommandError, LeaderCommand, Reply, Response},
+    messages::{CommandError, LeaderCommand, LeaseCall, Reply, Response},
     reconfiguration::RECONFIGURE_TIMEOUT,
 };
 use crate::{leasing::Route, messages::milliseconds, mutex::lock};
@@ -37,7 +37,7 @@ impl Leasing {
             let mut paused_by = None;
             while let Ok(voter) = timeout_at(deadline, self.route()).await {
                 let wait = wait_deadline.saturating_duration_since(Instant::now());
-                let call = Call::LeaderCommand {
+                let call = LeaseCall::LeaderCommand {
                     groups: self.0.participant.groups().ids(),
                     command: command.clone().with_wait(wait),
                     may_relay: true,
@@ -92,12 +92,12 @@ impl Leasing {
             }
             Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {
                 let timeout = RESPONSE_TIMEOUT + command.wait();
-                let call = Call::LeaderCommand {
+                let call = LeaseCall::LeaderCommand {
                     groups,
                     command,
                     may_relay: false,
                 };
-                let response = self.0.peers.call(&leader, call, timeout).await;
+                let response = self.0.peers.call(leader.callee(), &call, timeout).await;
                 response.unwrap_or(no_leader)
             }
             Some(_) | None => no_leader,
@@ -133,7 +133,7 @@ impl Leasing {
         let is_open =
             |voter: &Voter| voter.store == self.0.ours.store || self.0.peers.is_open(voter.store);
         if !is_open(&leader) {
-            self.0.peers.connect(&leader);
+            self.0.peers.connect(leader.callee());
         }
         [leader, via].into_iter().find(is_open)
     }

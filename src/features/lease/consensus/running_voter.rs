@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::calls::CallClient;
 use grapevine_util::{clock::WallClock, codec};
 use openraft::{
     Config, Instant as _, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy,
@@ -30,7 +31,6 @@ use super::{
     group::{Voter, VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters},
     leases::Leases,
     messages::{CommandError, RaftCall, RaftResponse, Response},
-    peers::Peers,
     raft::{
         LeaseFile, LeaseFileError, Log, Machine, MinIndexes, Network, Raft, Record, Snapshot,
         Types, Witness,
@@ -83,7 +83,7 @@ pub(super) struct Totals {
 /// The parts of the node that a voter uses.
 #[derive(Clone)]
 pub(super) struct VoterContext {
-    pub(super) peers: Peers,
+    pub(super) peers: CallClient,
     pub(super) clock: Arc<dyn WallClock>,
     pub(super) totals: Arc<Totals>,
 }
@@ -274,14 +274,14 @@ impl RunningVoter {
         call: RaftCall,
         min_indexes: &MinIndexes,
         has_quorum: bool,
-    ) -> Response {
+    ) -> Result<Response, String> {
         let witness = &self.network.witness;
         if !witness.check(min_indexes) {
-            return Response::Failed("the log of this voter went back".to_owned());
+            return Err("the log of this voter went back".to_owned());
         }
         match self.pass_to_raft(call, has_quorum).await {
-            Ok(response) => Response::Raft(response, witness.min_indexes()),
-            Err(error) => Response::Failed(error.to_string()),
+            Ok(response) => Ok(Response::Raft(response, witness.min_indexes())),
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -335,7 +335,7 @@ impl RunningVoter {
         }
         let membership = stored.membership();
         for (_, voter) in membership.nodes().filter(|(id, _)| **id != self.seat.id) {
-            self.context.peers.connect(voter);
+            self.context.peers.connect(voter.callee());
         }
         let witness = &self.network.witness;
         witness.retain(|id| membership.get_node(id).is_some());

@@ -9,7 +9,7 @@ use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
 use super::{LeaseError, Leasing, group::Voter};
-use crate::peers::QUERY_TIMEOUT;
+use crate::messages::QUERY_TIMEOUT;
 
 impl Leasing {
     /// Fails if this node has seeds other than itself, and none of them is a member yet.
@@ -78,8 +78,7 @@ impl Leasing {
             self.0.driver.dial_for_calls(seed, Channel::Leases),
         )
         .await;
-        let (peer, link) = connection.ok()?.ok()?;
-        link.sender.abort();
+        let (peer, _link) = connection.ok()?.ok()?;
         members.contains_key(&peer.store).then_some(peer.store)
     }
 }

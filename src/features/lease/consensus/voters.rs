@@ -15,7 +15,7 @@ use super::{
     data::Fences,
     group::{VOTER_COUNTS, Voter, VoterGroups},
     members::{check_voting_hubs, ephemeral_stores, stores_without_leases},
-    messages::{Call, LeaderCommand, Reply, Report, Response},
+    messages::{LeaderCommand, LeaseCall, Reply, Report, Response},
     proposers::check_proposers,
 };
 use crate::token::{FENCE_LIMIT, FencingToken};
@@ -213,7 +213,7 @@ impl Leasing {
         let result = self.record_floor().await;
         let mut calls = Vec::new();
         for member in members {
-            calls.push(self.call(member, Call::RecordFloor, DISK_TIMEOUT));
+            calls.push(self.call(member, LeaseCall::RecordFloor, DISK_TIMEOUT));
         }
         join_all(calls).await;
         result.map_err(LeaseError::Interrupted)
@@ -223,7 +223,7 @@ impl Leasing {
     async fn fences(&self, members: &[&Voter]) -> Result<Fences, LeaseError> {
         let mut calls = Vec::new();
         for member in members {
-            calls.push(self.call(member, Call::Fences, DISK_TIMEOUT));
+            calls.push(self.call(member, LeaseCall::Fences, DISK_TIMEOUT));
         }
         let mut all = Fences::default();
         for (member, response) in members.iter().zip(join_all(calls).await) {
@@ -251,7 +251,7 @@ impl Leasing {
         for nodes in [first, rest] {
             let mut calls = Vec::new();
             for node in nodes {
-                calls.push(self.call(node, Call::Accept(proposal.clone()), DISK_TIMEOUT));
+                calls.push(self.call(node, LeaseCall::Accept(proposal.clone()), DISK_TIMEOUT));
             }
             for (node, response) in nodes.iter().zip(join_all(calls).await) {
                 match response {

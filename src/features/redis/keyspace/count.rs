@@ -12,7 +12,7 @@ use grapevine_model::{
 use grapevine_store::{Rows, Snapshot, Table, break_if, has_key, require_intact};
 use serde::{Deserialize, Serialize};
 
-use grapevine_service::{Call, CallKind, Caller, Service, ServiceError, long_read};
+use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError, long_read};
 
 use super::lookup::{KeyData, KeyEntities, LookupScope};
 
@@ -25,12 +25,17 @@ const MAX_DUE_KEYS: usize = 20_000;
 pub(crate) struct CountKeys(PartitionSet);
 
 impl Call for CountKeys {
-    const KIND: CallKind = CallKind(6);
+    const NAME: &'static str = "count-keys";
     type Response = u64;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<u64, ServiceError> {
-        let Self(partitions) = self;
-        let snapshot = service.store().snapshot();
+impl ServiceCall for CountKeys {}
+
+impl Handler<CountKeys> for Service {
+    async fn handle(&self, call: CountKeys) -> Result<u64, ServiceError> {
+        let CountKeys(partitions) = call;
+        let snapshot = self.store().snapshot();
         snapshot.require(partitions)?;
         require_intact(&*snapshot, |id| {
             partitions.contains(id.partition()) && KEY_COLLECTIONS.contains(&id.collection())
@@ -39,7 +44,7 @@ impl Call for CountKeys {
             .iter()
             .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
-        let now_ms = service.now_ms();
+        let now_ms = self.now_ms();
         let expired = long_read(move || count_expired(&snapshot, now_ms, partitions));
         Ok(stored.saturating_sub(expired.await?))
     }

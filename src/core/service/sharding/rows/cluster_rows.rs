@@ -24,7 +24,7 @@ use super::{
     query::{RowPage, RowPages, RowQuery, RowSource, restored},
 };
 use crate::{
-    CallFailure, RequiredWrites, ServiceError,
+    CallError, RequiredWrites, ServiceError,
     calls::{Router, Routes},
     long_read::begin_remote_read,
     sharding::Attempts,
@@ -53,7 +53,11 @@ pub(crate) trait RowReplicas: Send + Sync {
     fn router(&self) -> &Router;
 
     /// Runs `call` on the node with this store.
-    fn fetch(&self, store: Uuid, call: RowsCall) -> BoxFuture<'_, Result<RowPages, CallFailure>>;
+    fn fetch(
+        &self,
+        store: Uuid,
+        call: RowsCall,
+    ) -> BoxFuture<'_, Result<RowPages, CallError<ServiceError>>>;
 }
 
 /// The rows of the whole cluster, for one request. They are not one snapshot.
@@ -369,12 +373,12 @@ impl ClusterRows {
         for (store, partitions, indexes, response, took) in join_all(calls).await {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
-                Err(CallFailure::Failed(error @ ServiceError::Damaged(_))) => {
+                Err(CallError::Failed(error @ ServiceError::Damaged(_))) => {
                     attempts.damaged(store, partitions, error);
                     has_failed = true;
                     continue;
                 }
-                Err(CallFailure::Failed(error)) if !is_of_one_node(&error) => return Err(error),
+                Err(CallError::Failed(error)) if !is_of_one_node(&error) => return Err(error),
                 Err(_) => {
                     attempts.failed(store, partitions, took);
                     has_failed = true;

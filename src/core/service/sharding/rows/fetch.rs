@@ -19,7 +19,7 @@ use super::{
     query::{RowPage, RowPages, RowQuery, RowSource, RowsCall, inverted, restored},
 };
 use crate::{
-    Call, CallFailure, CallKind, Service, ServiceError, calls::Router,
+    Call, CallError, Handler, RequiredWrites, Service, ServiceCall, ServiceError, calls::Router,
     sharding::sessions::wait_for_required,
 };
 
@@ -40,33 +40,41 @@ impl RowReplicas for Service {
         &self.router
     }
 
-    fn fetch(&self, store: Uuid, call: RowsCall) -> BoxFuture<'_, Result<RowPages, CallFailure>> {
-        Box::pin(async move {
-            if store == self.store.identity().store_id {
-                return Ok(call.run(self).await?);
-            }
-            self.call(store, &call, self.call_timeout()).await
-        })
+    fn fetch(
+        &self,
+        store: Uuid,
+        call: RowsCall,
+    ) -> BoxFuture<'_, Result<RowPages, CallError<ServiceError>>> {
+        Box::pin(self.call(store, call, self.call_timeout()))
     }
 }
 
 impl Call for RowsCall {
-    const KIND: CallKind = CallKind::ROWS;
+    const NAME: &'static str = "rows";
     type Response = RowPages;
+    type Error = ServiceError;
+}
 
-    async fn run(self, service: &Service) -> Result<RowPages, ServiceError> {
-        let owner = service.admit_owner();
-        wait_for_required(service, &owner, self.partitions, &self.needs).await?;
-        let schema = service.store.schema();
+impl ServiceCall for RowsCall {
+    fn required_writes(&mut self) -> Vec<&mut RequiredWrites> {
+        vec![&mut self.needs]
+    }
+}
+
+impl Handler<RowsCall> for Service {
+    async fn handle(&self, call: RowsCall) -> Result<RowPages, ServiceError> {
+        let owner = self.admit_owner();
+        wait_for_required(self, &owner, call.partitions, &call.needs).await?;
+        let schema = self.store.schema();
         let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
-        if self.queries.len() <= MAX_INLINE_ROWS && self.queries.iter().all(is_get) {
-            return Ok(self.read(&service.store.snapshot(), schema)?);
+        if call.queries.len() <= MAX_INLINE_ROWS && call.queries.iter().all(is_get) {
+            return Ok(call.read(&self.store.snapshot(), schema)?);
         }
         let permit = REPLICA_READS.acquire().await;
-        let snapshot = service.store.snapshot();
+        let snapshot = self.store.snapshot();
         let pages = run_blocking(move || {
             let _permit = permit;
-            self.read(&snapshot, schema)
+            call.read(&snapshot, schema)
         });
         Ok(pages.await.map_err(ServiceError::internal)??)
     }

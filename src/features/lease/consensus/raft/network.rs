@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_cluster::calls::{CallClient, CallError};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -19,8 +20,7 @@ use openraft::{
 use super::{Snapshot, Types, Vote, Witness};
 use crate::{
     group::{Voter, VoterId},
-    messages::{Call, RaftCall, RaftResponse, Response},
-    peers::{CallError, Peers},
+    messages::{LeaseCall, RaftCall, RaftResponse, Response},
 };
 
 /// The pause before a voter that could not be reached is tried again.
@@ -33,7 +33,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reaches the voters of one group.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pub(crate) peers: Peers,
+    pub(crate) peers: CallClient,
     pub(crate) witness: Arc<Witness>,
     /// True while this voter leads, and a majority responds to it.
     pub(crate) has_quorum: Arc<AtomicBool>,
@@ -66,20 +66,22 @@ impl VoterClient {
         extract: fn(RaftResponse) -> Option<T>,
     ) -> Result<T, Unreachable<Types>> {
         let network = &self.network;
-        let call = Call::Raft {
+        let call = LeaseCall::Raft {
             to: self.id,
             min_indexes: network.witness.min_indexes(),
             has_quorum: network.has_quorum.load(Ordering::Relaxed),
             call: Box::new(call),
         };
-        let response = network.peers.call(&self.voter, call, CALL_TIMEOUT).await;
+        let voter = self.voter.callee();
+        let response = network.peers.call(voter, &call, CALL_TIMEOUT).await;
         let response = match response.map_err(|error| Unreachable::new(&error))? {
             Response::Raft(response, indexes) if network.witness.check(&indexes) => {
                 extract(response)
             }
             _ => None,
         };
-        response.ok_or_else(|| Unreachable::new(&CallError::unexpected()))
+        let unexpected = CallError::Failed("the response does not fit the request");
+        response.ok_or_else(|| Unreachable::new(&unexpected))
     }
 
     async fn call_vote(&self, call: RaftCall) -> Result<VoteResponse<Types>, RPCError<Types>> {
