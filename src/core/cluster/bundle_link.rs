@@ -1,5 +1,14 @@
-//! Bundles as a link between sites: adds the reports and the evictions to an export, and acts on
-//! them in an import.
+//! Keeps the membership right between sites that exchange only bundle files.
+//!
+//! For example, a ship has no network. Each month, somebody carries a bundle from the ship to the
+//! office, and another one back. The store reads and writes the data in these files. But connected
+//! nodes tell each other two more things, so this module adds them to a bundle:
+//!
+//! * *Reports* say which writes each member has. The office needs the report of the ship before it
+//!   can garbage-collect a deletion.
+//! * *Evictions* say for which members garbage collection no longer waits. An evicted ship may
+//!   still have data that the office has deleted. So the office refuses its bundles, until the ship
+//!   has rejoined from a full bundle of the office.
 
 use std::{
     collections::BTreeSet,
@@ -28,32 +37,33 @@ use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 const SETTLED_CHECK_PERIOD: Duration = Duration::from_millis(200);
 
-/// One end of the link. Its functions block, so call them on a thread of a runtime where that is
-/// allowed.
+/// The part of one node in an exchange of bundles. Its functions block, so call them on a blocking
+/// thread of the runtime.
 #[derive(Clone, Debug)]
 pub struct BundleLink {
-    /// The store.
+    /// The store that exports or imports.
     pub store: Store,
-    /// Without a driver, no reports are sent or taken.
+    /// Without a driver, no reports are exported or imported.
     pub driver: Option<Driver>,
 }
 
 impl BundleLink {
-    /// Returns [`BundleHeader::membership`]. The data must be read after this call, so that it has
-    /// all that the reports show.
+    /// Returns the reports and the evictions for [`BundleHeader::membership`]. Read the data after
+    /// this call, so that the bundle has all writes that the report of this node names.
     pub fn membership(&self) -> Result<Vec<u8>, BundleError> {
         let mut membership = BundleMembership::default();
         if let Some(driver) = &self.driver {
-            membership.reports = Handle::current().block_on(self.reports(driver));
+            membership.reports = Handle::current().block_on(self.settled_reports(driver));
             membership.cut = self.store.snapshot().state().cut();
         }
         membership.evictions = self.member_list().read()?.known_evictions();
         Ok(codec::encode(&membership)?)
     }
 
-    /// Returns the reports for a bundle. Directly after an import, the driver has not read the member
-    /// list yet, and its report would not count for garbage collection.
-    async fn reports(&self, driver: &Driver) -> Vec<Report> {
+    /// Returns the reports of all members. Directly after an import, our own report is not
+    /// *settled*, because the driver has not read the new member list yet. Garbage collection
+    /// ignores such a report, so this waits a moment for a settled one.
+    async fn settled_reports(&self, driver: &Driver) -> Vec<Report> {
         let deadline = Instant::now() + SETTLED_WITHIN;
         loop {
             let reports = driver.export_reports().await;
@@ -76,63 +86,48 @@ impl BundleLink {
     ) -> Result<ImportStats, BundleError> {
         let is_trusted = input.is_trusted();
         let _importing = self.driver.as_ref().map(Driver::importing);
-        let us = self.store.identity().store_id;
-        let mut membership: Option<BundleMembership> = None;
         let was_standalone = self.store.snapshot().state().is_standalone();
-        let mut returned = None;
-        let stats = importer.import(input, &mut |header| {
-            let theirs = match &mut membership {
-                Some(decoded) => decoded,
-                None => membership.insert(decode(header)?),
-            };
-            let ours = self.member_list().read()?.known_evictions();
-            match ours.relation(us, &theirs.evictions, header.store) {
-                BundleRelation::Normal if is_trusted => Ok(Admission::Merge),
-                BundleRelation::ImporterHasReturned if is_trusted => Ok(Admission::Returned),
-                BundleRelation::Normal | BundleRelation::ImporterHasReturned => {
-                    Ok(Admission::DataOnly)
-                }
-                BundleRelation::ImporterRejoins(evictions) if is_trusted => {
-                    returned = Some(evictions);
-                    Ok(Admission::Rejoin)
-                }
-                BundleRelation::ImporterRejoins(_) | BundleRelation::ImporterWaits => {
-                    Err(BundleError::ReaderEvicted)
-                }
-                BundleRelation::ExporterRejoins => Err(BundleError::WriterEvicted),
-            }
-        })?;
-        if let Some(evictions) = returned {
-            self.finish_return(&evictions)
-                .map_err(|error| match error {
-                    MemberListError::Store(error) => BundleError::Store(error),
-                    MemberListError::Codec(error) => BundleError::Codec(error),
-                    MemberListError::IncarnationChanged => BundleError::Store(StoreError::Closed),
-                })?;
+        let mut check = EvictionCheck {
+            link: self,
+            is_trusted,
+            exporter: None,
+            evictions_to_clear: None,
+        };
+        let stats = importer.import(input, &mut |header| check.admit(header))?;
+        if let Some(evictions) = check.evictions_to_clear {
+            self.finish_rejoin(&evictions).map_err(to_bundle_error)?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
         }
-        // Standalone nodes have no mark, but have met their cluster.
-        let mark = membership
-            .as_ref()
-            .map(|membership| ClusterMark::read(&membership.evictions.vector));
-        let has_met = self.store.snapshot().state().has_met_cluster();
-        let meets_founder = !has_met && mark == Some(ClusterMark::Missing);
-        if is_trusted && (was_standalone || meets_founder) {
-            Handle::current().block_on(mark_founded(&self.store))?;
-        }
-        if let (Some(driver), Some(membership)) = (&self.driver, membership)
-            && is_trusted
-        {
-            let members = self.member_list().read()?.incarnations();
-            let reports = membership.into_reports(&self.store.snapshot().state().cut(), &members);
-            Handle::current().block_on(driver.import_reports(reports));
+        if is_trusted && let Some(exporter) = check.exporter {
+            // A standalone node that exchanges bundles is no longer alone, so a cluster begins.
+            if was_standalone || self.joins_standalone_node(&exporter) {
+                Handle::current().block_on(mark_founded(&self.store))?;
+            }
+            self.import_reports(exporter)?;
         }
         Ok(stats)
     }
 
+    /// Returns true if this node still waits for its cluster, and the exporter is standalone. Other
+    /// exporters pass on their [`ClusterMark`] with the data, but a standalone node has none.
+    fn joins_standalone_node(&self, exporter: &BundleMembership) -> bool {
+        !self.store.snapshot().state().has_met_cluster()
+            && ClusterMark::read(&exporter.evictions.vector) == ClusterMark::Missing
+    }
+
+    /// Gives the reports of a bundle to the sync engine, as if a peer had sent them.
+    fn import_reports(&self, exporter: BundleMembership) -> Result<(), BundleError> {
+        if let Some(driver) = &self.driver {
+            let members = self.member_list().read()?.incarnations();
+            let reports = exporter.into_reports(&self.store.snapshot().state().cut(), &members);
+            Handle::current().block_on(driver.import_reports(reports));
+        }
+        Ok(())
+    }
+
     /// Adds this node to the member list, and only then clears its evictions. So a member that
     /// accepts its data also waits for its reports.
-    fn finish_return(&self, evictions: &BTreeSet<EvictionId>) -> Result<(), MemberListError> {
+    fn finish_rejoin(&self, evictions: &BTreeSet<EvictionId>) -> Result<(), MemberListError> {
         let member_list = self.member_list();
         let runtime = Handle::current();
         let us = self.store.identity().store_id;
@@ -153,6 +148,50 @@ impl BundleLink {
     }
 }
 
-fn decode(header: &BundleHeader) -> Result<BundleMembership, BundleError> {
+/// Decides during one import whether the evictions allow it.
+struct EvictionCheck<'a> {
+    link: &'a BundleLink,
+    is_trusted: bool,
+    /// The reports and evictions in the bundle; `None` until its header is read.
+    exporter: Option<BundleMembership>,
+    /// The evictions of this node, if it rejoins from the bundle.
+    evictions_to_clear: Option<BTreeSet<EvictionId>>,
+}
+
+impl EvictionCheck<'_> {
+    /// Returns how the store takes the data. The importer asks again before each partition, because
+    /// a peer may bring an eviction during the import.
+    fn admit(&mut self, header: &BundleHeader) -> Result<Admission, BundleError> {
+        let exporter = match &mut self.exporter {
+            Some(decoded) => decoded,
+            None => self.exporter.insert(decode_membership(header)?),
+        };
+        let our_store = self.link.store.identity().store_id;
+        let our_evictions = self.link.member_list().read()?.known_evictions();
+        match our_evictions.relation(our_store, &exporter.evictions, header.store) {
+            BundleRelation::Normal if self.is_trusted => Ok(Admission::Merge),
+            BundleRelation::ImporterHasReturned if self.is_trusted => Ok(Admission::Returned),
+            BundleRelation::ImporterRejoins(evictions) if self.is_trusted => {
+                self.evictions_to_clear = Some(evictions);
+                Ok(Admission::Rejoin)
+            }
+            BundleRelation::Normal | BundleRelation::ImporterHasReturned => Ok(Admission::DataOnly),
+            BundleRelation::ImporterRejoins(_) | BundleRelation::ImporterWaits => {
+                Err(BundleError::ReaderEvicted)
+            }
+            BundleRelation::ExporterRejoins => Err(BundleError::WriterEvicted),
+        }
+    }
+}
+
+fn to_bundle_error(error: MemberListError) -> BundleError {
+    match error {
+        MemberListError::Store(error) => BundleError::Store(error),
+        MemberListError::Codec(error) => BundleError::Codec(error),
+        MemberListError::IncarnationChanged => BundleError::Store(StoreError::Closed),
+    }
+}
+
+fn decode_membership(header: &BundleHeader) -> Result<BundleMembership, BundleError> {
     codec::decode(&header.membership).map_err(|error| BundleError::Damaged(error.to_string()))
 }
