@@ -1,14 +1,19 @@
-//! The call `ConfirmOnHubs`: a hub collects the confirmations for the write of a leaf, which may
-//! reach no other hub.
+//! Write concern on a leaf. A leaf may reach only one hub, so it cannot ask each hub whether it has
+//! a write. Its own hub does that for it.
+//!
+//! For example, a cluster has three hubs, and a client writes on a leaf with the concern
+//! `majority`. Two hubs must then have the write. The copy on the leaf is an extra one, because a
+//! leaf may go offline for weeks. The leaf sends [`ConfirmOnHubsCall`] with `required_hubs: 2`. Its
+//! hub waits until two hubs have confirmed the write, and responds with that number.
 
 use std::time::Duration;
 
 use grapevine_api::WriteConcern;
-use grapevine_cluster::driver::Driver;
 use grapevine_model::PartitionSet;
 use grapevine_positions::RequiredWrites;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
 
 use super::{replicas::RETRY_AFTER, tracker::TrackedWrites};
 use crate::{Call, Handler, Service, ServiceCall, ServiceError};
@@ -16,19 +21,21 @@ use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 /// The longest time that a hub waits in one call.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Waits until `required` hubs have `needs`, or all live ones. Returns their number.
+/// Asks a hub to wait until enough hubs have the writes `needs`. It waits only for live hubs.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ConfirmOnHubsCall {
     needs: RequiredWrites,
-    required: usize,
+    required_hubs: usize,
+    /// After this time, the hub responds with the confirmations that it has.
     within: Duration,
 }
 
 /// The response to [`ConfirmOnHubsCall`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct HubConfirmations {
+    /// The number of hubs that have the writes.
     hubs: usize,
-    /// True if the other hubs are down, or not needed.
+    /// True if another call would not help: enough hubs have confirmed, or the others are down.
     is_final: bool,
 }
 
@@ -51,73 +58,34 @@ impl Handler<ConfirmOnHubsCall> for Service {
             unread: PartitionSet::EMPTY,
         };
         let replicas = self.confirming_replicas()?;
-        let own = self.extra_copies();
-        let required = call.required.saturating_add(own);
-        let live = self.live_stores(&replicas, &writes);
-        let awaited = live.map_or(required, |live| required.min(live.max(1)));
+        // `count_stores` includes this node, but an ephemeral hub does not count for the leaf.
+        let extra = self.extra_copies();
+        let required = call.required_hubs.saturating_add(extra);
+        let awaited = match self.live_stores(&replicas, &writes) {
+            Some(live) => required.min(live.max(1)),
+            None => required,
+        };
         let deadline = Instant::now() + call.within.min(MAX_WAIT);
         let stores = self.count_stores(&mut writes, awaited, deadline).await;
         Ok(HubConfirmations {
-            hubs: stores.saturating_sub(own),
+            hubs: stores.saturating_sub(extra),
             is_final: stores >= awaited,
         })
     }
 }
 
 impl Service {
-    pub(super) fn is_leaf(&self) -> bool {
-        self.cluster
-            .driver()
-            .is_some_and(|driver| driver.local().metered)
-    }
-
-    /// Returns 1 on a leaf or an ephemeral node, whose copy is no part of a majority.
-    fn extra_copies(&self) -> usize {
-        let local = self
-            .cluster
-            .driver()
-            .filter(|_| !self.is_sharded())
-            .map(Driver::local);
-        usize::from(local.is_some_and(|local| local.metered || local.ephemeral))
-    }
-
-    /// Returns how many of `copies` must confirm a write. Both numbers include this node.
-    pub(super) fn required_copies(&self, concern: WriteConcern, copies: usize) -> usize {
-        if !matches!(concern, WriteConcern::Majority | WriteConcern::All) {
-            return concern.required(copies);
-        }
-        let extra = self.extra_copies();
-        extra + concern.required((copies - extra).max(1))
-    }
-
-    /// Asks the hub of this leaf until `required` hubs have `needs`, or all live ones. Returns the
-    /// number of hubs that have them then, or at `deadline`.
+    /// On a leaf: waits until `required_hubs` have the writes `needs`, or all live hubs have them.
+    /// Returns the number of hubs that have them then, or at `deadline`.
     pub(super) async fn count_hubs(
         &self,
         needs: &RequiredWrites,
-        required: usize,
+        required_hubs: usize,
         deadline: Instant,
     ) -> usize {
-        let ours = self.store.identity().store_id;
         let mut confirmed = 0;
-        while confirmed < required && Instant::now() < deadline {
-            let within = deadline.saturating_duration_since(Instant::now());
-            let call = ConfirmOnHubsCall {
-                needs: needs.clone(),
-                required,
-                // The response needs time too, even if it has too few confirmations.
-                within: within / 4 * 3,
-            };
-            let hub = self.cluster.driver().and_then(|driver| {
-                driver
-                    .conditions()
-                    .keys()
-                    .copied()
-                    .find(|store| *store != ours)
-            });
-            if let Some(hub) = hub
-                && let Ok(response) = self.call(hub, call, within).await
-            {
+        while confirmed < required_hubs && Instant::now() < deadline {
+            if let Some(response) = self.call_hub(needs, required_hubs, deadline).await {
                 confirmed = confirmed.max(response.hubs);
                 if response.is_final {
                     break;
@@ -126,5 +94,57 @@ impl Service {
             sleep_until(deadline.min(Instant::now() + RETRY_AFTER)).await;
         }
         confirmed
+    }
+
+    /// Makes one call. Returns `None` if this leaf has no hub now, or if the call fails.
+    async fn call_hub(
+        &self,
+        needs: &RequiredWrites,
+        required_hubs: usize,
+        deadline: Instant,
+    ) -> Option<HubConfirmations> {
+        let hub = self.connected_hub()?;
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        let call = ConfirmOnHubsCall {
+            needs: needs.clone(),
+            required_hubs,
+            // The hub stops waiting early, so that its response arrives before the deadline.
+            within: time_left / 4 * 3,
+        };
+        self.call_member(hub, call, time_left).await.ok()
+    }
+
+    /// Returns the store of the only peer of this leaf.
+    fn connected_hub(&self) -> Option<Uuid> {
+        let our_store = self.store.identity().store_id;
+        let connected = self.cluster.driver()?.conditions();
+        connected.keys().copied().find(|store| *store != our_store)
+    }
+
+    pub(super) fn is_leaf(&self) -> bool {
+        self.cluster
+            .driver()
+            .is_some_and(|driver| driver.local().metered)
+    }
+
+    /// Returns how many of `copies` must confirm a write. Both numbers include this node. In the
+    /// example above, that is 3 of 4: the leaf, and two of the three hubs.
+    pub(super) fn required_copies(&self, concern: WriteConcern, copies: usize) -> usize {
+        if !matches!(concern, WriteConcern::Majority | WriteConcern::All) {
+            return concern.required(copies);
+        }
+        let extra = self.extra_copies();
+        let hubs = (copies - extra).max(1);
+        extra + concern.required(hubs)
+    }
+
+    /// Returns 1 if the copy on this node is no part of a majority, as on a leaf or an ephemeral
+    /// node. With a layout, only the replicas of a partition have copies, so none is extra.
+    fn extra_copies(&self) -> usize {
+        let Some(driver) = self.cluster.driver() else {
+            return 0;
+        };
+        let local = driver.local();
+        usize::from(!self.is_sharded() && (local.metered || local.ephemeral))
     }
 }
