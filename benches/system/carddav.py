@@ -179,7 +179,7 @@ def main():
         node = start_node(cleanup, options.program, directory, "bench")
         grapevine = Server("Grapevine", node.process, node.http, BOOK)
         radicale = start_radicale(cleanup, directory)
-        grapevine.request("POST", "/v1/contacts/import", cards.encode(), VCARD)
+        grapevine.request("POST", "/v1/contacts/import?group=", cards.encode(), VCARD)
         radicale.request("PUT", radicale.book, cards.encode(), VCARD)
         for server in [grapevine, radicale]:
             server.measure(uids, photo)

@@ -421,7 +421,7 @@ def contacts(row):
     link = Link(MBIT)
     ship, home = absent_ship(row, link)
     cards = address_book(count)
-    created = home.call("POST", "/v1/contacts/import", cards, VCARD).json()["created"]
+    created = home.call("POST", "/v1/contacts/import?group=", cards, VCARD).json()["created"]
     if created != count:
         raise RuntimeError(f"{created} of {count} contacts were imported")
     row.begin()

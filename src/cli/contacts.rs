@@ -118,13 +118,13 @@ pub(super) enum Action {
             grapevine contacts import kontakte.csv --map \"Nom=name;Tel=phone:home\""
     )]
     Import(Import),
-    /// List the imports that one node can undo, newest first
+    /// List the imports that can be undone, newest first
     #[command(after_help = "Example:\n  grapevine contacts imports")]
     Imports(ListLimit),
-    /// Undo an import: new contacts go to the trash, and changed ones get their old values
+    /// Undo an import: move the contacts that it created to the trash
     ///
-    /// Use the node that imported the file. Later edits stay and are listed. Exit code 1 means that
-    /// some contacts could not be reverted.
+    /// Contacts that somebody has changed since stay, and are listed. To revert a contact that the
+    /// import updated, use `contacts undo`.
     #[command(
         after_help = "Example:\n  grapevine contacts undo-import 01972b5c-7a00-7000-8000-000000000000"
     )]

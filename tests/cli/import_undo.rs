@@ -1,7 +1,7 @@
 //! `contacts import --dry-run`, `contacts imports` and `contacts undo-import`.
 
 use crate::support::{
-    nodes::{node, url},
+    nodes::{all_equal, node, url},
     program::{error_message, json_of, run_on, text_of},
 };
 
@@ -37,6 +37,38 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
         "{hints}"
     );
     let undone = text_of(&url, &["contacts", "undo-import", id]);
-    assert_eq!(undone.trim(), "1 moved to the trash, 0 reverted");
+    assert_eq!(undone.trim(), "1 moved to the trash");
     assert!(json_of(&url, &["contacts", "list"]).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_node_undoes_an_import_and_the_history_undoes_an_update() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let first = node(directory.path(), "one", &[]).await;
+    let second = node(directory.path(), "two", &[&first]).await;
+    let file = directory.path().join("crew.csv");
+    let import = |rows: &str| {
+        std::fs::write(&file, format!("Id,Name,Title\n{rows}")).expect("the file can be written");
+        let file = file.to_str().expect("the path is UTF-8");
+        text_of(
+            &url(&first),
+            &["contacts", "import", file, "--group", "Crew"],
+        )
+    };
+    let ada = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
+    import(&format!("{ada},Ada,Cook\n"));
+    let report = import(&format!("{ada},Ada,Mate\n,Bob,Cook\n"));
+    assert!(report.contains(ada) && !report.contains("Bob"), "{report}");
+    text_of(&url(&first), &["contacts", "undo", ada]);
+    all_equal(&[&first, &second]).await;
+    first.shutdown().await;
+
+    let url = url(&second);
+    let imports = json_of(&url, &["contacts", "imports"]);
+    let id = imports[0]["id"].as_str().expect("an id");
+    let undone = text_of(&url, &["contacts", "undo-import", id]);
+    assert_eq!(undone.trim(), "1 moved to the trash");
+    let left = json_of(&url, &["contacts", "list", "--group", "Crew"]);
+    assert_eq!(left.len(), 1);
+    assert_eq!([&left[0]["name"], &left[0]["title"]], ["Ada", "Cook"]);
 }

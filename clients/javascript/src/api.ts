@@ -1479,6 +1479,10 @@ export interface ImportCounts {
    */
   file: ImportFile;
   /**
+   * The group that the new contacts were put into, if there is one.
+   */
+  group?: string | null;
+  /**
    * Cards that are groups, not contacts.
    */
   groups: number;
@@ -1487,7 +1491,7 @@ export interface ImportCounts {
    */
   ignored_columns?: string[];
   /**
-   * The id for an undo of the import. It is missing if nothing was written.
+   * The id for an undo of the import. It is missing if no contact was created.
    */
   import_id?: string | null;
   /**
@@ -1537,7 +1541,7 @@ export interface ImportFile {
   format: ImportFileFormat;
 }
 /**
- * An import that can be undone on the node that ran it.
+ * An import that can be undone.
  */
 export interface ImportInfo {
   /**
@@ -1545,7 +1549,7 @@ export interface ImportInfo {
    */
   at: string;
   /**
-   * Cards that created a contact.
+   * The number of contacts that it created and that still exist.
    */
   created: number;
   /**
@@ -1556,17 +1560,13 @@ export interface ImportInfo {
    * The name of the file; null if the request gave none.
    */
   name: string | null;
-  /**
-   * Cards that changed a contact.
-   */
-  updated: number;
 }
 /**
  * The result of the undo of an import.
  */
 export interface ImportUndoReport {
   /**
-   * The number of contacts that `kept` and `failed` have no room for.
+   * The number of contacts that `kept` has no room for.
    */
   contacts_left_out: number;
   /**
@@ -1574,27 +1574,14 @@ export interface ImportUndoReport {
    */
   deleted: number;
   /**
-   * The contacts that could not be reverted, because the history no longer has their old values.
-   */
-  failed: KeptContact[];
-  /**
-   * The contacts that somebody has edited since the import. Those edits stay.
+   * The new contacts that stay, because somebody has changed them since the import.
    */
   kept: KeptContact[];
-  /**
-   * The number of changed contacts that got their old values back.
-   */
-  reverted: number;
 }
 /**
- * A contact that is not as it was before an import, although the import was undone.
+ * A contact that stays, although the import that created it was undone.
  */
 export interface KeptContact {
-  /**
-   * The fields that stay, such as `title` or `phones`. `deleted` and `merged` mean that somebody
-   * has deleted or merged the contact.
-   */
-  fields: string[];
   /**
    * The id of the contact.
    */

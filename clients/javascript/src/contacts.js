@@ -160,18 +160,20 @@ export class Contacts {
    * Imports a file of contacts. A node skips the cards that it has imported before, so a failed
    * import can be repeated. With `restore`, it takes back later edits and deletions of these cards.
    * `dryRun` gives the same report and writes nothing. `name` is for the list of imports.
+   * New contacts go into `group`. By default, each import has its own group; "" means none.
    * @param {Blob | string} file
    * @param {{ type: "text/vcard" | "text/csv" | (string & {}), map?: string, name?: string,
-   *   dryRun?: boolean, restore?: boolean, onCard?: (card: CardReport) => void,
+   *   group?: string, dryRun?: boolean, restore?: boolean, onCard?: (card: CardReport) => void,
    *   signal?: AbortSignal }} options
    * @returns {Promise<ImportCounts>}
    */
-  async import(file, { type, map, name, dryRun, restore, onCard = () => {}, signal }) {
+  async import(file, { type, map, name, group, dryRun, restore, onCard = () => {}, signal }) {
     const headers = { "Content-Type": type, Accept: "application/x-ndjson" };
     const call = {
       body: file,
       headers,
-      query: { map, name, restore, dry_run: dryRun },
+      // An empty parameter is not sent, and the node trims the name.
+      query: { map, name, group: group === "" ? " " : group, restore, dry_run: dryRun },
       signal,
       timeoutMs: 3_600_000,
       repeatable: true,
@@ -189,7 +191,7 @@ export class Contacts {
     });
   }
   /**
-   * The imports that the responding node can undo, the newest first.
+   * The imports that can be undone, the newest first.
    * @param {Paging} [query]
    * @returns {Promise<Page<Schemas["ImportInfo"]>>}
    */
@@ -197,7 +199,8 @@ export class Contacts {
     return this.#client.request("GET", "/v1/imports", { query });
   }
   /**
-   * Undoes an import of the responding node. Later edits stay, and are listed in `kept`.
+   * Moves the contacts that an import created to the trash. Those that somebody has changed since
+   * stay, and are listed in `kept`.
    * @param {string} id
    * @returns {Promise<Schemas["ImportUndoReport"]>}
    */

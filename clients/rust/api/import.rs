@@ -79,9 +79,12 @@ pub struct ImportCounts {
     /// CSV columns that were not imported.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ignored_columns: Vec<String>,
-    /// The id for an undo of the import. It is missing if nothing was written.
+    /// The id for an undo of the import. It is missing if no contact was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import_id: Option<String>,
+    /// The group that the new contacts were put into, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// How the file was read.
     pub file: ImportFile,
 }
@@ -156,7 +159,7 @@ pub enum ImportLine {
     Card(CardReport),
 }
 
-/// An import that can be undone on the node that ran it.
+/// An import that can be undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ImportInfo {
     /// The id for the undo.
@@ -166,10 +169,8 @@ pub struct ImportInfo {
     pub name: Option<String>,
     /// When the import began (RFC 3339).
     pub at: String,
-    /// Cards that created a contact.
+    /// The number of contacts that it created and that still exist.
     pub created: usize,
-    /// Cards that changed a contact.
-    pub updated: usize,
 }
 
 /// The result of the undo of an import.
@@ -177,24 +178,17 @@ pub struct ImportInfo {
 pub struct ImportUndoReport {
     /// The number of new contacts that went to the trash.
     pub deleted: usize,
-    /// The number of changed contacts that got their old values back.
-    pub reverted: usize,
-    /// The contacts that somebody has edited since the import. Those edits stay.
+    /// The new contacts that stay, because somebody has changed them since the import.
     pub kept: Vec<KeptContact>,
-    /// The contacts that could not be reverted, because the history no longer has their old values.
-    pub failed: Vec<KeptContact>,
-    /// The number of contacts that `kept` and `failed` have no room for.
+    /// The number of contacts that `kept` has no room for.
     pub contacts_left_out: usize,
 }
 
-/// A contact that is not as it was before an import, although the import was undone.
+/// A contact that stays, although the import that created it was undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeptContact {
     /// The id of the contact.
     pub id: String,
     /// Its full name.
     pub name: String,
-    /// The fields that stay, such as `title` or `phones`. `deleted` and `merged` mean that somebody
-    /// has deleted or merged the contact.
-    pub fields: Vec<String>,
 }

@@ -274,14 +274,14 @@ impl Contacts<'_> {
         self.0.send(call.timeout(IMPORT_TIMEOUT)).await?.json()
     }
 
-    /// Lists the imports that the node that answers can undo, newest first.
+    /// Lists the imports that can be undone, newest first.
     #[must_use]
     pub fn imports(&self) -> List<ImportInfo> {
         List::new(self.0, Call::get("/v1/imports"))
     }
 
-    /// Undoes an import of the node that answers. Later edits stay. The report lists them, and the
-    /// contacts that could not be reverted.
+    /// Moves the contacts that an import created to the trash. Those that somebody has changed
+    /// since stay, and the report lists them.
     ///
     /// If cancelled, a part of the data may have been written. Call it again to undo the rest.
     ///

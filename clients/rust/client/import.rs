@@ -26,6 +26,7 @@ pub struct ContactsFile {
     content_type: String,
     map: Option<String>,
     name: Option<String>,
+    group: Option<String>,
     is_dry_run: bool,
     restores: bool,
     payload: Payload,
@@ -51,6 +52,7 @@ impl ContactsFile {
             content_type: content_type.into(),
             map: None,
             name: None,
+            group: None,
             is_dry_run: false,
             restores: false,
             payload: Payload::Bytes(bytes.into()),
@@ -68,6 +70,13 @@ impl ContactsFile {
     #[must_use]
     pub fn with_name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
+        self
+    }
+
+    /// Sets the group for the new contacts; empty for none. By default, each import has its own.
+    #[must_use]
+    pub fn with_group(mut self, group: impl Into<String>) -> Self {
+        self.group = Some(group.into());
         self
     }
 
@@ -98,6 +107,7 @@ impl ContactsFile {
             .header(ACCEPT, "application/x-ndjson")?
             .optional("map", self.map.as_deref())
             .optional("name", self.name.as_deref())
+            .optional("group", self.group.as_deref())
             .optional("dry_run", self.is_dry_run.then_some("true"))
             .optional("restore", self.restores.then_some("true"));
         call.timeout = Some(REPORT_TIMEOUT);

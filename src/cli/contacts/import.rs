@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportCounts, ImportReport};
 
 use super::import_preview::preview;
-use crate::terminal::{Output, counted, input, printable, progress};
+use crate::terminal::{Column, Output, counted, input, or_dash, printable, progress, table};
 
 /// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
@@ -32,6 +32,9 @@ pub(crate) struct Import {
     /// Character set of text that does not declare one [default: detected]
     #[arg(long)]
     charset: Option<String>,
+    /// Group for the new contacts; "" for none [default: a new group for this import]
+    #[arg(long)]
+    group: Option<String>,
     /// Show the charset, the columns and the result of each card, but write nothing
     #[arg(long)]
     dry_run: bool,
@@ -66,6 +69,9 @@ impl Import {
         if let Some(map) = self.map {
             file = file.with_map(map);
         }
+        if let Some(group) = self.group {
+            file = file.with_group(group);
+        }
         let file = file.dry_run(self.dry_run).restore(self.restore);
         let bar = progress::counting(if self.dry_run {
             "checking"
@@ -89,7 +95,12 @@ impl Import {
                     .entry((card.status as u8, card.edited_since))
                     .or_insert(0);
                 *count += 1;
-                if is_json || is_named || (self.dry_run && *count <= MAX_PREVIEWED) {
+                let is_listed = if self.dry_run {
+                    *count <= MAX_PREVIEWED
+                } else {
+                    card.status == CardStatus::Updated
+                };
+                if is_json || is_named || is_listed {
                     report.cards.push(card);
                 } else {
                     report.cards_left_out += 1;
@@ -109,7 +120,7 @@ impl Import {
                     preview(report)
                 )
             } else {
-                summary
+                updated_contacts(report) + &summary
             }
         })?;
         output.flush()?;
@@ -131,6 +142,21 @@ impl Import {
             (..) => bail!("rejected {rejected_cards}, and {rejected_values} of other cards"),
         }
     }
+}
+
+/// Lists the contacts that the import updated, because `undo-import` does not revert them.
+fn updated_contacts(report: &ImportReport) -> String {
+    let is_updated = |card: &&CardReport| card.status == CardStatus::Updated;
+    let cards: Vec<&CardReport> = report.cards.iter().filter(is_updated).collect();
+    if cards.is_empty() {
+        return String::new();
+    }
+    let columns: &[Column<&CardReport>] = &[
+        ("ID", |card| or_dash(card.id.as_ref())),
+        ("NAME", |card| or_dash(card.name.as_ref())),
+    ];
+    let table = table(&cards, columns);
+    format!("Updated contacts (`grapevine contacts undo ID` reverts one):\n{table}\n\n")
 }
 
 fn summary(counts: &ImportCounts) -> String {
@@ -167,9 +193,13 @@ fn print_hints(counts: &ImportCounts, edited: usize, is_dry_run: bool) {
              --restore takes that back"
         );
     }
+    if let Some(group) = &counts.group {
+        let group = printable(group);
+        eprintln!("grapevine: the new contacts are in the group \"{group}\"");
+    }
     if let Some(id) = &counts.import_id {
         let id = printable(id);
-        eprintln!("grapevine: to undo this import: grapevine contacts undo-import {id}");
+        eprintln!("grapevine: to delete the new contacts: grapevine contacts undo-import {id}");
     }
 }
 

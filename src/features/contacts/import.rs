@@ -4,7 +4,7 @@
 //! While the cards of one batch are written, the next one is read.
 //!
 //! Each card is first *planned*: its effect is computed from a view of the store. A dry run ends
-//! there. A real import adds the plan to its undo log, and then writes the card.
+//! there. A real import then writes the cards that change something.
 
 mod overlay;
 mod reader;
@@ -14,9 +14,9 @@ mod undo;
 
 use std::{collections::BTreeSet, fs::File, sync::Arc};
 
-use grapevine_api::{CardReport, ImportCounts};
+use grapevine_api::{CardReport, CardStatus, ImportCounts};
 use grapevine_contacts_model::{
-    Card, Change, IndexList, Region, RejectedCard, WriteStamp, import_undo::ImportChange,
+    Card, Change, IndexList, Region, RejectedCard, WriteStamp, import_mark::FileImport,
     read_contact, vcard::edit::CardOwner,
 };
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
@@ -27,6 +27,7 @@ use grapevine_service::{
 };
 use grapevine_store::run_blocking;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use uuid::Uuid;
 
 pub use self::reader::{ImportError, ImportFormat};
 use self::{
@@ -40,7 +41,6 @@ use crate::{
     commands::{ImportedCard, contact_id},
     search::{ContactRows as _, find_card_owner, has_rows},
     service::MAX_IMPORTS,
-    undo_log::{LogWriter, Record, with_logs},
 };
 
 /// The maximum number of cards in one import. The import remembers the contact of each card.
@@ -59,6 +59,8 @@ pub struct ImportOptions {
     pub restores: bool,
     /// The name of the file, for the list of imports.
     pub name: Option<String>,
+    /// The group for the new contacts; empty for none. By default, each import has its own group.
+    pub group: Option<String>,
 }
 
 /// A card that will change its contact.
@@ -66,7 +68,6 @@ struct PlannedCard {
     card: ImportedCard,
     /// The contact after the card.
     entity: Entity,
-    change: ImportChange,
 }
 
 /// The permission to run one import.
@@ -90,8 +91,7 @@ pub struct Import {
     batches: mpsc::Receiver<Result<Batch, ImportError>>,
     permit: ImportPermit,
     overlay: Overlay,
-    /// `None` in a dry run.
-    log: Option<LogWriter>,
+    file: FileImport,
     /// The number of reports that have a contact.
     previewed: usize,
 }
@@ -144,14 +144,17 @@ impl Contacts {
         let is_dry_run = permit.options.is_dry_run;
         let opened = run_blocking(move || format.open(&file, is_dry_run)).await;
         let (reader, counts) = opened.map_err(ServiceError::internal)??;
-        let logs = &self.undo_logs;
-        let (overlay, log) = if is_dry_run {
-            let overlay = with_logs(logs, |logs| Overlay::for_dry_run(logs.data_directory()));
-            (overlay.await?, None)
+        let overlay = if is_dry_run {
+            let data = self.data.clone();
+            let created = run_blocking(move || Overlay::for_dry_run(&data)).await;
+            created
+                .map_err(ServiceError::internal)?
+                .map_err(|error| ServiceError::file("the dry run", &error))?
         } else {
-            let log = LogWriter::new(logs, permit.options.name.clone()).await;
-            (Overlay::default(), Some(log))
+            Overlay::default()
         };
+        let ImportOptions { name, group, .. } = &permit.options;
+        let file = FileImport::new(Uuid::now_v7().into(), name.as_deref(), group.as_deref());
         let (sender, batches) = mpsc::channel(1);
         let _detached = run_blocking(move || reader.send(&sender));
         Ok(Import {
@@ -164,7 +167,7 @@ impl Contacts {
             batches,
             permit,
             overlay,
-            log,
+            file,
             previewed: 0,
         })
     }
@@ -247,6 +250,7 @@ impl Import {
                 owner,
                 source,
                 restores,
+                import: self.file.clone(),
             };
             match self.plan(index, card, entity)? {
                 (Some(card), report) => pending.push((card, report)),
@@ -310,34 +314,27 @@ impl Import {
             collected: None,
             region: self.service.region().and_then(Region::from_name),
         };
-        let (cells, effect) = match card.edit(&entity, stamp) {
+        let (cells, effect) = match card.edit(&entity, stamp, |_| Ok(())) {
             Ok(edit) => edit,
             Err(error) => return Ok((None, complete(report, Err(error))?)),
         };
         let mut report = complete(report, Ok(effect))?;
-        let mut change = None;
-        if cells.is_empty() {
+        let is_dry_run = self.permit.options.is_dry_run;
+        let is_unchanged = cells.is_empty();
+        if is_unchanged {
             report.edited_since = !card.restores && card.owner.edited_since(&entity, &card.card);
-            if self.log.is_some() {
+            if !is_dry_run {
                 self.written.add(&WriteReceipt::nothing(&id, &entity));
             }
         } else {
-            let before = entity.clone();
             entity.merge_under(None, cells);
-            change = Some(ImportChange::between(&before, &entity));
         }
-        if self.log.is_none() && self.previewed < PREVIEWED_CONTACTS {
+        if is_dry_run && self.previewed < PREVIEWED_CONTACTS {
             report.contact = read_contact(id.key(), &entity).map(Box::new);
             self.previewed += usize::from(report.contact.is_some());
         }
-        Ok((
-            change.map(|change| PlannedCard {
-                card,
-                entity,
-                change,
-            }),
-            report,
-        ))
+        let planned = (!is_unchanged).then_some(PlannedCard { card, entity });
+        Ok((planned, report))
     }
 
     /// Imports cards of different contacts, and returns the ids that it has written. They share a
@@ -349,48 +346,33 @@ impl Import {
     ) -> Result<Vec<EntityId>, ServiceError> {
         let (cards, drafts): (Vec<_>, Vec<_>) = cards.into_iter().unzip();
         let mut writes = Vec::new();
-        let mut changes = Vec::new();
-        for PlannedCard {
-            card,
-            entity,
-            change,
-        } in cards
-        {
+        for PlannedCard { card, entity } in cards {
             let id = contact_id(card.owner.id.clone())?;
             self.overlay
                 .insert(id.key(), &entity)
                 .map_err(|error| ServiceError::file("the dry run", &error))?;
-            changes.push((card.owner.id.clone(), change));
             writes.push(Write::new(id, ContactCommand::Import(Box::new(card))));
         }
-        let Some(log) = self.log.as_ref().filter(|_| !writes.is_empty()) else {
+        if self.permit.options.is_dry_run || writes.is_empty() {
             reports.extend(drafts);
             return Ok(Vec::new());
-        };
-        log.append(Record::Planned(changes.clone())).await?;
-        self.counts.import_id = Some(log.id().to_string());
+        }
+        // The client needs the id also if only some of the writes succeed.
+        if drafts.iter().any(|card| card.status == CardStatus::Created) {
+            self.counts.import_id = Some(self.file.id.to_string());
+            self.counts.group.clone_from(&self.file.group);
+        }
         let ids = writes.iter().map(|write| write.id.clone()).collect();
         let caller = &self.permit.caller;
         let replies = self
             .service
             .write_all(caller, &self.session, writes, &mut self.written);
-        let mut is_as_planned = true;
-        for ((report, reply), (_, planned)) in
-            drafts.into_iter().zip(replies.await?).zip(&mut changes)
-        {
+        for (report, reply) in drafts.into_iter().zip(replies.await?) {
             let effect = reply.map(Reply::into_feature).map(|reply| match reply {
-                // If a forwarded write is repeated, it changes nothing, and the plan still holds.
-                Some(ContactReply::Imported(effect, change)) if effect != Change::Unchanged => {
-                    is_as_planned &= *planned == *change;
-                    *planned = *change;
-                    effect
-                }
+                Some(ContactReply::Imported(effect)) => effect,
                 _ => Change::Unchanged,
             });
             reports.push(complete(report, effect)?);
-        }
-        if !is_as_planned {
-            log.append(Record::Corrected(changes)).await?;
         }
         Ok(ids)
     }

@@ -19,7 +19,6 @@ mod reads;
 pub mod search;
 mod service;
 mod trash_list;
-mod undo_log;
 
 pub use commands::{ContactCommand, ContactReply, photo_tag};
 pub use export::Export;

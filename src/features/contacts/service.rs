@@ -1,13 +1,15 @@
 //! The address book of one node.
 
-use std::{ops::Deref, path::Path, sync::Arc};
+use std::{
+    ops::Deref,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use grapevine_contacts_model::{ContactQuery, SortLocale};
 use grapevine_service::{Service, ServiceError};
 use serde::Serialize;
 use tokio::sync::Semaphore;
-
-use crate::undo_log::UndoLogs;
 
 /// The maximum number of imports that run at once.
 pub(crate) const MAX_IMPORTS: usize = 4;
@@ -19,7 +21,8 @@ pub struct Contacts {
     pub(crate) sort_locale: SortLocale,
     /// Limits the imports that run at once.
     pub(crate) imports: Arc<Semaphore>,
-    pub(crate) undo_logs: Arc<UndoLogs>,
+    /// The directory for the temporary file of a dry run.
+    pub(crate) data: PathBuf,
 }
 
 impl Contacts {
@@ -31,7 +34,7 @@ impl Contacts {
             service,
             sort_locale,
             imports: Arc::new(Semaphore::new(MAX_IMPORTS)),
-            undo_logs: Arc::new(UndoLogs::new(data)),
+            data: data.to_owned(),
         }
     }
 }

@@ -211,7 +211,7 @@ async fn edits_of_a_group_with_many_members_merge() {
     let mac = Device::new(&server, MAC);
     let cards = (0..1_003).map(|number| card(&format!("u{number}x"), "A", "CATEGORIES:All\r\n"));
     let import = mac
-        .request("POST", "/v1/contacts/import")
+        .request("POST", "/v1/contacts/import?group=")
         .header("Content-Type", "text/vcard");
     assert!(
         send(import.body(cards.collect::<String>()))

@@ -50,7 +50,7 @@ async fn an_awaited_member_joins_its_group_however_it_arrives() {
     mac.create("g1", crew).await;
     post(&mac, &format!("contacts/{ada}/restore")).await;
     mac.api("POST", "trash/restore", json!({"ids": [bo]})).await;
-    let import = mac.request("POST", "/v1/contacts/import");
+    let import = mac.request("POST", "/v1/contacts/import?group=");
     let import = import.header("Content-Type", "text/vcard");
     let report = send(import.body(card("cy", "Cy", ""))).await.text().await;
     assert!(report.is_ok());

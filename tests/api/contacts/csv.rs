@@ -15,7 +15,7 @@ async fn post(server: &TestServer, query: &str, file: &[u8]) -> reqwest::Respons
 }
 
 async fn import(server: &TestServer, file: &str) -> Value {
-    expect(post(server, "", file.as_bytes()).await, 200).await
+    expect(post(server, "?group=", file.as_bytes()).await, 200).await
 }
 
 async fn names(server: &TestServer) -> Vec<String> {

@@ -20,7 +20,7 @@ async fn export(server: &TestServer, query: &str) -> String {
 }
 
 async fn import(server: &TestServer, content_type: &str, file: impl Into<Vec<u8>>) -> Value {
-    let request = server.request("POST", "/v1/contacts/import");
+    let request = server.request("POST", "/v1/contacts/import?group=");
     let request = request.header("content-type", content_type);
     expect(send(request.body(file.into())).await, 200).await
 }

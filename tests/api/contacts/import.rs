@@ -27,7 +27,7 @@ fn file(name: &str) -> Vec<u8> {
 
 pub(crate) async fn import(server: &TestServer, bytes: impl Into<Vec<u8>>) -> Value {
     let request = server
-        .request("POST", "/v1/contacts/import")
+        .request("POST", "/v1/contacts/import?group=")
         .header("content-type", "text/vcard");
     expect(send(request.body(bytes.into())).await, 200).await
 }

@@ -1,11 +1,10 @@
-//! The dry run of an import, and its undo.
+//! The dry run of an import, its group, and its undo.
 
 use serde_json::{Value, json};
 
 use crate::support::{
     responses::{expect, send},
     server::TestServer,
-    shards::is_sharded_run,
 };
 
 fn card(name: &str, lines: &str) -> String {
@@ -38,6 +37,16 @@ async fn book(server: &TestServer) -> Vec<Value> {
         "/v1/contacts?fields=name,title,note,phones,groups,photo",
     )
     .await
+}
+
+async fn names(server: &TestServer, query: &str) -> Vec<Value> {
+    let contacts = items(server, &format!("/v1/contacts?{query}")).await;
+    contacts.iter().map(|item| item["name"].clone()).collect()
+}
+
+async fn edit(server: &TestServer, method: &str, path: &str, body: Value) {
+    let response = server.json(method, path, &body).await;
+    assert!(response.status().is_success(), "{response:?}");
 }
 
 fn path(report: &Value, index: usize) -> String {
@@ -88,107 +97,132 @@ async fn a_dry_run_writes_nothing_and_reports_the_same_as_the_import() {
     assert_eq!(people.len(), 20);
     assert_eq!(people[4]["title"], "Captain");
     let report = import(&server, "", &cards).await;
-    assert!(preview["import_id"].is_null());
-    preview["import_id"] = report["import_id"].clone();
+    for field in ["import_id", "group"] {
+        assert!(preview[field].is_null());
+        preview[field] = report[field].clone();
+    }
     assert_eq!(preview, report);
     assert_eq!(undo(&server, &report).await["deleted"], 521);
-    assert_eq!(book(&server).await, before);
+    assert_eq!(names(&server, "").await, ["Ada"]);
+}
+
+#[tokio::test]
+async fn each_import_puts_its_new_contacts_into_a_group_of_its_own() {
+    let server = TestServer::start().await;
+    let first = import_ada(&server).await;
+    let second = import(&server, "name=crew.vcf", &second_file()).await;
+    for (report, name) in [(&first, "Ada"), (&second, "Bob")] {
+        let group = report["group"].as_str().expect("a group");
+        assert_eq!(names(&server, &format!("group={group}")).await, [name]);
+    }
+    assert!(names(&server, "q=imported").await.is_empty());
+    let page = expect(server.get("/v1/imports?limit=1").await, 200).await;
+    assert_eq!(page["items"][0]["name"], "crew.vcf");
+    assert_eq!(page["items"][0]["created"], 1);
+    let next = page["next"].as_str().expect("a cursor");
+    let older = items(&server, &format!("/v1/imports?cursor={next}")).await;
+    assert_eq!(older[0]["id"], first["import_id"]);
+
+    let vectors = server.vectors();
+    let export = server.get("/v1/contacts/export").await.text().await;
+    for file in [second_file(), vec![export.expect("a body")]] {
+        let again = import(&server, "", &file).await;
+        assert!(again["import_id"].is_null() && again["group"].is_null());
+    }
+    assert_eq!(server.vectors(), vectors);
 }
 
 #[tokio::test]
 async fn an_undone_file_imports_again_and_a_repeated_undo_changes_nothing() {
     let server = TestServer::start().await;
-    let first = import_ada(&server).await;
-    let second = import(&server, "name=crew.vcf", &second_file()).await;
+    import_ada(&server).await;
+    let report = import(&server, "group=Deck", &second_file()).await;
     let imported = book(&server).await;
-    let listed = &items(&server, "/v1/imports").await[0];
-    assert_eq!(listed["name"], "crew.vcf");
-    assert_eq!(listed["updated"], second["updated"]);
-    let undone = undo(&server, &second).await;
-    assert_eq!([&undone["deleted"], &undone["reverted"]], [1, 1]);
-    assert_eq!(undone["kept"], json!([]));
+    for deleted in [1, 0] {
+        let expected = json!({"deleted": deleted, "kept": [], "contacts_left_out": 0});
+        assert_eq!(undo(&server, &report).await, expected);
+        assert_eq!(book(&server).await, imported[..1]);
+    }
     assert_eq!(items(&server, "/v1/trash").await[0]["name"], "Bob");
     assert_eq!(items(&server, "/v1/imports").await.len(), 1);
-    let third = import(&server, "", &second_file()).await;
-    assert_eq!(third["cards"], second["cards"]);
-    assert_eq!(undo(&server, &second).await["deleted"], 0);
+    let again = import(&server, "group=Deck", &second_file()).await;
+    let id = report["import_id"].as_str().expect("an id");
+    let late_undo = server.request("POST", &format!("/v1/imports/{id}/undo"));
+    assert_eq!(send(late_undo).await.status(), 404);
     assert_eq!(book(&server).await, imported);
-    undo(&server, &third).await;
-    undo(&server, &first).await;
-    assert!(book(&server).await.is_empty());
+    assert_eq!(undo(&server, &again).await["deleted"], 1);
 }
 
 #[tokio::test]
-async fn an_undo_keeps_and_lists_later_edits() {
+async fn an_undo_keeps_and_lists_each_contact_that_was_changed_since() {
     let server = TestServer::start().await;
-    import_ada(&server).await;
-    let mut ada = book(&server).await.remove(0);
-    let mut cards = second_file();
-    cards.push(card("Cleo", ""));
-    let report = import(&server, "", &cards).await;
-    let patch = json!({"title": "Pilot"});
-    for index in [0, 1] {
-        expect(
-            server.json("PATCH", &path(&report, index), &patch).await,
-            200,
-        )
-        .await;
+    let people = ["A", "B", "C", "D", "E", "F", "G", "Merged", "Unchanged"];
+    let report = import(&server, "", &people.map(|name| card(name, "TEL:1\n"))).await;
+    let path = |index| path(&report, index);
+    edit(&server, "PATCH", &path(0), json!({"title": "Pilot"})).await;
+    edit(&server, "PATCH", &path(1), json!({"phones": []})).await;
+    edit(&server, "PATCH", &path(2), json!({"groups": ["Deck"]})).await;
+    let photo = server.request("PUT", &(path(3) + "/photo")).body("image");
+    expect(send(photo.header("content-type", "image/png")).await, 201).await;
+    import(&server, "", &[card("E", "TEL:1\nX-SKILL:knots\n")]).await;
+    let other = report["cards"][7]["id"].as_str().expect("an id");
+    edit(&server, "POST", &(path(5) + "/merge/" + other), json!({})).await;
+    expect(server.delete(&path(6)).await, 204).await;
+    edit(&server, "POST", &(path(6) + "/restore"), json!({})).await;
+    let changed = &book(&server).await[..7];
+    for deleted in [1, 0] {
+        let mut undone = undo(&server, &report).await;
+        assert_eq!(undone["deleted"], deleted);
+        let kept = undone["kept"].as_array_mut().expect("a list");
+        kept.sort_by_key(|contact| contact["name"].to_string());
+        assert_eq!(*kept, items(&server, "/v1/contacts?fields=name").await);
+        assert_eq!(book(&server).await, changed);
     }
-    expect(server.delete(&path(&report, 5)).await, 204).await;
-    let bob = book(&server).await.remove(1);
-    let undone = undo(&server, &report).await;
-    let expected = [&bob, &ada]
-        .map(|contact| json!({"id": contact["id"], "name": contact["name"], "fields": ["title"]}));
-    assert_eq!(undone["kept"], json!(expected));
-    ada["title"] = json!("Pilot");
-    assert_eq!(book(&server).await, [ada, bob]);
-    assert_eq!(import(&server, "", &cards).await["created"], 1);
 }
 
 #[tokio::test]
-async fn the_undo_of_a_restore_brings_back_edits_and_deletions() {
+async fn an_undo_leaves_the_other_members_of_a_chosen_group_also_after_a_rename() {
     let server = TestServer::start().await;
-    let cards = [card("Ada", "TITLE:Cook\n"), card("Bob", "TITLE:Cook\n")];
+    let add = async |name: &str, group: &str| {
+        let contact = json!({"name": name, "groups": [group]});
+        edit(&server, "POST", "/v1/contacts", contact).await;
+    };
+    let rename = async |from: &str, to: &str| {
+        let names = json!({"from": from, "to": to});
+        edit(&server, "POST", "/v1/groups/rename", names).await;
+    };
+    add("Ada", "Old").await;
+    rename("Old", "Crew").await;
+    let cards = [card("Bob", "")];
+    let report = import(&server, "group=Crew", &cards).await;
+    add("Cleo", "Crew").await;
+    rename("Crew", "Deck").await;
+    let again = import(&server, "restore=true", &cards).await;
+    assert_eq!(again["unchanged"], 1);
+    assert_eq!(names(&server, "group=Deck").await, ["Ada", "Bob", "Cleo"]);
+    assert_eq!(undo(&server, &report).await["kept"], json!([]));
+    assert_eq!(names(&server, "group=Deck").await, ["Ada", "Cleo"]);
+}
+
+#[tokio::test]
+async fn a_contact_without_room_for_the_group_is_imported_and_can_be_undone() {
+    let server = TestServer::start().await;
+    let groups: Vec<String> = (100..200).map(|number| number.to_string()).collect();
+    let ada = card("Ada", &format!("CATEGORIES:{}\n", groups.join(",")));
+    let report = import(&server, "", &[ada]).await;
+    assert_eq!(book(&server).await[0]["groups"], json!(groups));
+    assert_eq!(undo(&server, &report).await["deleted"], 1);
+}
+
+#[tokio::test]
+async fn the_undo_of_a_restore_brings_back_a_deletion() {
+    let server = TestServer::start().await;
+    let cards = [card("Ada", ""), card("Bob", "")];
     let first = import(&server, "", &cards).await;
-    let patch = json!({"title": "Pilot"});
-    for index in [0, 1] {
-        expect(
-            server.json("PATCH", &path(&first, index), &patch).await,
-            200,
-        )
-        .await;
-    }
     expect(server.delete(&path(&first, 1)).await, 204).await;
-    let edited = book(&server).await;
     let restored = import(&server, "restore=true", &cards).await;
-    assert_eq!([&restored["created"], &restored["updated"]], [1, 1]);
+    assert_eq!([&restored["created"], &restored["unchanged"]], [1, 1]);
     undo(&server, &restored).await;
-    assert_eq!(book(&server).await, edited);
-    assert_eq!(
-        items(&server, "/v1/trash").await[0]["contact"]["title"],
-        "Pilot"
-    );
     assert_eq!(import(&server, "", &cards).await["unchanged"], 2);
-}
-
-#[tokio::test]
-async fn a_contact_whose_old_values_are_forgotten_is_reported_as_failed() {
-    for is_off in [false, true] {
-        let versions = if is_off { 0 } else { 20 };
-        let server =
-            TestServer::start_limited(|store| store.history.versions = versions, |_| {}).await;
-        import_ada(&server).await;
-        let report = import(&server, "", &second_file()).await;
-        // The nodes of a sharded run have the default limits.
-        for number in (0..20).filter(|_| !is_off || is_sharded_run()) {
-            let patch = json!({"note": number.to_string()});
-            expect(server.json("PATCH", &path(&report, 0), &patch).await, 200).await;
-        }
-        let ada = book(&server).await.remove(0);
-        let undone = undo(&server, &report).await;
-        assert_eq!([&undone["deleted"], &undone["reverted"]], [1, 0]);
-        assert_eq!(undone["failed"][0]["name"], "Ada");
-        assert_eq!(undo(&server, &report).await["failed"], undone["failed"]);
-        assert_eq!(book(&server).await, [ada]);
-    }
+    assert_eq!(names(&server, "").await, ["Ada"]);
 }

@@ -19,7 +19,7 @@ fn file(name: &str) -> Vec<u8> {
 }
 
 async fn import_as(server: &TestServer, content_type: &str, bytes: impl Into<Vec<u8>>) -> Value {
-    let request = server.request("POST", "/v1/contacts/import");
+    let request = server.request("POST", "/v1/contacts/import?group=");
     let request = request.header("content-type", content_type);
     expect(send(request.body(bytes.into())).await, 200).await
 }

@@ -1,13 +1,15 @@
 //! The changes of contacts that clients ask for.
 
 use grapevine_api::{CardData, GroupRename};
-use grapevine_contacts_model::{ContactDraft, NewPhoto, Settlement, membership::MembershipChange};
+use grapevine_contacts_model::{
+    ContactDraft, ImportId, NewPhoto, Settlement, membership::MembershipChange,
+};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_service::{ServiceError, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{ImportUndo, ImportedCard, OtherContact, contact_id, steps::ContactStep};
+use super::{ImportedCard, OtherContact, contact_id, steps::ContactStep};
 
 /// A change of a contact.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,8 +51,8 @@ pub enum ContactCommand {
     RenameGroup(GroupRename),
     /// Adds a card of an imported file to the contact.
     Import(Box<ImportedCard>),
-    /// Undoes the change that an import made.
-    UndoImport(Box<ImportUndo>),
+    /// Deletes the contact if this import created it, and nobody has changed it since.
+    UndoImport(ImportId),
     /// Completes a change of another contact.
     Step(ContactStep),
     /// Merges another contact into this one, and then deletes the other. So the cluster always

@@ -1,10 +1,6 @@
 //! The replies of commands on contacts, and what all of these commands need.
 
-use grapevine_contacts_model::{
-    Change, Contact, Photo, Region, WriteStamp, edits,
-    import_undo::{ImportChange, UndoOutcome},
-    read_contact,
-};
+use grapevine_contacts_model::{Change, Contact, Photo, Region, WriteStamp, edits, read_contact};
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{Collection, EntityId};
 use grapevine_service::{FeatureReply, Preconditions, Reply, RequestContext, ServiceError, Tag};
@@ -33,10 +29,13 @@ pub enum ContactReply {
         /// True if the write created the contact.
         is_new: bool,
     },
-    /// The effect of an imported card on its contact, and the change for its undo.
-    Imported(Change, Box<ImportChange>),
-    /// The effect of the undo of an import on one contact.
-    ImportUndone(UndoOutcome),
+    /// The effect of an imported card on its contact.
+    Imported(Change),
+    /// The undo of an import has kept the contact, because somebody has changed it.
+    Kept {
+        /// Its full name.
+        name: String,
+    },
     /// The entries that a write restored from the trash.
     Restored {
         /// The number of contacts.
@@ -60,8 +59,8 @@ impl FeatureReply for ContactReply {
         match self {
             Self::Contact { contact, .. } => codec::encoded_len(contact).unwrap_or(0),
             Self::Card { .. }
-            | Self::Imported(..)
-            | Self::ImportUndone(_)
+            | Self::Imported(_)
+            | Self::Kept { .. }
             | Self::Restored { .. }
             | Self::Photo { .. } => 0,
         }

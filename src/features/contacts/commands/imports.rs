@@ -1,18 +1,19 @@
-//! Writes one card of an imported file.
+//! Writes one card of an imported file, or undoes the import of one contact.
 
 use grapevine_contacts_model::{
-    Card, Change, ImportedCards, WriteStamp,
+    Card, Change, ImportId, ImportedCards, WriteStamp,
     edits::ContactEdit,
-    import_undo::ImportChange,
+    import_mark::{self, FileImport},
+    read_draft,
     vcard::edit::{self, CardOwner},
 };
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, FieldCell, Timestamp};
 use grapevine_model::EntityId;
+use grapevine_service::{Reply, ServiceError};
+use grapevine_store::{Edit, StoreError};
 use serde::{Deserialize, Serialize};
 
-use grapevine_service::{Reply, ServiceError};
-
-use super::{ContactReply, ContactWriter, region, stamp, writer::Arrival};
+use super::{ContactReply, ContactWriter, assign_groups_at, region, stamp, writer::Arrival};
 
 /// A card of an imported file, and the contact that it belongs to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,26 +24,32 @@ pub struct ImportedCard {
     pub(crate) source: ImportedCards,
     /// True if the card takes back later edits and the deletion of the contact.
     pub(crate) restores: bool,
+    pub(crate) import: FileImport,
 }
 
 impl ImportedCard {
-    /// Returns the cells that the card writes to its contact `entity`.
+    /// Returns the cells that the card writes to its contact `entity`. `assign_groups` gives the
+    /// new memberships the ids of their groups.
     pub(crate) fn edit(
         &self,
         entity: &Entity,
         stamp: WriteStamp<'_>,
+        assign_groups: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), StoreError>,
     ) -> Result<ContactEdit, ServiceError> {
         let apply = if self.restores {
             edit::restore
         } else {
             edit::import
         };
-        Ok(apply(
-            entity,
-            &self.card,
-            (&self.owner, &self.source),
-            stamp,
-        )?)
+        let (mut cells, change) = apply(entity, &self.card, (&self.owner, &self.source), stamp)?;
+        if change == Change::Created {
+            self.import.add_group(entity, &mut cells, stamp);
+        }
+        if change != Change::Unchanged {
+            assign_groups(&mut cells)?;
+            self.import.add_mark(entity, &mut cells, stamp);
+        }
+        Ok((cells, change))
     }
 
     pub(super) fn run(
@@ -50,20 +57,12 @@ impl ImportedCard {
         id: &EntityId,
         writer: &mut ContactWriter<'_, '_, '_>,
     ) -> Result<Reply, ServiceError> {
-        let before = writer.batch.entity(id)?;
-        // At the end of the scope, the contact enters the groups that wait for it.
-        let effect = ContactWriter::scope(writer, |writer| self.write(id, writer))?;
-        let change = ImportChange::between(&before, &writer.batch.entity(id)?);
-        Ok(ContactReply::Imported(effect, Box::new(change)).into())
-    }
-
-    fn write(
-        &self,
-        id: &EntityId,
-        writer: &mut ContactWriter<'_, '_, '_>,
-    ) -> Result<Change, ServiceError> {
         let region = region(writer.context);
-        let change = writer.write(id, |edit| self.edit(edit.entity, stamp(edit, region)))?;
+        let change = writer.write_assigned(id, |edit| {
+            self.edit(edit.entity, stamp(edit, region), |cells| {
+                assign_groups_at(edit, cells, Timestamp::MAX)
+            })
+        })?;
         // Only a card with a `UID` can be a member that a group waits for.
         writer.arrivals.clear();
         if change == Change::Created && self.card.uid.is_some() {
@@ -71,6 +70,18 @@ impl ImportedCard {
             let was_merged = false;
             writer.arrivals.push(Arrival { id, was_merged });
         }
-        Ok(change)
+        Ok(ContactReply::Imported(change).into())
+    }
+}
+
+/// Returns the cells that undo `import` for one contact, and the reply.
+pub(super) fn undo_import(edit: &Edit<'_>, import: ImportId) -> (Vec<FieldCell>, Reply) {
+    // A write that is forwarded to another node can arrive twice.
+    let Some(contact) = read_draft(edit.entity) else {
+        return (Vec::new(), Reply::Deleted);
+    };
+    match import_mark::undo(edit.entity, import, stamp(edit, None)) {
+        Some(cells) => (cells, Reply::Deleted),
+        None => (Vec::new(), ContactReply::Kept { name: contact.name }.into()),
     }
 }

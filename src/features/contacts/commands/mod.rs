@@ -6,7 +6,6 @@
 mod command;
 mod common;
 mod groups;
-mod import_undo;
 mod imports;
 mod merges;
 mod run;
@@ -19,7 +18,6 @@ pub use common::{COMMAND_TAG, ContactReply, contact_id, deleted, region, stamp};
 pub(crate) use common::{no_contact, no_photo};
 pub(crate) use groups::assign_groups_at;
 pub use groups::{assign_stale_groups, hide_deleted_groups};
-pub(crate) use import_undo::ImportUndo;
 pub(crate) use imports::ImportedCard;
 pub(crate) use merges::{OtherContact, no_other};
 pub use run::photo_tag;

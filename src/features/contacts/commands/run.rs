@@ -20,6 +20,7 @@ use super::{
     command::ContactGroupChange,
     common::{EditResult, changed, check_contact, reply},
     hide_deleted_groups,
+    imports::undo_import,
     merges::{OtherContact, run_merge, run_unmerge, undo_merge},
     no_contact, region, stamp,
 };
@@ -186,7 +187,7 @@ impl ContactCommand {
                 writer.change_membership(id, &group, &change)
             }
             Self::Import(card) => card.run(id, writer),
-            Self::UndoImport(undo) => undo.run(id, writer),
+            Self::UndoImport(import) => writer.write(id, |edit| Ok(undo_import(edit, import))),
             Self::Step(step) => writer.run_step(id, step).map(|()| Reply::Deleted),
             Self::Merge(OtherContact(other)) => run_merge([id, &other], preconditions, writer),
             Self::Unmerge(OtherContact(other)) => run_unmerge([id, &other], preconditions, writer),

@@ -59,10 +59,22 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
         id: &EntityId,
         make_cells: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
     ) -> Result<T, ServiceError> {
+        self.write_assigned(id, |edit| {
+            let (mut cells, value) = make_cells(edit)?;
+            assign_groups_at(edit, &mut cells, Timestamp::MAX)?;
+            Ok((cells, value))
+        })
+    }
+
+    /// Like [`Self::write`], for cells that have already passed [`assign_groups_at`].
+    pub(super) fn write_assigned<T>(
+        &mut self,
+        id: &EntityId,
+        make_cells: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
+    ) -> Result<T, ServiceError> {
         let grant = self.writer.context.grant.as_deref();
         self.writer.write(id, |edit| {
             let (mut cells, value) = make_cells(edit)?;
-            assign_groups_at(edit, &mut cells, Timestamp::MAX)?;
             if !cells.is_empty() && !edit.entity.is_visible() {
                 let deletion = Deletion::from_entity(edit.entity);
                 self.arrivals.push(Arrival {

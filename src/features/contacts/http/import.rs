@@ -35,8 +35,8 @@ use crate::{Contacts, Import, ImportError, ImportFormat, ImportOptions};
 
 /// The longest that an import may take after its file has arrived.
 pub(crate) const MAX_CONTACTS_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
-/// The maximum number of cards that a report lists. The limit applies separately to rejected cards
-/// and to the others.
+/// The maximum number of cards that a report lists. The limit applies separately to rejected cards,
+/// to those that updated a contact, and to the others.
 const MAX_CARDS_REPORTED: usize = 20_000;
 /// The maximum number of batches of report lines that wait for the client.
 const MAX_CHUNKS_WAITING: usize = 1;
@@ -58,6 +58,10 @@ pub(crate) struct ImportQuery {
     /// The name of the file, for the list of imports.
     #[param(example = "friends.vcf")]
     name: Option<String>,
+    /// The group for the new contacts; empty for none. By default, each import has its own group,
+    /// such as `Imported 2025-06-01 (3f9c1a)`.
+    #[param(example = "Friends")]
+    group: Option<String>,
 }
 
 /// Import contacts from vCards or CSV
@@ -96,6 +100,7 @@ pub(crate) async fn import(
         is_dry_run: flag("dry_run", query.dry_run.as_deref())?,
         restores: flag("restore", query.restore.as_deref())?,
         name: query.name.clone(),
+        group: query.group.clone(),
     };
     let is_streamed = accepts_lines(request.headers());
     let state = request.state.clone();
@@ -111,7 +116,7 @@ pub(crate) async fn import(
         return Ok(([(header::CONTENT_TYPE, JSON_LINES)], relayed(lines)).into_response());
     }
     let mut report = ImportReport::default();
-    let mut listed = [0; 2];
+    let mut listed = [0; 3];
     while let Some(cards) = next(&mut import).await? {
         for card in cards {
             list(&mut report, &mut listed, card);
@@ -122,10 +127,14 @@ pub(crate) async fn import(
     Ok(with_token(ok_json(&report)?, &token?))
 }
 
-/// Adds a card to the report, if there is space. `listed` has the numbers of rejected and of other
-/// cards.
-fn list(report: &mut ImportReport, listed: &mut [usize; 2], card: CardReport) {
-    let listed = &mut listed[usize::from(card.status != CardStatus::Rejected)];
+/// Adds a card to the report, if there is space. `listed` has the numbers of rejected, updated and
+/// other cards.
+fn list(report: &mut ImportReport, listed: &mut [usize; 3], card: CardReport) {
+    let listed = match card.status {
+        CardStatus::Rejected => &mut listed[0],
+        CardStatus::Updated => &mut listed[1],
+        CardStatus::Created | CardStatus::Unchanged | CardStatus::Group => &mut listed[2],
+    };
     if *listed == MAX_CARDS_REPORTED {
         report.cards_left_out += 1;
     } else {
@@ -139,15 +148,16 @@ async fn next(import: &mut Import) -> Result<Option<Vec<CardReport>>, Problem> {
     import.next().await.map_err(|error| {
         let counts = import.counts();
         let taken = counts.created + counts.updated + counts.unchanged;
-        let problem = Problem::from(error);
-        let Some(id) = &counts.import_id else {
-            return problem;
-        };
-        problem
-            .after(&format!(
+        let mut problem = Problem::from(error);
+        if counts.created + counts.updated > 0 {
+            problem = problem.after(&format!(
                 "{taken} contacts were already imported; importing them again changes nothing"
-            ))
-            .with("import_id", json!(id))
+            ));
+        }
+        match &counts.import_id {
+            Some(id) => problem.with("import_id", json!(id)),
+            None => problem,
+        }
     })
 }
 
@@ -264,9 +274,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_report_still_lists_rejected_cards() {
+    fn a_full_report_still_lists_rejected_and_updated_cards() {
         let mut report = ImportReport::default();
-        let mut listed = [0; 2];
+        let mut listed = [0; 3];
         let card = |index, status: &str| {
             let card = json!({"index": index, "status": status, "taken": [], "kept": []});
             serde_json::from_value(card).expect("it is a report")
@@ -276,7 +286,9 @@ mod tests {
         }
         let rejected = card(MAX_CARDS_REPORTED + 5, "rejected");
         list(&mut report, &mut listed, rejected);
+        let updated = card(MAX_CARDS_REPORTED + 6, "updated");
+        list(&mut report, &mut listed, updated);
         assert_eq!(report.cards_left_out, 5);
-        assert_eq!(report.cards.len(), MAX_CARDS_REPORTED + 1);
+        assert_eq!(report.cards.len(), MAX_CARDS_REPORTED + 2);
     }
 }

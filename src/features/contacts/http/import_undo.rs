@@ -1,4 +1,4 @@
-//! `/v1/imports`: lists the imports of this node, and undoes one.
+//! `/v1/imports`: lists imports, and undoes one.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const IMPORTS: ListKind = ListKind::Feature(0xe3);
 
 /// List the imports that can be undone
 ///
-/// A node lists only its own imports, at most the last 100. The newest comes first.
+/// An import is listed while a contact that it created exists. The newest comes first.
 #[utoipa::path(
     get, path = "/v1/imports", tag = "address book", operation_id = "listImports",
     params(PageQuery, SessionTokenHeader),
@@ -26,15 +26,16 @@ pub(crate) async fn list(
     State(contacts): State<Arc<Contacts>>,
     request: ApiRequest<PageQuery>,
 ) -> ApiResult {
-    let imports = contacts.list_imports(&request.caller, request.query.page(IMPORTS)?);
+    let paging = request.query.page(IMPORTS)?;
+    let imports = contacts.list_imports(&request.caller, &request.session, paging);
     page(IMPORTS, imports.await?)
 }
 
 /// Undo an import
 ///
-/// New contacts go to the trash, and changed ones get their old values. Later edits stay, and are
-/// listed in `kept`. Check `failed` too. Send the request to the node that imported the file. It is
-/// safe to repeat.
+/// Moves the contacts that the import created to the trash. Those that somebody has changed since
+/// stay, and are listed in `kept`. It works on any node, and is safe to repeat. To revert a contact
+/// that the import updated, use `POST /v1/contacts/{id}/undo`.
 #[utoipa::path(
     post, path = "/v1/imports/{id}/undo", tag = "address book",
     operation_id = "undoImport",
@@ -48,8 +49,7 @@ pub(crate) async fn list(
     request_body(content = Option<Nothing>),
     responses(
         (status = 200, description = "The result of the undo", body = ImportUndoReport),
-        (status = 404, description = "This node has no such import"),
-        (status = 409, description = "The import or its undo is still running")
+        (status = 404, description = "No contact comes from this import")
     )
 )]
 pub(crate) async fn undo(

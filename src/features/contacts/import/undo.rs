@@ -1,52 +1,47 @@
-//! Lists the imports of this node, and undoes one.
-
-use std::{fs::File, io, time::Duration};
+//! Lists imports, and undoes one. Both need only the marks in the contacts, so they work on any
+//! node: see [`import_mark`](grapevine_contacts_model::import_mark).
 
 use grapevine_api::{ImportUndoReport, KeptContact};
-use grapevine_contacts_model::import_undo::{UndoEffect, UndoOutcome};
-use grapevine_crdt::raw::Timestamp;
+use grapevine_contacts_model::ImportId;
 use grapevine_model::{Collection, PartitionSet, Role};
 use grapevine_service::{
-    Caller, Page, PageBuilder, PageRequest, ServiceError, Session, Write, Writes,
+    Caller, Page, PageRequest, Reply, ServiceError, Session, Write, Writes, long_read,
 };
-use tokio::{sync::mpsc, time::timeout};
 use uuid::Uuid;
 
 use crate::{
     ContactCommand, ContactReply, Contacts,
-    commands::{ImportUndo, contact_id},
-    service::page_item,
-    undo_log::{Changes, UndoLogs, read_changes, with_logs},
+    commands::contact_id,
+    search::{has_import, imported_contacts, list_imports},
 };
 
-/// The maximum number of contacts in each list of the report of an undo.
+/// The maximum number of contacts that the report of an undo lists.
 const MAX_CONTACTS_REPORTED: usize = 20_000;
-/// How long an undo waits for the end of its import, or of another undo of it.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of contacts that an undo writes at once. Other writes can run between two batches.
+const CONTACTS_PER_BATCH: usize = 512;
 
 impl Contacts {
-    /// Lists the imports of this node that can be undone, the newest first.
+    /// Lists the imports that still have contacts, the newest first.
     pub async fn list_imports(
         &self,
         caller: &Caller,
+        session: &Session,
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let mut page = PageBuilder::new(request.limit);
-        for import in with_logs(&self.undo_logs, UndoLogs::list).await? {
-            let is_next = request
-                .after
-                .as_ref()
-                .is_none_or(|after| import.id < *after);
-            if is_next && page.take(&import.id, || page_item(&import)).is_break() {
-                break;
-            }
-        }
-        page.finish()
+        let reader = self.read(caller, session).await?;
+        long_read(move || {
+            let after = request.after.as_deref();
+            let (imports, next) = list_imports(&reader.view, after, request.limit)?;
+            let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
+            let items = items.map_err(ServiceError::internal)?;
+            Ok(Page { items, next })
+        })
+        .await
     }
 
-    /// Undoes an import of this node, and returns the report and the new session token. After an
-    /// error, another call does the rest. After a success, it changes nothing.
+    /// Moves the contacts that an import created to the trash, unless somebody has changed them.
+    /// Returns the report and the new session token. After an error, another call does the rest.
     pub async fn undo_import(
         &self,
         caller: &Caller,
@@ -54,108 +49,63 @@ impl Contacts {
         id: &str,
     ) -> Result<(ImportUndoReport, String), ServiceError> {
         let _permit = self.acquire_import(caller)?;
-        let id = Uuid::try_parse(id).map_err(|_not_an_id| no_import())?;
+        let import = self.find_import(caller, &session, id).await?;
         let audited = caller.begin(Role::Write, "contacts undo import");
-        let guard = timeout(LOCK_TIMEOUT, self.undo_logs.lock(id)).await;
-        let _guard = guard.map_err(|_elapsed| {
-            ServiceError::conflict(
-                None,
-                "the import or its undo is still running; try again later",
-            )
-        })?;
         // An earlier attempt may have made some of the writes.
         self.confirm_later(caller, PartitionSet::USER)?;
+        let mut report = ImportUndoReport::default();
         let mut written = Writes::default();
-        let logs = &self.undo_logs;
-        let report = if let Some(log) = with_logs(logs, move |logs| logs.open(id)).await? {
-            let report = self
-                .undo_changes(caller, &session, log, &mut written)
-                .await?;
-            with_logs(logs, move |logs| logs.finish(id, &report).map(|()| report)).await?
-        } else {
-            let earlier = with_logs(logs, move |logs| logs.report(id)).await?;
-            ImportUndoReport {
-                deleted: 0,
-                reverted: 0,
-                ..earlier.ok_or_else(no_import)?
+        let mut after = String::new();
+        loop {
+            caller.check_valid()?;
+            let reader = self.read(caller, &session).await?;
+            let read = move || imported_contacts(&reader.view, import, &after, CONTACTS_PER_BATCH);
+            let ids = long_read(move || Ok(read()?)).await?;
+            after = match ids.last() {
+                Some(last) => last.clone(),
+                None => break,
+            };
+            let mut writes = Vec::new();
+            for id in &ids {
+                let command = ContactCommand::UndoImport(import);
+                writes.push(Write::new(contact_id(id.clone())?, command));
             }
-        };
+            let replies = self
+                .write_all(caller, &session, writes, &mut written)
+                .await?;
+            for (id, reply) in ids.into_iter().zip(replies) {
+                add_reply(&mut report, id, reply?);
+            }
+        }
         audited.end_with(true);
         Ok((report, self.token_after(caller, session, written).await?))
     }
 
-    async fn undo_changes(
+    async fn find_import(
         &self,
         caller: &Caller,
         session: &Session,
-        log: File,
-        written: &mut Writes,
-    ) -> Result<ImportUndoReport, ServiceError> {
-        let now = Timestamp::from_unix_ms(self.now_ms());
-        let history_since = self.store().history_limits().forgotten_before(now);
-        let (sender, mut batches) = mpsc::channel::<Changes>(1);
-        let read = with_logs(&self.undo_logs, move |_| {
-            read_changes(&log, |batch| {
-                sender.blocking_send(batch).map_err(io::Error::other)
-            })
-        });
-        let write = async {
-            let mut report = ImportUndoReport::default();
-            while let Some(changes) = batches.recv().await {
-                caller.check_valid()?;
-                let mut ids = Vec::new();
-                let mut writes = Vec::new();
-                for (id, change) in changes {
-                    let undo = Box::new(ImportUndo {
-                        change,
-                        history_since,
-                    });
-                    writes.push(Write::new(
-                        contact_id(id.clone())?,
-                        ContactCommand::UndoImport(undo),
-                    ));
-                    ids.push(id);
-                }
-                let replies = self.write_all(caller, session, writes, written).await?;
-                for (id, reply) in ids.into_iter().zip(replies) {
-                    let Some(ContactReply::ImportUndone(outcome)) = reply?.into_feature() else {
-                        return Err(ServiceError::internal("an undo got another reply"));
-                    };
-                    add_outcome(&mut report, id, outcome);
-                }
-            }
-            Ok(report)
-        };
-        let ((), report) = tokio::try_join!(read, write)?;
-        // A membership from the history may have a former name of its group.
-        self.update_copies(caller, Collection::Contacts).await?;
-        Ok(report)
+        id: &str,
+    ) -> Result<ImportId, ServiceError> {
+        let reader = self.read(caller, session).await?;
+        if let Ok(import) = Uuid::try_parse(id).map(ImportId::from)
+            && long_read(move || Ok(has_import(&reader.view, import)?)).await?
+        {
+            return Ok(import);
+        }
+        let detail = "no contact comes from an import with this id; see the list of imports";
+        Err(ServiceError::NotFound(detail.to_owned()))
     }
 }
 
-fn add_outcome(report: &mut ImportUndoReport, id: String, outcome: UndoOutcome) {
-    report.deleted += usize::from(outcome.effect == UndoEffect::Deleted);
-    report.reverted += usize::from(outcome.effect == UndoEffect::Reverted);
-    if outcome.fields.is_empty() {
+fn add_reply(report: &mut ImportUndoReport, id: String, reply: Reply) {
+    let Some(ContactReply::Kept { name }) = reply.into_feature() else {
+        report.deleted += 1;
         return;
-    }
-    let list = if outcome.effect == UndoEffect::Failed {
-        &mut report.failed
-    } else {
-        &mut report.kept
     };
-    if list.len() == MAX_CONTACTS_REPORTED {
+    if report.kept.len() == MAX_CONTACTS_REPORTED {
         report.contacts_left_out += 1;
     } else {
-        list.push(KeptContact {
-            id,
-            name: outcome.name,
-            fields: outcome.fields.into_iter().collect(),
-        });
+        report.kept.push(KeptContact { id, name });
     }
-}
-
-fn no_import() -> ServiceError {
-    let detail = "this node has no import with this id; use the node that imported the file";
-    ServiceError::NotFound(detail.to_owned())
 }

@@ -26,6 +26,8 @@ pub(super) const CREATED: &str = "created";
 pub(super) const TOUCHED: &str = "touched";
 pub(super) const SOURCE: &str = "source";
 pub(super) const REQUEST: &str = "request";
+/// The import that created the contact: see [`import_mark`](super::import_mark).
+pub(super) const IMPORT: &str = "import";
 /// The kind of entity, if it is no contact: the card of a group, or the settings of the address
 /// book.
 pub(super) const KIND: &str = "kind";
@@ -48,8 +50,8 @@ pub(super) const AWAITED_PREFIX: &str = "member/";
 pub(super) const FORMER_PREFIX: &str = "former/";
 
 /// Attributes for bookkeeping. A user does not write them, so they have no conflicts to show.
-const BOOKKEEPING: [&str; 7] = [
-    AUTHORS, CREATED, TOUCHED, SOURCE, REQUEST, CARD_NAME, CARD_UID,
+const BOOKKEEPING: [&str; 8] = [
+    AUTHORS, CREATED, TOUCHED, SOURCE, REQUEST, IMPORT, CARD_NAME, CARD_UID,
 ];
 
 /// Whether an attribute is for bookkeeping, and not written by the user.

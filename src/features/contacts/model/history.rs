@@ -85,11 +85,6 @@ impl ContactVersion {
         merged.filter(|_| self.kind() == ChangeKind::Edited)
     }
 
-    /// Returns the value of `attribute` that the change replaced, if there was one.
-    pub(crate) fn replaced(&self, attribute: &str) -> Option<&[u8]> {
-        self.before.get(attribute)?.as_deref()
-    }
-
     /// The kind of the change.
     #[must_use]
     pub const fn kind(&self) -> ChangeKind {

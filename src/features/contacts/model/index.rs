@@ -6,7 +6,7 @@
 //! the id of the contact. So rows with the same prefix, group or number are neighbours, and the
 //! rows of one word are sorted by folded name.
 //!
-//! Law: the rows depend only on what the contact shows. A deleted contact has one row, in the trash.
+//! Law: the rows depend only on the entity of the contact. A search finds no deleted contact.
 
 use std::{collections::BTreeSet, ops::Bound};
 
@@ -20,6 +20,8 @@ use super::{
     element::{Element, Kind},
     entries::combined,
     fold::{cut, fold, inner_words, words},
+    import_id::is_default_group,
+    import_mark::ImportMark,
     membership::Membership,
     name_parts::{NameParts, NamePartsExt as _},
     order::order_rows,
@@ -71,6 +73,10 @@ pub enum IndexList {
     GroupNames = 16,
     /// The time of a deletion as a [`sort_key`], the id of the deleted contact or group.
     Trash = 20,
+    /// The sort key of an import, the id of a contact that it created.
+    Imports = 24,
+    /// The same for a deleted contact. An import that was undone has only these rows.
+    ImportsInTrash = 25,
 }
 
 impl IndexList {
@@ -102,6 +108,8 @@ impl IndexList {
             | Self::Merged
             | Self::GroupCards
             | Self::Trash
+            | Self::Imports
+            | Self::ImportsInTrash
             | Self::AwaitedMembers
             | Self::FormerGroupNames
             | Self::GroupNames => 1,
@@ -123,6 +131,8 @@ impl IndexList {
             15 => Self::FormerGroupNames,
             16 => Self::GroupNames,
             20 => Self::Trash,
+            24 => Self::Imports,
+            25 => Self::ImportsInTrash,
             _ => return None,
         })
     }
@@ -268,7 +278,10 @@ impl ContactTerms {
             }
         }
         for group in groups {
-            terms.add_words(&fold(&group));
+            // Otherwise a search for "Im" or for a few digits would find every imported contact.
+            if !is_default_group(&group) {
+                terms.add_words(&fold(&group));
+            }
             if is_part(&group) {
                 terms.groups.insert(group);
             }
@@ -370,11 +383,15 @@ fn element(attribute: &str, bytes: &[u8], kind: Kind) -> Option<Element> {
 /// Returns the index rows of the contact `id`.
 #[must_use]
 pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
+    let import_rows = |list: IndexList| {
+        ImportMark::read_all(entity).map(move |mark| list.row(&[&mark.import.sort_key(), id]))
+    };
     if !entity.is_visible() {
         let row = |deletion: Deletion| IndexList::Trash.row(&[&sort_key(deletion.at), id]);
         // The cards of merged contacts must find the deletion too, or an import brings them back.
         return merged_rows(id, entity)
             .chain(Deletion::from_entity(entity).map(row))
+            .chain(import_rows(IndexList::ImportsInTrash))
             .collect();
     }
     let Some(terms) = ContactTerms::from_entity(entity) else {
@@ -382,6 +399,7 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     };
     let mut rows = terms.rows(id);
     rows.extend(order_rows(id, entity));
+    rows.extend(import_rows(IndexList::Imports));
     for membership in Membership::read_all(entity).take(MAX_INDEXED_ELEMENTS) {
         let group = membership.group();
         let name = membership.name;

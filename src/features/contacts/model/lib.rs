@@ -26,7 +26,8 @@ mod entries;
 pub mod fold;
 pub mod history;
 pub mod identity;
-pub mod import_undo;
+mod import_id;
+pub mod import_mark;
 pub mod index;
 #[cfg(test)]
 mod laws;
@@ -60,6 +61,7 @@ pub use entries::{trim_conflicts, with_visible_ids};
 pub use fold::is_same_text;
 pub use history::{ChangeKind, ContactVersion, FieldChange};
 pub use identity::{CardIdentity, ImportedCards};
+pub use import_id::ImportId;
 pub use index::{ContactTerms, IndexList, IndexRow};
 pub use merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
 pub use name_parts::NameParts;

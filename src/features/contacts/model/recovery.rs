@@ -6,7 +6,8 @@ use grapevine_crdt::raw::{Entity, FieldCell};
 
 use super::{
     attributes::{
-        ADDED_PREFIX, AUTHORS, Attributes, GROUP_PREFIX, KIND, TOUCHED, is_bookkeeping, is_contact,
+        ADDED_PREFIX, AUTHORS, Attributes, GROUP_PREFIX, IMPORT, KIND, TOUCHED, is_bookkeeping,
+        is_contact,
     },
     edits::{WriteStamp, diff},
     entries::visible,
@@ -53,7 +54,8 @@ pub fn metadata(entity: &Entity) -> Attributes {
     let mut attributes = visible(entity);
     attributes.retain(|name, _| {
         // A dump has no history.
-        let is_history = [AUTHORS, TOUCHED].contains(&&**name) || name.starts_with(ADDED_PREFIX);
+        let is_history =
+            [AUTHORS, IMPORT, TOUCHED].contains(&&**name) || name.starts_with(ADDED_PREFIX);
         !is_history && (is_bookkeeping(name) || !is_contact(entity))
     });
     attributes

@@ -142,7 +142,7 @@ pub(super) fn check_birthday(text: &str) -> Result<(), String> {
         .ok_or_else(|| "must be a date such as 1975-03-14, or --03-14 without the year".to_owned())
 }
 
-fn parse_day(text: &str) -> Option<Date> {
+pub(super) fn parse_day(text: &str) -> Option<Date> {
     // A year with a sign would be longer.
     let is_plain = text.len() == "YYYY-MM-DD".len();
     let format = format_description!("[year]-[month]-[day]");

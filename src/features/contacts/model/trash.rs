@@ -5,13 +5,15 @@
 //! another. The mark is replicated and garbage-collected with the removal, so every node shows the
 //! same trash.
 
+use std::borrow::Cow;
+
 use grapevine_crdt::raw::{
     Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Timestamp,
 };
 use grapevine_model::DELETION_PREFIX;
 
 use super::{
-    attributes::{KIND, NAME, stored_field},
+    attributes::{KIND, NAME, SOURCE, stored_field},
     authors::author_of,
 };
 
@@ -61,6 +63,22 @@ pub fn before_deletion(entity: &Entity) -> Entity {
     let mut entity = entity.clone();
     entity.retain(|key, _| !matches!(key, FieldKey::Removal(_)));
     entity
+}
+
+/// Returns the contact as it is, or as it was before its deletion. The result is not visible if the
+/// contact is unknown, or if the import that created it was undone.
+#[must_use]
+pub fn last_state(entity: &Entity) -> Cow<'_, Entity> {
+    if entity.is_visible() {
+        return Cow::Borrowed(entity);
+    }
+    let is_undone =
+        stored_field(entity, SOURCE).is_some_and(|field| field.winner().bytes().is_none());
+    Cow::Owned(if is_undone {
+        Entity::default()
+    } else {
+        before_deletion(entity)
+    })
 }
 
 /// Returns the deletion mark for the write `dot` that deletes `entity` at `time`.

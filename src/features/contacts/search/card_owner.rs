@@ -8,8 +8,8 @@ use grapevine_contacts_model::{
     cards::is_group_card,
     identity::{Evidence, id_of_uid},
     is_alias,
-    trash::Deletion,
-    vcard::edit::{CardOwner, last_state},
+    trash::{Deletion, last_state},
+    vcard::edit::CardOwner,
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_store::{Rows, StoreError};

@@ -14,6 +14,7 @@
 mod card_owner;
 mod duplicates;
 mod groups;
+mod imports;
 mod listing;
 mod summary;
 mod trash;
@@ -27,6 +28,7 @@ pub use groups::{
     RenamedContactGroup, derived_group, load_group, next_group, outdated_members, renamed_groups,
 };
 pub(crate) use groups::{awaiting_groups, find_group, group_cards, groups_in_use};
+pub(crate) use imports::{has_import, imported_contacts, list_imports};
 pub use listing::list_contacts;
 pub(crate) use summary::summarize;
 pub(crate) use trash::list_trash;

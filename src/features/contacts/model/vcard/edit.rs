@@ -1,7 +1,5 @@
 //! Imports a card into its contact.
 
-use std::borrow::Cow;
-
 use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMapView};
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
@@ -23,11 +21,12 @@ use crate::{
         record::ImportRecord,
         update::Update,
     },
+    import_mark::without_import_groups,
     merge::{NOTE, SINGLE, appended_note},
     photo::view::{is_photo, photos},
     raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
     rules::InvalidField,
-    trash::before_deletion,
+    trash::last_state,
 };
 
 /// The contact that a card belongs to.
@@ -114,7 +113,7 @@ impl CardOwner {
     ) -> Update {
         let is_only_card = !joins && !has_merges(entity) && self.merged.is_none();
         Update {
-            removable: Facts::from_draft(current)
+            removable: Facts::from_draft(&without_import_groups(entity, current.clone()))
                 .filter(|field, _| is_only_card && card.identity.covers(field)),
             current_wins: self.merged.is_some(),
             is_from_spreadsheet: card.identity.exported.is_some(),
@@ -221,22 +220,6 @@ pub fn restore(
     write(entity, card, (owner, source), &update, stamp)
 }
 
-/// Returns the contact as it is, or as it was before its deletion. The result is not visible if the
-/// contact is unknown, or if the import that created it was undone.
-#[must_use]
-pub fn last_state(entity: &Entity) -> Cow<'_, Entity> {
-    if entity.is_visible() {
-        return Cow::Borrowed(entity);
-    }
-    let is_undone =
-        stored_field(entity, SOURCE).is_some_and(|field| field.winner().bytes().is_none());
-    Cow::Owned(if is_undone {
-        Entity::default()
-    } else {
-        before_deletion(entity)
-    })
-}
-
 fn write(
     entity: &Entity,
     card: &Card,
@@ -326,7 +309,8 @@ fn imported_values(entity: &Entity) -> Facts {
     let import = write_of(&FieldKey::Attribute(SOURCE.to_owned()));
     let mut imported = entity.clone();
     imported.retain(|key, _| write_of(key) == import);
-    Facts::from_draft(&read_draft(&imported).unwrap_or_default())
+    let draft = read_draft(&imported).unwrap_or_default();
+    Facts::from_draft(&without_import_groups(entity, draft))
 }
 
 /// Returns the values of `card` that the contact has had, as far as its cells show. They stand in

@@ -4,7 +4,7 @@ import { t } from "../texts.js";
 import { Failure, html } from "../ui.js";
 import { useEffect, useRef } from "../vendor/hooks.js";
 import { openFiles, openSources, preview, startImport, TYPES, useJob } from "./import_job.js";
-import { Charset, Columns, Restore } from "./import_options.js";
+import { Charset, Columns, Group, Restore } from "./import_options.js";
 import { Outcome, People } from "./import_report.js";
 import { dismissUndo, LastUndo, RecentImports } from "./import_undo.js";
 
@@ -62,6 +62,7 @@ function Preview({ job }) {
     ${source.type && (report || error || options.charset) && html`<${Charset} report=${report} options=${options} />`}
     ${report && html`<${Columns} file=${report.counts.file} options=${options} />`}
     ${hasResult && html`<${Outcome} title=${texts.plan} report=${report} isPreview />`}
+    ${Boolean(report?.counts.created) && html`<${Group} options=${options} />`}
     ${(options.restore || Boolean(report?.counts.unchanged || report?.counts.updated)) && html`<${Restore} options=${options} />`}
     ${hasResult && html`<${People} people=${report.people} /><${RepeatHelp} />`}
     <div class="stack sticky">

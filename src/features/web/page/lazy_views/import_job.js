@@ -8,7 +8,10 @@ import { go, useLatest } from "../ui.js";
 /** @import { CardReport, Contact, ImportCounts } from "../../../../../clients/javascript/src/client.js" */
 
 /** @typedef {{ name: string, type?: string, content: Blob }} Source Without `type`, the format is unknown. */
-/** @typedef {{ charset: string, fields: Record<number, string>, restore: boolean }} Options `fields` is by column, from 0. */
+/**
+ * @typedef {{ charset: string, fields: Record<number, string>, restore: boolean, group?: string }} Options
+ *   `fields` is by column, from 0.
+ */
 /** @typedef {CardReport["status"] | "edited" | "partial"} ListName */
 /**
  * @typedef {object} Report
@@ -123,7 +126,7 @@ async function run({ source, options }, dryRun) {
 }
 
 /** @param {Source} source @param {Options} options @param {boolean} dryRun @param {AbortSignal} signal */
-async function send({ name, type, content }, { charset, fields, restore }, dryRun, signal) {
+async function send({ name, type, content }, { charset, fields, restore, group }, dryRun, signal) {
   if (!type) throw new Error(texts.unknownType);
   /** @type {Omit<Report, "counts">} */
   const report = { lists: {}, people: [], samples: [] };
@@ -136,7 +139,8 @@ async function send({ name, type, content }, { charset, fields, restore }, dryRu
   };
   const map = Object.entries(fields).map(([index, field]) => `#${Number(index) + 1}=${field}`);
   const format = { type: charset ? `${type}; charset=${charset}` : type, map: map.join(";") };
-  const counts = await grapevine.contacts.import(content, { ...format, name, restore, dryRun, onCard, signal });
+  const options = { ...format, name, restore, group: group?.trim() || undefined };
+  const counts = await grapevine.contacts.import(content, { ...options, dryRun, onCard, signal });
   return { ...report, counts };
 }
 

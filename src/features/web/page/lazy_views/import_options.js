@@ -74,13 +74,22 @@ export function Columns({ file, options }) {
   </section>`;
 }
 
-/** Translates a field of a contact, or a value of the parameter `map` such as `phone:work`. @param {string} value */
-export function fieldName(value) {
+/** Translates a value of the parameter `map` such as `phone:work`. @param {string} value */
+function fieldName(value) {
   const { phones: phone, emails: email, urls: url, additional: middle } = t.fields;
   const names = new Map(Object.entries({ ...t.fields, phone, email, url, middle, ...texts.fields }));
   const [field, label] = value.split(/:(.*)/);
   const name = names.get(field) ?? field;
   return names.get(value) ?? (label ? `${name} (${formatLabel(label)})` : name);
+}
+
+/** @param {{ options: Options }} properties */
+export function Group({ options }) {
+  const choose = (/** @type {any} */ event) => preview({ group: event.target.value });
+  return html`<label>
+    ${texts.group}
+    <input value=${options.group ?? ""} maxlength="128" placeholder=${texts.ownGroup} onInput=${choose} />
+  </label>`;
 }
 
 /** @param {{ options: Options }} properties */

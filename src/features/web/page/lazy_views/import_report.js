@@ -44,6 +44,8 @@ export function Outcome({ title, report: { counts, lists }, isPreview }) {
     <ul class="counts" aria-live="polite">
       ${visibleCounts.map((name) => html`<li><strong>${formatNumber(counts[name])}</strong> ${texts.counts[name]}</li>`)}
     </ul>
+    ${counts.group && html`<p class="note-text">${texts.group}: <a href=${link("contacts", "group", counts.group)}>${counts.group}</a></p>`}
+    ${counts.updated > 0 && html`<p class="muted">${texts.updatedHelp}</p>`}
     ${!isPreview && counts.ignored_columns && html`<p class="muted note-text">${texts.ignoredColumns}: ${counts.ignored_columns.join(", ")}</p>`}
     ${counts.stray_lines > 0 && html`<p class="note">${texts.strayLines}: ${formatNumber(counts.stray_lines)}</p>`}
     ${LISTS.map(renderList)}

@@ -1,11 +1,10 @@
-// The imports that the node can undo, and the result of an undo.
+// The imports that can be undone, and the result of an undo.
 import { grapevine } from "../data.js";
 import { texts } from "../texts/import.js";
 import { formatNumber, t } from "../texts.js";
 import { Ago, ask, Failure, html, link, useData, useLatest } from "../ui.js";
 import { useEffect, useRef, useState } from "../vendor/hooks.js";
 import { refreshAfterUndo } from "./import_job.js";
-import { fieldName } from "./import_options.js";
 
 /** @typedef {Awaited<ReturnType<typeof grapevine.contacts.imports>>["items"][number]} Entry */
 /** @typedef {Awaited<ReturnType<typeof grapevine.contacts.undoImport>>} Result */
@@ -56,11 +55,10 @@ export function RecentImports() {
 /** @param {{ entry: Entry, isDisabled?: boolean }} properties */
 function Row({ entry, isDisabled }) {
   const name = entry.name || texts.unnamed;
-  const counts = /** @type {const} */ (["created", "updated"]).filter((count) => entry[count]);
   return html`<li class="person">
     <span class="row-text">
       <span class="row-name">${name}</span>
-      <span class="row-more"><${Ago} at=${entry.at} />${counts.map((count) => ` · ${formatNumber(entry[count])} ${texts.counts[count]}`)}</span>
+      <span class="row-more"><${Ago} at=${entry.at} /> · ${t.contacts.count(entry.created)}</span>
     </span>
     <button type="button" aria-label=${`${t.common.undo}: ${name}`} disabled=${isDisabled} onClick=${() => undoImport(entry.id, name)}>
       ${t.common.undo}
@@ -75,7 +73,7 @@ export function LastUndo() {
   if (!undo) return null;
   const { name, isRunning, result, error } = undo;
   return html`<section ref=${card} class="card" role="status">
-    <h3 class="note-text">${result ? texts[result.failed.length ? "undoneInPart" : "undone"](name) : texts.undoing(name)}</h3>
+    <h3 class="note-text">${result ? texts.undone(name) : texts.undoing(name)}</h3>
     ${isRunning && html`<progress aria-label=${texts.undo}></progress>`}
     <${Failure} error=${error} />
     ${result && html`<${UndoResult} ...${result} />`}
@@ -83,26 +81,19 @@ export function LastUndo() {
 }
 
 /** @param {Result} result */
-function UndoResult({ deleted, reverted, kept, failed, contacts_left_out }) {
+function UndoResult({ deleted, kept, contacts_left_out }) {
   return html`<ul class="counts">
       <li><strong>${formatNumber(deleted)}</strong> ${texts.deleted}</li>
-      ${reverted > 0 && html`<li><strong>${formatNumber(reverted)}</strong> ${texts.reverted}</li>`}
     </ul>
-    <${KeptContacts} title=${texts.notReverted} contacts=${failed} />
-    <${KeptContacts} title=${texts.kept} contacts=${kept} />
+    <${KeptContacts} contacts=${kept} />
     ${contacts_left_out > 0 && html`<p class="muted">${texts.more(contacts_left_out)}</p>`}`;
 }
 
-/** @param {{ title: string, contacts: Result["kept"] }} properties */
-function KeptContacts({ title, contacts }) {
+/** @param {{ contacts: Result["kept"] }} properties */
+function KeptContacts({ contacts }) {
   if (contacts.length === 0) return null;
-  return html`<h4>${title}</h4>
-    <ul class="problems" aria-label=${title}>
-      ${contacts.map(
-        ({ id, name, fields }) => html`<li>
-          <a href=${link("contacts", "id", id)}>${name || id}</a>
-          <span class="muted">${fields.map(fieldName).join(", ")}</span>
-        </li>`,
-      )}
+  return html`<h4>${texts.kept}</h4>
+    <ul class="problems" aria-label=${texts.kept}>
+      ${contacts.map(({ id, name }) => html`<li><a href=${link("contacts", "id", id)}>${name || id}</a></li>`)}
     </ul>`;
 }

@@ -31,7 +31,7 @@ before(async () => {
   const card = `BEGIN:VCARD\nVERSION:4.0\nX-GRAPEVINE-ID:ida\nPRODID:-//Apple Inc.//EN\nFN:Ida Holm\nORG:Acme;Sales\nTITLE:Buyer
 TEL;TYPE=work:+47 22 00 00 00\nEMAIL;TYPE=work:ida@example.org\nitem1.ADR;TYPE=work:;;Kaigata 1;Tromsø;;;\nitem1.X-ABADR:no
 BDAY:--0405\nCATEGORIES:Buyers\nEND:VCARD\n`;
-  await desk.contacts.import(card, { type: "text/vcard" });
+  await desk.contacts.import(card, { type: "text/vcard", group: "" });
   await desk.contacts.put("bo", { name: "Bo Lind", birthday: "1990-01-01", phones: [{ number: "+47 22 00 00 00" }] });
 });
 after(async () => {

@@ -15,7 +15,8 @@ test("a group lists phone numbers, and is renamed with all its members", async (
   const api = new Grapevine({ nodes: url });
   const card = (/** @type {number} */ n) =>
     `BEGIN:VCARD\nVERSION:3.0\nFN:Sailor ${n}\nTEL;TYPE=fax:+47 21 000 ${n}\nTEL:+47 22 000 ${n}\nCATEGORIES:Crew\nEND:VCARD\n`;
-  await api.contacts.import(Array.from({ length: MEMBERS }, (_, n) => card(100 + n)).join(""), { type: "text/vcard" });
+  const file = Array.from({ length: MEMBERS }, (_, n) => card(100 + n)).join("");
+  await api.contacts.import(file, { type: "text/vcard", group: "" });
   await api.contacts.put("ada", { name: "Ada", groups: ["Office"] });
   await api.request("POST", "/v1/cluster/rebalance", { json: { replication_factor: 1 } });
   await until(async () => (await api.cluster.layout()).settled, "the partitions have moved", 60);

@@ -101,13 +101,17 @@ for (const width of [1300, 375]) {
 
   importTest("an undo after a reload lists later edits, and the file imports again", width, async (page, client) => {
     await choose(page, { "crew.csv": CREW });
+    await page.getByLabel("Group for the new contacts").fill("Deck");
+    await list(page, "The first contacts").getByText("Deck").first().waitFor();
     await submit(page, "3 contacts");
+    await page.getByText("Group for the new contacts: Deck").waitFor();
+    assert.deepEqual((await client.contacts.summary()).groups, [{ name: "Deck", contacts: 3 }]);
     await client.contacts.patch((await client.contacts.list()).items[0].id, { title: "Captain" });
     await page.reload();
     await button(page, "Undo: crew.csv").click();
     await button(page, "Undo the import").click();
-    await list(page, "Kept").getByText("Job title").waitFor();
-    await button(page, "Undo: crew.csv").waitFor({ state: "detached" });
+    await list(page, "Kept").getByText("Anna Berg").waitFor();
+    await list(page, "Recent imports").getByText("1 contact").waitFor();
     await checkLayout(page, "undone");
     assert.deepEqual(await names(client), ["Anna Berg"]);
     await list(page, "Kept").getByRole("link", { name: "Anna Berg" }).click();
