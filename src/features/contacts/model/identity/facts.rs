@@ -88,8 +88,10 @@ impl Facts {
         self.0.iter().any(|fact| fact.ends_with(&hash))
     }
 
-    pub(crate) fn has_field(&self, field: FieldId) -> bool {
-        self.0.iter().any(|fact| fact[0] == field.0)
+    /// Returns the length of the list `field`, up to its last value in this set.
+    pub(crate) fn list_len(&self, field: FieldId) -> usize {
+        let list = self.0.iter().filter(|fact| fact[0] == field.0);
+        list.map(|fact| usize::from(fact[1]) + 1).max().unwrap_or(0)
     }
 
     /// Returns the values for whose field and index `keep` is true.
