@@ -22,9 +22,9 @@ use super::{
     failover::Failover,
     options::ClientOptions,
     problem::{Problem, ProblemKind},
+    record_locks::RecordLocks,
     retry::{Failure, RetryState},
     session::Session,
-    table::RecordLocks,
     transport::{Responder, Transport},
 };
 

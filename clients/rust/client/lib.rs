@@ -52,6 +52,7 @@ mod list;
 mod maps;
 mod options;
 mod problem;
+mod record_locks;
 mod retry;
 mod session;
 mod sets;

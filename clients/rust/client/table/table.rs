@@ -1,13 +1,4 @@
-//! Tables: records of the application's own type, each stored as a map.
-//!
-//! `shape` and `probe` find out which parts of a record can merge. `diff` finds what an update has
-//! changed, and `encoding` turns that into the fields of a map. None of them does I/O.
-
-mod diff;
-mod encoding;
-mod locks;
-mod probe;
-mod shape;
+//! The operations on the records of a table.
 
 use std::{fmt, marker::PhantomData};
 
@@ -17,15 +8,13 @@ use hyper::header;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use self::encoding::{Encoded, decode, find_integer, patch_body, put_body};
-use super::{
+use super::encoding::{Encoded, decode, find_integer, patch_body, put_body};
+use crate::{
+    Client, ClientError, Condition, Feed, Fields, ProblemKind,
     call::{Call, escaped},
     error::{Result, found},
     maps::path,
 };
-use crate::{Client, ClientError, Condition, Feed, Fields, ProblemKind};
-
-pub(crate) use locks::RecordLocks;
 
 /// A write gives up when other writes have changed its record this many times.
 const MAX_ATTEMPTS: usize = 1_000;

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub(crate) struct RecordLocks(Mutex<BTreeMap<String, Weak<Mutex<()>>>>);
 
 impl RecordLocks {
-    pub(super) async fn lock(&self, key: &str) -> OwnedMutexGuard<()> {
+    pub(crate) async fn lock(&self, key: &str) -> OwnedMutexGuard<()> {
         let mut locks = self.0.lock().await;
         locks.retain(|_, lock| lock.strong_count() > 0);
         let lock = locks.get(key).and_then(Weak::upgrade).unwrap_or_default();
