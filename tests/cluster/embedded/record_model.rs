@@ -6,7 +6,7 @@
 use std::{fmt::Debug, fs};
 
 use anyhow::Result;
-use grapevine::{Condition, Node, Record, Table, new_secret};
+use grapevine::{ClientError, Condition, Node, Record, Table, new_secret};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -149,8 +149,8 @@ pub(super) async fn exchange(site: &Site, nodes: &[Node; 2]) -> Result<()> {
     Ok(())
 }
 
-/// Version 0.3.0 left out the nulls, and refused a record that did not decode then.
-fn old_version_accepts<T: Shape>(fields: &serde_json::Map<String, Value>) -> bool {
+/// A plain `PUT` of a map leaves out the nulls.
+fn decodes_without_nulls<T: Shape>(fields: &serde_json::Map<String, Value>) -> bool {
     let mut fields = fields.clone();
     fields.retain(|_, value| !value.is_null());
     !fields.is_empty() && T::deserialize(&fields).is_ok()
@@ -159,7 +159,14 @@ fn old_version_accepts<T: Shape>(fields: &serde_json::Map<String, Value>) -> boo
 /// The number of parts of a type, and the function that builds it.
 type Program<T> = (usize, fn(&[u8]) -> T);
 
+/// Returns the table in which the objects at the paths `nested` merge.
+pub(super) fn table<T: Shape>(node: &Node, nested: &[&str]) -> Table<T> {
+    let paths = nested.iter().copied();
+    paths.fold(node.table(""), Table::merge_nested)
+}
+
 pub(super) async fn check_programs<New: Shape, Old: Shape>(
+    nested: &[&str],
     (parts, new): Program<New>,
     (known, old): Program<Old>,
 ) -> Result<()> {
@@ -170,8 +177,8 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
         .collect();
     for (index, case) in cases.iter().enumerate() {
         match json!(new(&case.base)) {
-            // Version 0.3.0 stored each object like this.
-            Value::Object(fields) if index % 2 == 0 && old_version_accepts::<New>(&fields) => {
+            // A client without tables stores an object like this.
+            Value::Object(fields) if index % 2 == 0 && decodes_without_nulls::<New>(&fields) => {
                 nodes[0]
                     .maps()
                     .put(&case.key, &fields, None, &Condition::None)
@@ -182,10 +189,10 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
     }
     exchange(&site, &nodes).await?;
     for case in &cases {
-        case.edit(0, &nodes[0].table(""), new).await?;
+        case.edit(0, &table(&nodes[0], nested), new).await?;
     }
     for case in &cases {
-        case.edit(1, &nodes[1].table(""), old).await?;
+        case.edit(1, &table(&nodes[1], nested), old).await?;
     }
     exchange(&site, &nodes).await?;
     let puts = if known == parts {
@@ -201,6 +208,37 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
     Ok(())
 }
 
-pub(super) async fn check<T: Shape>(parts: usize, build: fn(&[u8]) -> T) -> Result<()> {
-    check_programs((parts, build), (parts, build)).await
+pub(super) async fn check<T: Shape>(
+    nested: &[&str],
+    parts: usize,
+    build: fn(&[u8]) -> T,
+) -> Result<()> {
+    check_programs(nested, (parts, build), (parts, build)).await
+}
+
+/// Checks that each kind of write of `record` fails with `reason`, and changes nothing.
+pub(super) async fn check_refused<T: Shape>(
+    node: &Node,
+    nested: &[&str],
+    record: T,
+    reason: &str,
+) -> Result<()> {
+    let table = table(node, nested);
+    let mut results = vec![table.put("refused", &record).await];
+    assert_eq!(table.get("refused").await?, None);
+    if let Value::Object(fields) = json!(record)
+        && !fields.is_empty()
+    {
+        node.table("").put("stored", &fields).await?;
+        results.push(table.update("stored", |_| ()).await.map(drop));
+        results.push(table.add("stored", "title", 1).await.map(drop));
+        assert_eq!(table.get("stored").await?, Some(Record::Whole(record)));
+    }
+    for result in results {
+        assert!(
+            matches!(&result, Err(ClientError::Request(text)) if text.contains(reason)),
+            "{nested:?}, {reason}: {result:?}"
+        );
+    }
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! An application stores its own types.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use futures_util::{
@@ -12,7 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{builder, connect};
+use super::{
+    builder, connect,
+    record_model::{Shape, check_refused},
+    shapes::object,
+};
 use crate::support::{nodes::Site, wait::DEADLINE};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -139,7 +143,6 @@ async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
 #[serde(default)]
 #[allow(clippy::option_option, reason = "JSON cannot keep this shape")]
 struct Crate {
-    #[serde(alias = "shelf")]
     place: u8,
     stock: u32,
     weights: Vec<Option<f64>>,
@@ -180,15 +183,25 @@ async fn a_write_that_a_read_would_not_return_is_refused() -> Result<()> {
 #[tokio::test]
 async fn any_json_comes_back_also_with_names_that_have_a_meaning() -> Result<()> {
     let node = Node::temporary().await?;
-    let table = node.table("");
     let mut values = vec![json!({}), json!(null), json!({"a": null}), json!({"a": {}})];
-    for name in ["$replace", "$base64", "$whole", "$group"] {
+    for name in ["$replace", "$base64"] {
         values.extend([
             json!({name: "YQ=="}),
             json!({"a": {name: "YQ=="}}),
             json!({"a": {name: {"b": null}}}),
         ]);
     }
+    let as_field = values.iter().map(|value| object(json!({"field": value})));
+    check_updates(node.table(""), as_field.collect()).await?;
+    let objects = values.iter().map(|value| value.as_object().cloned());
+    let as_nested = objects.clone().map(|map| BTreeMap::from([('n', map)]));
+    check_updates(node.table("").merge_nested("*"), as_nested.collect()).await?;
+    let as_record = objects.flatten().filter(|map| !map.is_empty());
+    check_updates(node.table(""), as_record.collect()).await
+}
+
+/// Checks the update from each of `values` to each other one.
+async fn check_updates<T: Shape + Clone>(table: Table<T>, values: Vec<T>) -> Result<()> {
     for before in &values {
         for after in &values {
             table.put("k", before).await?;
@@ -197,7 +210,7 @@ async fn any_json_comes_back_also_with_names_that_have_a_meaning() -> Result<()>
             assert_eq!(
                 table.get("k").await?,
                 Some(Record::Whole(after.clone())),
-                "{before}"
+                "{before:?}"
             );
         }
     }
@@ -206,13 +219,24 @@ async fn any_json_comes_back_also_with_names_that_have_a_meaning() -> Result<()>
 
 #[tokio::test]
 async fn a_renamed_field_keeps_the_name_that_the_old_program_reads() -> Result<()> {
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(rename = "shelf")]
+        place: u8,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Aliased {
+        #[serde(alias = "shelf")]
+        place: u8,
+    }
     let node = Node::temporary().await?;
-    let crates = node.table::<Crate>("");
-    // Concurrent puts of both programs leave both names.
-    for mut stored in [json!({"shelf": 1}), json!({"shelf": 1, "place": 9})] {
+    // With an alias, concurrent puts of both programs would leave both names.
+    check_refused(&node, &[], Aliased { place: 1 }, "reads `shelf`").await?;
+    let crates = node.table::<Renamed>("");
+    for mut stored in [json!({"shelf": 1}), json!({"shelf": 1, "place": 9})].map(object) {
         node.table("").put("k", &stored).await?;
         crates.update("k", |record| record.place += 1).await?;
-        assert_eq!(crates.add("k", "place", 1).await?, 3);
+        assert_eq!(crates.add("k", "shelf", 1).await?, 3);
         stored["shelf"] = json!(3);
         assert_eq!(node.table("").get("k").await?, Some(Record::Whole(stored)));
     }
@@ -255,12 +279,12 @@ async fn an_addition_never_breaks_a_record() -> Result<()> {
 #[tokio::test]
 async fn a_record_that_does_not_decode_comes_with_the_reason() -> Result<()> {
     let node = Node::temporary().await?;
-    let stored = json!({"stock": 1, "state": {"Lent": {"days": "two"}}});
+    let stored = object(json!({"stock": 1, "state": {"Lent": {"days": "two"}}}));
     node.table("tools").put("saw", &stored).await?;
     let Some(Record::Partial { fields, reason }) = tools(&node).get("saw").await? else {
         panic!("the record must be partial");
     };
-    assert_eq!(json!(fields), stored);
+    assert_eq!(fields, stored);
     assert!(
         reason.starts_with("state.Lent.days: invalid type"),
         "{reason}"
@@ -275,12 +299,14 @@ async fn a_table_does_not_list_the_records_of_a_longer_name() -> Result<()> {
     let node = Node::temporary().await?;
     let users = node.table("user");
     let mut changes = users.watch(None).await?;
-    node.table("user_groups").put("admins", &1).await?;
-    users.put("ada", &2).await?;
+    node.table("user_groups")
+        .put("admins", &Crate::default())
+        .await?;
+    users.put("ada", &tool()).await?;
     let listed: Vec<_> = users.list().try_collect().await?;
-    assert_eq!(listed, [("ada".to_owned(), Record::Whole(2))]);
+    assert_eq!(listed, [("ada".to_owned(), Record::Whole(tool()))]);
     assert_eq!(changes.next().await.context("no change")??.key, "ada");
-    let both = node.table_with_prefix::<u8>("user").list();
+    let both = node.table_with_prefix::<Tool>("user").list();
     assert_eq!(both.try_collect::<Vec<_>>().await?.len(), 2);
     Ok(())
 }

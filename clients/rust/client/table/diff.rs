@@ -3,15 +3,28 @@
 //! It names only what the program has changed. So concurrent changes of other members stay, and so
 //! do stored members that the type does not know.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{
-    probe::{Object, Probe},
-    shape::Shape,
+    declared::Declared,
+    schema::Schema,
+    shape::{Kind, Shape},
 };
 use crate::Fields;
+
+/// One part of a record in an update. A value that is absent is null.
+#[derive(Clone, Copy)]
+pub(super) struct Versions<'a> {
+    pub(super) stored: &'a Value,
+    /// The stored value as the type has read it: with defaults, and without unknown members.
+    pub(super) before: &'a Value,
+    pub(super) after: &'a Value,
+    /// The shape of `after`.
+    pub(super) shape: &'a Shape,
+}
 
 pub(super) enum Edit {
     Remove,
@@ -19,55 +32,33 @@ pub(super) enum Edit {
     Merge(Diff),
 }
 
-/// The changes of one object, by the stored names of its members.
-#[derive(Default)]
+/// The changes of one object, by the names of its members.
 pub(super) struct Diff {
     pub(super) edits: BTreeMap<String, Edit>,
-    /// See [`Probe::group`].
-    pub(super) group: BTreeSet<String>,
 }
 
 impl Diff {
-    /// Compares two objects. `before` was decoded from `stored`. Returns `None` if they cannot merge.
-    pub(super) fn new(
-        probe: &Probe,
-        stored: &Fields,
-        before: Object<'_>,
-        after: Object<'_>,
-    ) -> Option<Self> {
-        let group = &probe.group(before)? | &probe.group(after)?;
-        let mut aliases = probe.aliases(before, stored);
-        aliases.extend(probe.aliases(after, stored));
-        let stored_name = |name| aliases.get(name).unwrap_or(name).clone();
-        let is_changed = |name: &String| before.members.get(name) != after.members.get(name);
-        let is_group_changed = group.iter().any(is_changed);
-
-        let names: BTreeSet<_> = before.members.keys().chain(after.members.keys()).collect();
+    /// Compares the versions of the object at `path`, which merges member by member.
+    pub(super) fn new<T: DeserializeOwned>(
+        schema: &Schema,
+        path: &[&str],
+        object: Versions<'_>,
+    ) -> Self {
         let mut edits = BTreeMap::new();
-        for name in names {
-            let value = after.members.get(name);
-            let edit = if is_group_changed && group.contains(name) {
-                value.cloned().map(Edit::Replace)
-            } else if !is_changed(name) {
-                continue;
-            } else if let Some(value) = value {
-                let stored = stored.get(&stored_name(name));
-                merge_member(probe, name, stored, before, after)
-                    .or_else(|| replace_list(probe, name, stored?, before, after))
-                    .or_else(|| Some(Edit::Replace(value.clone())))
-            } else if before.shape.fields.contains(name) {
-                probe.placeholder(after, name).map(Edit::Replace)
-            } else {
-                None
-            };
-            edits.insert(stored_name(name), edit.unwrap_or(Edit::Remove));
+        for (name, member) in object.members() {
+            if object.before.get(name) != Some(member.after) {
+                let path = [path, &[name]].concat();
+                edits.insert(name.to_owned(), edit::<T>(schema, &path, member));
+            }
         }
-        let group = group.iter().map(stored_name).collect();
-        Some(Self { edits, group })
-    }
-
-    pub(super) fn changes_group(&self) -> bool {
-        self.group.iter().any(|name| self.edits.contains_key(name))
+        for (name, _) in entries(object.before) {
+            if object.shape.skipped.contains(&name.as_str()) {
+                edits.insert(name.clone(), Edit::Replace(Value::Null));
+            } else if object.after.get(name).is_none() {
+                edits.insert(name.clone(), Edit::Remove);
+            }
+        }
+        Self { edits }
     }
 
     /// Returns what a node stores after these changes.
@@ -108,68 +99,80 @@ impl Diff {
     }
 }
 
-/// Returns the edit inside of the changed member `name`; `None` if its new value must replace it.
-fn merge_member(
-    probe: &Probe,
-    name: &str,
-    stored: Option<&Value>,
-    before: Object<'_>,
-    after: Object<'_>,
-) -> Option<Edit> {
-    let new = after.child(name)?;
-    let no_members = Fields::new();
-    let no_shape = Shape::default().with_kind(new.shape.kind);
-    let was_skipped = !before.members.contains_key(name) && after.shape.fields.contains(name);
-    let old = if was_skipped && (stored.is_some() || new.shape.is_plain_map()) {
-        Object {
-            members: &no_members,
-            shape: &no_shape,
-        }
-    } else {
-        before.child(name)?
-    };
-    let members = stored.map_or(Some(&no_members), Value::as_object)?;
-    let probe = probe.child(after, name);
-    let diff = Diff::new(&probe, members, old, new)?;
-    let result = diff.apply(members.clone());
-    // The old value may be a default that is not stored. Then the changes alone can be too little.
-    if (was_skipped || stored.is_none()) && !probe.is_equivalent(&result, new.members) {
-        return None;
+impl<'a> Versions<'a> {
+    /// Returns the versions of each member of `after`.
+    fn members(self) -> impl Iterator<Item = (&'a str, Self)> {
+        entries(self.after).filter_map(move |(name, after)| {
+            let member = Self {
+                stored: &self.stored[name],
+                before: &self.before[name],
+                after,
+                shape: self.shape.members.get(name)?,
+            };
+            Some((name.as_str(), member))
+        })
     }
-    Some(if diff.changes_group() {
-        Edit::Replace(result.into())
-    } else {
-        Edit::Merge(diff)
-    })
 }
 
-/// Replaces the changed list `name`. Its unchanged items keep the members that the type does not know.
-fn replace_list(
-    probe: &Probe,
-    name: &str,
-    stored: &Value,
-    before: Object<'_>,
-    after: Object<'_>,
-) -> Option<Edit> {
-    let old = before
-        .members
-        .get(name)
-        .filter(|old| *old != stored)?
-        .as_array()?;
-    let new = after.members.get(name)?.as_array()?;
-    let mut stored_items = BTreeMap::<_, Vec<_>>::new();
-    for (item, stored) in old.iter().zip(stored.as_array()?).rev() {
-        stored_items
-            .entry(item.to_string())
-            .or_default()
-            .push(stored);
+/// Returns the members of an object, and none for any other value.
+pub(super) fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+/// Returns the edit for a member that has changed.
+fn edit<T: DeserializeOwned>(schema: &Schema, path: &[&str], mut member: Versions<'_>) -> Edit {
+    if schema.merges(path) && member.after.is_object() {
+        if member.stored.is_object() && member.before.is_object() {
+            return Edit::Merge(Diff::new::<T>(schema, path, member));
+        }
+        // A patch creates a map, so that the first entries from two nodes both stay.
+        let is_empty = |value| entries(value).next().is_none();
+        if member.shape.kind == Kind::Map && is_empty(member.stored) && !is_empty(member.after) {
+            member.before = &Value::Null;
+            return Edit::Merge(Diff::new::<T>(schema, path, member));
+        }
     }
-    let items = new.iter().map(|item| {
-        let stored = stored_items.get_mut(&item.to_string()).and_then(Vec::pop);
+    Edit::Replace(with_unknown_fields::<T>(path, member))
+}
+
+/// Returns the new value, with the stored fields of its structs that the type does not know. A
+/// changed enum keeps none, because they may belong to another variant.
+fn with_unknown_fields<T: DeserializeOwned>(path: &[&str], value: Versions<'_>) -> Value {
+    match (value.stored, value.before, value.after) {
+        (stored, before, after) if stored.is_null() || stored == before => after.clone(),
+        (stored, before, after) if before == after => stored.clone(),
+        (Value::Array(stored), Value::Array(before), Value::Array(after)) => {
+            with_stored_items(stored, before, after)
+        }
+        (Value::Object(stored), Value::Object(before), Value::Object(_)) => {
+            let declared = Declared::at::<T>(path);
+            if declared == Declared::Other || value.shape.kind == Kind::Atom {
+                return value.after.clone();
+            }
+            let mut result = stored.clone();
+            result.retain(|name, _| !before.contains_key(name) && !declared.has_field(name));
+            for (name, member) in value.members() {
+                let path = [path, &[name]].concat();
+                result.insert(name.to_owned(), with_unknown_fields::<T>(&path, member));
+            }
+            result.into()
+        }
+        (_, _, after) => after.clone(),
+    }
+}
+
+/// Returns the list `after`, with each unchanged item as it is stored.
+fn with_stored_items(stored: &[Value], before: &[Value], after: &[Value]) -> Value {
+    let known: HashSet<_> = before.iter().collect();
+    let mut stored_items = HashMap::<_, Vec<_>>::new();
+    for (item, stored) in before.iter().zip(stored).rev() {
+        // A set reads its items in another order, so the index counts only where it is needed.
+        let stored = if known.contains(stored) { item } else { stored };
+        stored_items.entry(item).or_default().push(stored);
+    }
+    let items = after.iter().map(|item| {
+        let stored = stored_items.get_mut(item).and_then(Vec::pop);
         stored.unwrap_or(item).clone()
     });
-    let items: Vec<_> = items.collect();
-    // A set may have read its items in another order.
-    let is_equivalent = probe.child(after, name).is_equivalent(&items, new);
-    is_equivalent.then(|| Edit::Replace(items.into()))
+    items.collect()
 }

@@ -1,34 +1,26 @@
-//! What `Serialize` says about a value beyond its JSON: for example, which objects are structs.
-//!
-//! Serde marks neither the tag of an enum nor a flattened field, so their Rust types identify them.
-//! The tests of tables fail if a new version of serde changes these types.
+//! What `Serialize` says about a value beyond its JSON: for example, which fields it has skipped.
 
-use std::{
-    any::type_name,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::BTreeMap;
 
 use serde::{
     Serialize, Serializer,
     ser::{self, Error as _},
 };
-use serde_json::{Error, Result, Value};
-
-/// Structs of the standard library whose fields make sense only together.
-const ATOMIC_STRUCTS: [&str; 4] = ["Duration", "SystemTime", "Range", "RangeInclusive"];
+use serde_json::{Error, Result};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Kind {
     Null,
-    /// A value that never merges, such as a number, an array or an externally tagged enum.
+    /// A value that never merges, such as a number or an array.
     #[default]
     Atom,
-    /// A struct, or an enum that looks like one.
-    Struct,
-    /// A map, a struct with a flattened field, or an enum that looks like one of them.
+    /// A variant without data, with the name of its enum.
+    UnitVariant(&'static str),
+    /// A struct with its name. An untagged or internally tagged enum can look like one.
+    Struct(&'static str),
     Map,
-    /// An object in a [`Value`].
-    Json,
+    /// A map of unknown length: serde writes a struct with a flattened field in this way.
+    Flattened,
 }
 
 /// The shape of one value. It is its own `Serializer`.
@@ -36,12 +28,8 @@ pub(super) enum Kind {
 pub(super) struct Shape {
     pub(super) kind: Kind,
     pub(super) members: BTreeMap<String, Shape>,
-    /// The members that the type names. The others are entries of a map.
-    pub(super) fields: BTreeSet<String>,
     /// The fields that `skip_serializing_if` has left out.
     pub(super) skipped: Vec<&'static str>,
-    /// True if a member is the tag of `#[serde(tag)]`.
-    pub(super) has_tag: bool,
     /// How often a `Some` contains a null, at any depth. JSON does not show that.
     pub(super) wrapped_nulls: usize,
     /// The key of the map entry whose value comes next.
@@ -51,31 +39,15 @@ pub(super) struct Shape {
 impl Shape {
     /// Fails for NaN and infinity, which JSON would turn into null.
     pub(super) fn new<V: Serialize + ?Sized>(value: &V) -> Result<Self> {
-        let mut shape = value.serialize(Self::default())?;
-        if shape.kind == Kind::Map && type_name::<V>().ends_with(type_name::<Value>()) {
-            shape.kind = Kind::Json;
-        }
-        Ok(shape)
+        value.serialize(Self::default())
     }
 
-    /// Returns true for a map without fields of a struct.
-    pub(super) fn is_plain_map(&self) -> bool {
-        matches!(self.kind, Kind::Map | Kind::Json) && self.fields.is_empty()
+    /// Returns true if the value has written this member, or has skipped it.
+    pub(super) fn has_member(&self, name: &str) -> bool {
+        self.members.contains_key(name) || self.skipped.contains(&name)
     }
 
-    /// Returns a field that only one of the shapes has, at any depth.
-    pub(super) fn differing_field<'a>(&'a self, other: &'a Self) -> Option<&'a String> {
-        if self.kind == Kind::Null || other.kind == Kind::Null {
-            return None;
-        }
-        let mut members = self.members.iter();
-        let here = self.fields.symmetric_difference(&other.fields).next();
-        here.or_else(|| {
-            members.find_map(|(name, shape)| shape.differing_field(other.members.get(name)?))
-        })
-    }
-
-    pub(super) fn with_kind(self, kind: Kind) -> Self {
+    fn with_kind(self, kind: Kind) -> Self {
         Self { kind, ..self }
     }
 
@@ -87,16 +59,14 @@ impl Shape {
     fn add_member<V: Serialize + ?Sized>(&mut self, name: String, value: &V) -> Result<()> {
         let shape =
             Self::new(value).map_err(|error| Error::custom(format!("`{name}`: {error}")))?;
-        // A real field can be a `&str`, but not a `str`.
-        self.has_tag |= is_str::<V>() || type_name::<V>().ends_with("AdjacentlyTaggedEnumVariant");
+        // An adjacently tagged enum is written as a struct with a variant of itself as the tag.
+        if matches!(shape.kind, Kind::UnitVariant(owner) if self.kind == Kind::Struct(owner)) {
+            self.kind = Kind::Atom;
+        }
         self.wrapped_nulls += shape.wrapped_nulls;
         self.members.insert(name, shape);
         Ok(())
     }
-}
-
-fn is_str<V: ?Sized>() -> bool {
-    type_name::<V>() == type_name::<str>()
 }
 
 /// Defines methods of `Serializer` whose arguments do not matter.
@@ -120,13 +90,12 @@ impl Serializer for Shape {
     type SerializeStructVariant = Self;
 
     kinds!(Null: serialize_none(), serialize_unit(), serialize_unit_struct(&str));
-    kinds!(Map: serialize_map(Option<usize>));
     kinds!(Atom:
         serialize_bool(bool), serialize_char(char), serialize_str(&str), serialize_bytes(&[u8]),
         serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64),
         serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64),
         serialize_seq(Option<usize>), serialize_tuple(usize), serialize_tuple_struct(&str, usize),
-        serialize_unit_variant(&str, u32, &str), serialize_tuple_variant(&str, u32, &str, usize),
+        serialize_tuple_variant(&str, u32, &str, usize),
         serialize_struct_variant(&str, u32, &str, usize)
     );
 
@@ -172,9 +141,16 @@ impl Serializer for Shape {
         self.add_item(value).map(|()| self)
     }
 
-    fn serialize_struct(self, name: &str, _: usize) -> Result<Self> {
-        let is_atomic = ATOMIC_STRUCTS.contains(&name);
-        Ok(self.with_kind(if is_atomic { Kind::Atom } else { Kind::Struct }))
+    fn serialize_unit_variant(self, name: &'static str, _: u32, _: &str) -> Result<Self> {
+        Ok(self.with_kind(Kind::UnitVariant(name)))
+    }
+
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Self> {
+        Ok(self.with_kind(Kind::Struct(name)))
+    }
+
+    fn serialize_map(self, length: Option<usize>) -> Result<Self> {
+        Ok(self.with_kind(length.map_or(Kind::Flattened, |_| Kind::Map)))
     }
 }
 
@@ -209,7 +185,6 @@ impl ser::SerializeStruct for Shape {
     type Error = Error;
 
     fn serialize_field<V: Serialize + ?Sized>(&mut self, name: &str, value: &V) -> Result<()> {
-        self.fields.insert(name.to_owned());
         self.add_member(name.to_owned(), value)
     }
 
@@ -231,9 +206,6 @@ impl ser::SerializeMap for Shape {
         let text = serde_json::to_string(key)?;
         // A key that is a number has no quotation marks yet.
         self.next_key = serde_json::from_str(&text).unwrap_or(text);
-        if is_str::<K>() {
-            self.fields.insert(self.next_key.clone());
-        }
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The operations on the records of a table.
 
-use std::{fmt, marker::PhantomData};
+use std::{fmt, marker::PhantomData, sync::Arc};
 
 use futures_util::{Stream, TryStreamExt as _};
 use grapevine_api::{AddBody, Change, Conflict, FieldNumber, MapEntry};
@@ -8,7 +8,10 @@ use hyper::header;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::encoding::{Encoded, decode, find_integer, patch_body, put_body};
+use super::{
+    encoding::{decode, patch_body, put_body, read_integer},
+    schema::Schema,
+};
 use crate::{
     Client, ClientError, Condition, Feed, Fields, ProblemKind,
     call::{Call, escaped},
@@ -21,12 +24,18 @@ const MAX_ATTEMPTS: usize = 1_000;
 
 /// The records of type `T` whose keys begin with a prefix.
 ///
-/// The fields of structs and the entries of maps merge one by one, at any depth. An enum or a list
-/// is one value, and so is `None`. If two nodes change the same value while they are apart, the
-/// later one wins, and the other stays as a [conflict](Self::conflicts).
+/// The fields of a record merge one by one. Each field is one value, unless you name it in
+/// [`merge_nested`](Self::merge_nested). If two nodes change the same value while they are apart,
+/// the later one wins, and the other stays as a [conflict](Self::conflicts).
+///
+/// `T` must be a map or a *plain struct*: one with named fields, none of which has serde's
+/// `flatten`, `alias` or `skip_serializing`. Writes of other types are refused, because a mix of
+/// their fields may not decode. The fields can have any type, so put an enum or a [`Value`] into
+/// a field of a struct.
 pub struct Table<T> {
     client: Client,
     prefix: String,
+    schema: Arc<Schema>,
     record: PhantomData<fn() -> T>,
 }
 
@@ -74,12 +83,45 @@ impl Client {
         Table {
             client: self.clone(),
             prefix: prefix.to_owned(),
+            schema: Arc::default(),
             record: PhantomData,
         }
     }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
+    /// Lets the nested struct or map at `path` merge member by member, as the record does. Then two
+    /// nodes can [`update`](Self::update) different members of it, and both changes stay.
+    ///
+    /// A path has the names that the fields have in JSON, with `/` between them. `*` stands for
+    /// each entry of a map. The objects along the path merge too.
+    ///
+    /// ```
+    /// # use std::collections::BTreeMap;
+    /// # use grapevine_client::{Client, Table};
+    /// # use serde::{Deserialize, Serialize};
+    /// #[derive(Serialize, Deserialize)]
+    /// struct Van { depot: Address, stops: BTreeMap<String, Address> }
+    /// #[derive(Serialize, Deserialize)]
+    /// struct Address { street: String, phone: String }
+    ///
+    /// fn vans(client: &Client) -> Table<Van> {
+    ///     client.table("vans").merge_nested("depot").merge_nested("stops/*")
+    /// }
+    /// ```
+    ///
+    /// Do not name a struct whose fields are valid only together, such as a start and an end. You
+    /// can add or remove a path later, because it does not change how a record is stored.
+    ///
+    /// A write fails with [`Request`](crate::ClientError::Request) if the path does not lead to a
+    /// map or a [plain struct](Table), or an `Option` of one. The part from a `*` on is checked
+    /// when the map has an entry.
+    #[must_use]
+    pub fn merge_nested(mut self, path: &str) -> Self {
+        Arc::make_mut(&mut self.schema).add(path);
+        self
+    }
+
     /// Returns a record, if it exists.
     ///
     /// Cancel safe.
@@ -96,11 +138,12 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
-    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN.
+    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN, or if
+    /// `T` or a path of [`Self::merge_nested`] cannot merge.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let maps = self.client.maps();
-        let fields = put_body(record).map_err(unstorable)?;
+        let fields = put_body(&self.schema, record).map_err(unstorable)?;
         maps.put(&self.map_key(key), &fields, None, &Condition::None)
             .await
             .map(drop)
@@ -109,13 +152,17 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Lets `change` edit a record, and writes only the values that it has changed. Returns the new
     /// record; `None` if there is none. `change` runs again if another write came between.
     ///
+    /// Stored fields that `T` does not know stay, also in nested structs. They are dropped only
+    /// inside of a changed enum, item of a list, or flattened field.
+    ///
     /// For a number that several nodes change, take [`Self::add`].
     ///
     /// If cancelled, the change may still happen.
     ///
     /// # Errors
     /// [`PartialRecord`](crate::ClientError::PartialRecord) if the stored record does not decode.
-    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN.
+    /// [`Request`](crate::ClientError::Request) if JSON cannot keep a value, such as NaN, or if
+    /// `T` or a path of [`Self::merge_nested`] cannot merge.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn update(&self, key: &str, mut change: impl FnMut(&mut T)) -> Result<Option<T>> {
         let maps = self.client.maps();
@@ -124,10 +171,11 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let mut turn = None;
         while let Some(stored) = maps.get(&key).await? {
             let unchanged = stored.unchanged();
-            let (mut record, json) = decode(&stored.value).map_err(|error| partial(&key, error))?;
-            let before = Encoded::new(&record).map_err(unstorable)?;
+            let mut record: T = decode(&stored.value).map_err(|error| partial(&key, error))?;
+            let before = serde_json::to_value(&record).map_err(unstorable)?;
             change(&mut record);
-            let patch = patch_body(stored.value, &json, &before, &record).map_err(unstorable)?;
+            let patch =
+                patch_body(&self.schema, stored.value, &before, &record).map_err(unstorable)?;
             attempts += 1;
             match maps.patch(&key, &patch, &unchanged).await {
                 Err(error)
@@ -176,24 +224,27 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let refused =
             |error| ClientError::Request(format!("cannot add {by} to `{field}`: {error}"));
         let stored = maps.get(key).await?.ok_or_else(missing)?;
-        let (name, value) = {
-            let (record, _) = decode::<T>(&stored.value).map_err(|error| partial(key, error))?;
-            find_integer(&stored.value, &record, field).map_err(refused)?
+        let value = {
+            let record = decode::<T>(&stored.value).map_err(|error| partial(key, error))?;
+            read_integer(&self.schema, &record, field).map_err(refused)?
         };
         let check = |sum: i64| {
             let mut fields = stored.value.clone();
-            fields.insert(name.clone(), sum.into());
-            decode::<T>(&fields).map(drop).map_err(refused)
+            fields.insert(field.to_owned(), sum.into());
+            let record = decode::<T>(&fields).map_err(refused)?;
+            read_integer(&self.schema, &record, field)
+                .map(drop)
+                .map_err(refused)
         };
         check(value.saturating_add(by))?;
-        if stored.value.get(&name).is_none_or(Value::is_null) {
-            let start = Fields::from_iter([(name.clone(), value.into())]);
+        if stored.value.get(field).is_none_or(Value::is_null) {
+            let start = Fields::from_iter([(field.to_owned(), value.into())]);
             maps.put_fields(key, &start, &stored.unchanged()).await?;
         }
 
         // With a condition, an increment does not bring back a record that another node deletes.
         let mut condition = Condition::Unchanged("*".to_owned());
-        let path = path(key, &format!("/fields/{}", escaped(&name)));
+        let path = path(key, &format!("/fields/{}", escaped(field)));
         if [i64::MIN, 0, i64::MAX]
             .into_iter()
             .try_for_each(check)
@@ -323,7 +374,7 @@ impl<T> Record<T> {
 impl<T: DeserializeOwned> From<Fields> for Record<T> {
     fn from(fields: Fields) -> Self {
         match decode(&fields) {
-            Ok((record, _)) => Self::Whole(record),
+            Ok(record) => Self::Whole(record),
             Err(error) => Self::Partial {
                 fields,
                 reason: error.to_string(),
@@ -334,7 +385,10 @@ impl<T: DeserializeOwned> From<Fields> for Record<T> {
 
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
-        self.client.table_with_prefix(&self.prefix)
+        Self {
+            schema: Arc::clone(&self.schema),
+            ..self.client.table_with_prefix(&self.prefix)
+        }
     }
 }
 
