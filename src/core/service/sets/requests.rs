@@ -1,8 +1,4 @@
-//! Reads of sets, the deletion of a whole set, and the clean-up of expired sets.
-
-mod clean_up;
-mod members;
-mod sample;
+//! The requests that read a set, or delete a whole one.
 
 use grapevine_api::{MAX_MEMBERS_PER_WRITE, SetEntry};
 use grapevine_model::{
@@ -11,16 +7,11 @@ use grapevine_model::{
 };
 use grapevine_store::EntityRow;
 
-use super::{
+use super::{list_members, no_set, read_set, set_tag};
+use crate::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
-    SetCommand, Tag, Write, long_read,
+    SetCommand, Tag, Write, long_read, to_api,
 };
-use crate::to_api;
-
-pub use clean_up::SetCleanUp;
-pub use members::{first_members, read_set};
-pub(crate) use members::{list_members, no_set, set_tag, with_lifetimes};
-pub use sample::{sample_items, sample_members};
 
 impl Reader {
     /// Returns a set without its members, and its tag.
