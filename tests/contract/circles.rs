@@ -1,8 +1,9 @@
 //! No files import each other in a circle. So a reader can learn a crate file by file.
 //!
-//! A file *imports* another if its code names an item that the other defines, in a `use` or in a
-//! path. A name is followed through re-exports to its definition. `mod` lines, re-exports, comments
-//! and test code import nothing. Neither do calls of methods, whose types only the compiler knows.
+//! A file *imports* another if its code names an item that the other defines or re-exports, in a
+//! `use` or in a path. `mod` lines, re-exports, comments and test code import nothing, so a
+//! `mod.rs` without code is in no circle. Calls of methods do not count, because only the compiler
+//! knows their types.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,6 +81,18 @@ fn the_check_finds_a_circle() {
     }
 }
 
+#[test]
+fn the_check_finds_a_circle_through_a_reexport() {
+    let files = BTreeMap::from([
+        ("lib.rs", "mod a; mod b;"),
+        ("a.rs", "pub struct A(crate::b::C);"),
+        ("b.rs", "mod c; pub use c::C; struct B(crate::a::A);"),
+        ("b/c.rs", "pub struct C;"),
+    ]);
+    let found = circles(&|file| files.get(file).map(|code| (*code).to_owned()));
+    assert_eq!(found, ["a.rs, b.rs"]);
+}
+
 fn find_crates(folder: &Path, crates: &mut Vec<PathBuf>) {
     if folder.join("lib.rs").exists() {
         crates.push(folder.to_owned());
@@ -149,14 +162,17 @@ impl Modules {
         self.0.insert(path.to_vec(), module);
     }
 
-    /// Returns the other modules that define items which this one names.
+    /// Returns the other modules that define or re-export items which this one names.
     fn imports(&self, module: &Names) -> BTreeSet<Names> {
         let paths = self.0[module].paths.iter();
         let targets = paths.filter_map(|path| match self.resolve(module, path, MAX_REEXPORTS)? {
-            Target::Item(defined_in) => Some(defined_in),
+            Target::Item(modules) => Some(modules),
             Target::Module(_) => None,
         });
-        targets.filter(|target| target != module).collect()
+        targets
+            .flatten()
+            .filter(|target| target != module)
+            .collect()
     }
 
     /// Returns what `path` means in a module; `None` if that is not in this crate.
@@ -173,16 +189,19 @@ impl Modules {
                 "super" => drop(current.pop()),
                 "self" => {}
                 _ if is_child => current.push(name.clone()),
-                _ if module.items.contains(name) => return Some(Target::Item(current)),
+                _ if module.items.contains(name) => return Some(Target::Item(vec![current])),
                 _ => match alias {
                     Some(alias) => {
                         match self.resolve(&current, alias, reexports.checked_sub(1)?)? {
                             Target::Module(target) => current = target,
-                            item @ Target::Item(_) => return Some(item),
+                            Target::Item(mut modules) => {
+                                modules.push(current);
+                                return Some(Target::Item(modules));
+                            }
                         }
                     }
                     // `*`, or an item that a macro defines.
-                    None => return (index > 0).then_some(Target::Item(current)),
+                    None => return (index > 0).then_some(Target::Item(vec![current])),
                 },
             }
         }
@@ -192,8 +211,8 @@ impl Modules {
 
 enum Target {
     Module(Names),
-    /// An item in this module.
-    Item(Names),
+    /// The module that defines an item, and those whose re-exports lead to it.
+    Item(Vec<Names>),
 }
 
 #[derive(Default)]
