@@ -13,19 +13,21 @@ use tokio::{
     runtime::Handle,
 };
 
-use super::{
-    address::NodeAddress,
-    body::Body,
-    call::{BufferedResponse, Call, escaped},
-    deadline::{Uploads, next_chunk},
+use crate::{
+    connection::{
+        address::NodeAddress,
+        body::Body,
+        call::{BufferedResponse, Call, escaped},
+        deadline::{Uploads, next_chunk},
+        failover::Failover,
+        retry::{Failure, RetryState},
+        session::Session,
+        transport::{Responder, Transport},
+    },
     error::{ClientError, Result},
-    failover::Failover,
     options::ClientOptions,
     problem::{Problem, ProblemKind},
     record_locks::RecordLocks,
-    retry::{Failure, RetryState},
-    session::Session,
-    transport::{Responder, Transport},
 };
 
 /// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8

@@ -17,11 +17,9 @@ use hyper::header::{ACCEPT, HeaderName};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
-use super::{
-    body::Body,
-    call::Call,
+use crate::{
     client::Client,
-    deadline::next_chunk,
+    connection::{body::Body, call::Call, deadline::next_chunk},
     error::{ClientError, Result},
     problem::ProblemKind,
 };

@@ -27,51 +27,40 @@
 
 #![warn(clippy::missing_errors_doc)]
 
-mod address;
-mod batch;
-mod body;
-mod bundle;
-mod call;
+mod address_book;
+mod admin;
 #[allow(
     clippy::module_inception,
     reason = "the noun of the file is the client"
 )]
 mod client;
-mod cluster;
-mod contacts;
-mod counters;
-mod deadline;
-mod dump;
+mod connection;
+mod data;
 mod error;
-mod failover;
 mod feed;
-mod import;
-mod kv;
-mod leases;
 mod list;
-mod maps;
 mod options;
 mod problem;
 mod record_locks;
-mod retry;
-mod session;
-mod sets;
 mod table;
-mod tokens;
-mod topics;
-mod transport;
-mod trash;
-mod trust;
 
-pub use address::NodeAddress;
-pub use batch::{MAX_BATCH, WriteResult};
-pub use bundle::Bundles;
-pub use call::{Condition, Tagged};
+pub use address_book::contacts::{Contacts, PhotoBytes};
+pub use address_book::import::ContactsFile;
+pub use address_book::trash::Trash;
+pub use admin::bundle::Bundles;
+pub use admin::cluster::{Cluster, Convergence};
+pub use admin::dump::RawData;
+pub use admin::tokens::Tokens;
 pub use client::Client;
-pub use cluster::{Cluster, Convergence};
-pub use contacts::{Contacts, PhotoBytes};
-pub use counters::{Counter, Counters, Tally};
-pub use dump::RawData;
+pub use connection::address::NodeAddress;
+pub use connection::call::{Condition, Tagged};
+pub use data::batch::{MAX_BATCH, WriteResult};
+pub use data::counters::{Counter, Counters, Tally};
+pub use data::kv::{KeyEntry, KeyValues, Number, Value};
+pub use data::leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
+pub use data::maps::{FieldNumber, Fields, MapEntry, Maps};
+pub use data::sets::{SetChange, SetEntry, Sets};
+pub use data::topics::{Change, Message, MessageBody, TopicSettings, Topics};
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
@@ -84,18 +73,10 @@ pub use grapevine_api::{
     RejectedProperty, Replacement, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
     TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, WriteConcern,
 };
-pub use import::ContactsFile;
-pub use kv::{KeyEntry, KeyValues, Number, Value};
-pub use leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
 pub use list::List;
-pub use maps::{FieldNumber, Fields, MapEntry, Maps};
 pub use options::{ClientOptions, MAX_NODES};
 pub use problem::{Problem, ProblemKind};
-pub use sets::{SetChange, SetEntry, Sets};
 pub use table::{Record, RecordChange, Table};
-pub use tokens::Tokens;
-pub use topics::{Change, Message, MessageBody, TopicSettings, Topics};
-pub use trash::Trash;
 
 pub use grapevine_api::{
     AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,

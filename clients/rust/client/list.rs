@@ -6,7 +6,7 @@ use futures_util::{Stream, stream};
 use grapevine_api::Page;
 use serde::de::DeserializeOwned;
 
-use super::{call::Call, client::Client, error::Result};
+use crate::{client::Client, connection::call::Call, error::Result};
 
 /// The number of items per page.
 const PAGE_ITEMS: u32 = 500;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use grapevine_api::WriteConcern;
 use hyper::header::HeaderValue;
 
-use super::{
-    address::NodeAddress,
+use crate::{
+    connection::address::NodeAddress,
     error::{ClientError, Result},
 };
 

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::{
     Client, ClientError, Condition, Feed, Fields, ProblemKind,
-    call::{Call, escaped},
+    connection::call::{Call, escaped},
+    data::maps::path,
     error::{Result, found},
-    maps::path,
 };
 
 /// A write gives up when other writes have changed its record this many times.

@@ -8,9 +8,9 @@ use grapevine_api::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{
-    call::{Call, escaped},
+use crate::{
     client::Client,
+    connection::call::{Call, escaped},
     error::{ClientError, Result},
     list::List,
     problem::ProblemKind,
@@ -37,7 +37,7 @@ pub struct Convergence {
 
 /// The operations on the cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Cluster<'a>(pub(super) &'a Client);
+pub struct Cluster<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on the cluster.

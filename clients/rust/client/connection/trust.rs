@@ -13,11 +13,11 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 
-use super::error::{ClientError, Result};
+use crate::error::{ClientError, Result};
 
 /// Returns the TLS configuration. It trusts the `authorities` (PEM) if there are any, or else, if
 /// `needed`, those of the system.
-pub(super) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConfig> {
+pub(crate) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     match authorities {
         Some(pem) => {

@@ -3,17 +3,19 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::{
-    body::Payload,
-    call::{Call, escaped},
+use crate::{
     client::Client,
+    connection::{
+        body::Payload,
+        call::{Call, escaped},
+    },
     error::{Result, found},
     list::List,
 };
 
 /// The operations on the data of all collections.
 #[derive(Clone, Copy, Debug)]
-pub struct RawData<'a>(pub(super) &'a Client);
+pub struct RawData<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the data of all collections as JSON values.

@@ -3,9 +3,9 @@
 use grapevine_api::{AddBody, Ttl};
 use serde_json::json;
 
-use super::{
-    call::{Call, Condition, Tagged, escaped, unique_key},
+use crate::{
     client::Client,
+    connection::call::{Call, Condition, Tagged, escaped, unique_key},
     error::Result,
     list::List,
 };
@@ -14,7 +14,7 @@ pub use grapevine_api::{Counter, Tally};
 
 /// The operations on counters.
 #[derive(Clone, Copy, Debug)]
-pub struct Counters<'a>(pub(super) &'a Client);
+pub struct Counters<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on counters.

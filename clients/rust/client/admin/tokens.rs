@@ -2,16 +2,16 @@
 
 use grapevine_api::{NewToken, RevokeAllBody, TokenDraft, TokenInfo, TokenRights};
 
-use super::{
-    call::{Call, escaped},
+use crate::{
     client::Client,
+    connection::call::{Call, escaped},
     error::Result,
     list::List,
 };
 
 /// The operations on access tokens.
 #[derive(Clone, Copy, Debug)]
-pub struct Tokens<'a>(pub(super) &'a Client);
+pub struct Tokens<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on access tokens.

@@ -3,9 +3,9 @@
 use grapevine_api::{AddBody, Conflict, Ttl};
 use serde_json::{Map, Value};
 
-use super::{
-    call::{Call, Condition, Tagged, escaped},
+use crate::{
     client::Client,
+    connection::call::{Call, Condition, Tagged, escaped},
     error::{Result, found},
     list::List,
 };
@@ -17,7 +17,7 @@ pub type Fields = Map<String, Value>;
 
 /// The operations on maps.
 #[derive(Clone, Copy, Debug)]
-pub struct Maps<'a>(pub(super) &'a Client);
+pub struct Maps<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on maps.
@@ -213,6 +213,6 @@ impl Maps<'_> {
     }
 }
 
-pub(super) fn path(key: &str, rest: &str) -> String {
+pub(crate) fn path(key: &str, rest: &str) -> String {
     format!("/v1/maps/{}{rest}", escaped(key))
 }

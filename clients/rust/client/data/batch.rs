@@ -3,9 +3,9 @@
 use grapevine_api::{BatchResults, WriteBody};
 use serde_json::{Value, json};
 
-use super::{
-    call::{Call, unique_key},
+use crate::{
     client::Client,
+    connection::call::{Call, unique_key},
     error::{ClientError, Result},
     problem::ProblemKind,
 };

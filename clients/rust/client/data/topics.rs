@@ -1,8 +1,8 @@
 //! The operations on topics, and the feed of changes.
 
-use super::{
-    call::{Call, escaped, unique_key},
+use crate::{
     client::Client,
+    connection::call::{Call, escaped, unique_key},
     error::Result,
     feed::Feed,
     list::List,
@@ -12,7 +12,7 @@ pub use grapevine_api::{Change, Message, MessageBody, TopicSettings};
 
 /// The operations on topics.
 #[derive(Clone, Copy, Debug)]
-pub struct Topics<'a>(pub(super) &'a Client);
+pub struct Topics<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Follows the changes in `collection` of keys that start with `prefix`: from now on, or since a

@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{address::NodeAddress, body::Body, transport::Transport};
+use super::{address::NodeAddress, body::Body, transport::Transport};
 
 /// The time that a node has for a ping before the others get one.
 const HEAD_START: Duration = Duration::from_millis(750);
@@ -30,8 +30,8 @@ const PATIENCE: u32 = 8;
 const MAX_CHECK_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(super) struct Failover {
-    pub(super) transport: Transport,
+pub(crate) struct Failover {
+    pub(crate) transport: Transport,
     nodes: Vec<NodeAddress>,
     /// The index of the node with which the next request starts.
     preferred: AtomicUsize,
@@ -43,7 +43,7 @@ pub(super) struct Failover {
 struct CancelGuard<'a>(&'a Arc<Failover>, Option<usize>);
 
 impl Failover {
-    pub(super) fn new(transport: Transport, nodes: Vec<NodeAddress>) -> Arc<Self> {
+    pub(crate) fn new(transport: Transport, nodes: Vec<NodeAddress>) -> Arc<Self> {
         Arc::new(Self {
             transport,
             nodes,
@@ -52,17 +52,17 @@ impl Failover {
         })
     }
 
-    pub(super) fn preferred(&self) -> usize {
+    pub(crate) fn preferred(&self) -> usize {
         self.preferred.load(Relaxed)
     }
 
-    pub(super) fn prefer(&self, node: usize) {
+    pub(crate) fn prefer(&self, node: usize) {
         self.preferred.store(node, Relaxed);
     }
 
     /// Waits for `response` from `node`, and checks that node after `pause`. If it is frozen, later
     /// requests go elsewhere, and this returns `None` if `may_give_up`.
-    pub(super) async fn unless_frozen<F: Future>(
+    pub(crate) async fn unless_frozen<F: Future>(
         self: &Arc<Self>,
         node: usize,
         pause: Duration,

@@ -12,9 +12,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-use super::{
-    address::NodeAddress,
-    body::Payload,
+use super::{address::NodeAddress, body::Payload};
+use crate::{
     error::{ClientError, Result},
     problem::Problem,
 };
@@ -30,12 +29,12 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 
 /// Escapes a path segment or the value of a parameter.
-pub(super) fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     utf8_percent_encode(text, PLAIN).to_string()
 }
 
 /// Returns an idempotency key that no other request has.
-pub(super) fn unique_key() -> String {
+pub(crate) fn unique_key() -> String {
     Uuid::now_v7().to_string()
 }
 
@@ -53,21 +52,21 @@ pub enum Condition {
 
 /// A request that any node can answer.
 #[derive(Clone, Debug)]
-pub(super) struct Call {
-    pub(super) method: Method,
-    pub(super) path: String,
-    pub(super) payload: Payload,
-    pub(super) headers: HeaderMap,
+pub(crate) struct Call {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) payload: Payload,
+    pub(crate) headers: HeaderMap,
     /// True if sending the request twice, also to two nodes, has the same effect as sending it
     /// once.
-    pub(super) idempotent: bool,
+    pub(crate) idempotent: bool,
     /// True if a frozen node does no harm when it wakes up and runs the request. A late `PUT` would
     /// replace newer values, so it waits for the whole timeout.
-    pub(super) is_harmless_when_late: bool,
+    pub(crate) is_harmless_when_late: bool,
     /// Replaces the default timeout of the client.
-    pub(super) timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
     /// How many nodes after the preferred one the first attempt goes.
-    pub(super) skip: usize,
+    pub(crate) skip: usize,
 }
 
 impl Call {
@@ -86,54 +85,54 @@ impl Call {
         }
     }
 
-    pub(super) fn get(path: impl Into<String>) -> Self {
+    pub(crate) fn get(path: impl Into<String>) -> Self {
         Self::new(Method::GET, path.into())
     }
 
-    pub(super) fn post(path: impl Into<String>) -> Self {
+    pub(crate) fn post(path: impl Into<String>) -> Self {
         Self::new(Method::POST, path.into())
     }
 
-    pub(super) fn put(path: impl Into<String>) -> Self {
+    pub(crate) fn put(path: impl Into<String>) -> Self {
         Self::new(Method::PUT, path.into())
     }
 
-    pub(super) fn patch(path: impl Into<String>) -> Self {
+    pub(crate) fn patch(path: impl Into<String>) -> Self {
         Self::new(Method::PATCH, path.into())
     }
 
-    pub(super) fn delete(path: impl Into<String>) -> Self {
+    pub(crate) fn delete(path: impl Into<String>) -> Self {
         Self::new(Method::DELETE, path.into())
     }
 
     /// Creates a request that changes only the lifetime of an item.
-    pub(super) fn expire(path: String, ttl: Ttl) -> Self {
+    pub(crate) fn expire(path: String, ttl: Ttl) -> Self {
         Self::patch(path).parameter("ttl", ttl)
     }
 
-    pub(super) fn timeout(mut self, timeout: Duration) -> Self {
+    pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
     /// Marks a POST as idempotent.
-    pub(super) fn repeatable(mut self) -> Self {
+    pub(crate) fn repeatable(mut self) -> Self {
         self.idempotent = true;
         self
     }
 
     /// Marks a request as not idempotent, whatever its method.
-    pub(super) fn unrepeatable(mut self) -> Self {
+    pub(crate) fn unrepeatable(mut self) -> Self {
         self.idempotent = false;
         self
     }
 
-    pub(super) fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         self.method != Method::GET && self.method != Method::HEAD
     }
 
     /// Returns true if the lease and the write concern of a client apply to the request.
-    pub(super) fn writes_user_data(&self) -> bool {
+    pub(crate) fn writes_user_data(&self) -> bool {
         let system = [
             "/v1/admin",
             "/v1/bundle",
@@ -145,7 +144,7 @@ impl Call {
         self.is_write() && !system.iter().any(|prefix| self.path.starts_with(prefix))
     }
 
-    pub(super) fn parameter(mut self, name: &str, value: impl Display) -> Self {
+    pub(crate) fn parameter(mut self, name: &str, value: impl Display) -> Self {
         let separator = if self.path.contains('?') { '&' } else { '?' };
         self.path.push(separator);
         self.path.extend([name, "=", &escaped(&value.to_string())]);
@@ -153,25 +152,25 @@ impl Call {
     }
 
     /// Adds a parameter, if it has a value.
-    pub(super) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
+    pub(crate) fn optional(self, name: &str, value: Option<impl Display>) -> Self {
         match value {
             Some(value) => self.parameter(name, value),
             None => self,
         }
     }
 
-    pub(super) fn body(mut self, content_type: &str, payload: Payload) -> Result<Self> {
+    pub(crate) fn body(mut self, content_type: &str, payload: Payload) -> Result<Self> {
         self.payload = payload;
         self.header(header::CONTENT_TYPE, content_type)
     }
 
-    pub(super) fn json(self, body: &impl Serialize) -> Result<Self> {
+    pub(crate) fn json(self, body: &impl Serialize) -> Result<Self> {
         let bytes =
             serde_json::to_vec(body).map_err(|error| ClientError::Request(error.to_string()))?;
         self.body("application/json", Payload::Bytes(bytes.into()))
     }
 
-    pub(super) fn header(mut self, name: HeaderName, value: &str) -> Result<Self> {
+    pub(crate) fn header(mut self, name: HeaderName, value: &str) -> Result<Self> {
         let value = HeaderValue::try_from(value)
             .map_err(|_| ClientError::Request(format!("{name} cannot be {value:?}")))?;
         self.headers.insert(name, value);
@@ -179,14 +178,14 @@ impl Call {
     }
 
     /// Adds an idempotency key, so that a repeated request takes effect only once.
-    pub(super) fn with_idempotency_key(mut self, key: &str) -> Result<Self> {
+    pub(crate) fn with_idempotency_key(mut self, key: &str) -> Result<Self> {
         self.is_harmless_when_late = true;
         Ok(self.header(IDEMPOTENCY_KEY, key)?.repeatable())
     }
 
     /// Adds a condition. The write is then not idempotent: if it happened and its response was
     /// lost, its condition no longer holds.
-    pub(super) fn with_condition(self, condition: &Condition) -> Result<Self> {
+    pub(crate) fn with_condition(self, condition: &Condition) -> Result<Self> {
         let call = match condition {
             Condition::None => return Ok(self),
             Condition::Unchanged(tag) => self.header(header::IF_MATCH, tag)?,
@@ -198,16 +197,16 @@ impl Call {
 
 /// The response of a node.
 #[derive(Debug)]
-pub(super) struct BufferedResponse {
-    pub(super) node: String,
-    pub(super) status: StatusCode,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
+pub(crate) struct BufferedResponse {
+    pub(crate) node: String,
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
 }
 
 impl BufferedResponse {
     /// The response to a deletion that an earlier attempt has already done.
-    pub(super) fn for_deletion(node: &NodeAddress) -> Self {
+    pub(crate) fn for_deletion(node: &NodeAddress) -> Self {
         Self {
             node: node.to_string(),
             status: StatusCode::NO_CONTENT,
@@ -216,7 +215,7 @@ impl BufferedResponse {
         }
     }
 
-    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T> {
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T> {
         if self.status == StatusCode::ACCEPTED
             && let Ok(hinted) = serde_json::from_slice(&self.body)
         {
@@ -226,13 +225,13 @@ impl BufferedResponse {
             .map_err(|error| ClientError::unexpected(&self.node, error))
     }
 
-    pub(super) fn text_header(&self, name: &HeaderName) -> Option<String> {
+    pub(crate) fn text_header(&self, name: &HeaderName) -> Option<String> {
         let value = self.headers.get(name)?.to_str().ok()?;
         Some(value.to_owned())
     }
 
     /// Returns the value with the `ETag` of the response.
-    pub(super) fn tagged<T: DeserializeOwned>(&self) -> Result<Tagged<T>> {
+    pub(crate) fn tagged<T: DeserializeOwned>(&self) -> Result<Tagged<T>> {
         Ok(Tagged {
             value: self.json()?,
             tag: self.text_header(&header::ETAG),
@@ -240,7 +239,7 @@ impl BufferedResponse {
     }
 
     /// Returns the value that `make` builds from the media type and the body, with its `ETag`.
-    pub(super) fn tagged_bytes<T>(self, make: fn(String, Bytes) -> T) -> Tagged<T> {
+    pub(crate) fn tagged_bytes<T>(self, make: fn(String, Bytes) -> T) -> Tagged<T> {
         let media_type = self.text_header(&header::CONTENT_TYPE);
         let media_type = media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
         Tagged {
@@ -249,7 +248,7 @@ impl BufferedResponse {
         }
     }
 
-    pub(super) fn problem(&self) -> Problem {
+    pub(crate) fn problem(&self) -> Problem {
         let retry_after = self
             .text_header(&header::RETRY_AFTER)
             .and_then(|seconds| seconds.parse().ok())

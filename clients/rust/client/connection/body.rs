@@ -9,23 +9,23 @@ use hyper::body::Frame;
 use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
-use super::error::{ClientError, Result};
+use crate::error::{ClientError, Result};
 
 /// The size of the chunks of a file.
 const CHUNK_BYTES: usize = 64 * 1_024;
 
-pub(super) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// The content of a request, from which each attempt makes a body.
 #[derive(Clone, Debug)]
-pub(super) enum Payload {
+pub(crate) enum Payload {
     Bytes(Bytes),
     File(PathBuf),
 }
 
 impl Payload {
     /// Returns the body for one attempt, and its size in bytes if that is known, or else 0.
-    pub(super) async fn open(&self) -> Result<(Body, u64)> {
+    pub(crate) async fn open(&self) -> Result<(Body, u64)> {
         match self {
             Self::Bytes(bytes) => {
                 let body = Full::new(bytes.clone()).map_err(|never| match never {});

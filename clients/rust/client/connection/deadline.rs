@@ -16,7 +16,8 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{body::Body, error::root_cause};
+use super::body::Body;
+use crate::error::root_cause;
 
 /// The speed of the slowest link on which every upload has enough time: 64 kbit/s.
 const SLOW_BYTES_PER_MS: u64 = 8;
@@ -25,7 +26,7 @@ const MIN_UPLOAD_BYTES: u64 = 1_024;
 
 /// The uploads of a client that are in progress. They share the link.
 #[derive(Debug, Default)]
-pub(super) struct Uploads(AtomicU32);
+pub(crate) struct Uploads(AtomicU32);
 
 /// Counts one upload until it is dropped.
 struct UploadGuard<'a>(&'a Uploads);
@@ -33,7 +34,7 @@ struct UploadGuard<'a>(&'a Uploads);
 impl Uploads {
     /// Runs `request`, which sends `bytes` bytes and then waits at most `limit` for the response to
     /// begin. Returns `None` if the time is over.
-    pub(super) async fn run<F: Future>(
+    pub(crate) async fn run<F: Future>(
         &self,
         bytes: u64,
         limit: Duration,
@@ -68,7 +69,7 @@ impl Drop for UploadGuard<'_> {
 
 /// Returns the next bytes of a response, or `None` at its end. The error says why nothing came
 /// within `silence`.
-pub(super) async fn next_chunk(
+pub(crate) async fn next_chunk(
     body: &mut Body,
     silence: Duration,
 ) -> Result<Option<Bytes>, String> {

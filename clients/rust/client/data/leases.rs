@@ -9,9 +9,9 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout, timeout_at},
 };
 
-use super::{
-    call::{Call, escaped, unique_key},
+use crate::{
     client::Client,
+    connection::call::{Call, escaped, unique_key},
     error::{ClientError, Result, found},
     feed::Feed,
     list::List,
@@ -34,7 +34,7 @@ const UNBIND_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The operations on leases.
 #[derive(Clone, Copy, Debug)]
-pub struct Leases<'a>(pub(super) &'a Client);
+pub struct Leases<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on leases.

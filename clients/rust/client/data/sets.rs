@@ -3,9 +3,9 @@
 use grapevine_api::Ttl;
 use serde_json::{Value, json};
 
-use super::{
-    call::{Call, Condition, Tagged, escaped},
+use crate::{
     client::Client,
+    connection::call::{Call, Condition, Tagged, escaped},
     error::{Result, found},
     list::List,
 };
@@ -15,7 +15,7 @@ pub use grapevine_api::{SetChange, SetEntry};
 /// The operations on sets. A member is a string, or an object such as `{"$base64": "AP8="}` for
 /// other bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Sets<'a>(pub(super) &'a Client);
+pub struct Sets<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on sets.

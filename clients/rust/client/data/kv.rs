@@ -4,10 +4,12 @@ use bytes::Bytes;
 use grapevine_api::{AddBody, Ttl};
 use hyper::header;
 
-use super::{
-    body::Payload,
-    call::{Call, Condition, Tagged, escaped},
+use crate::{
     client::Client,
+    connection::{
+        body::Payload,
+        call::{Call, Condition, Tagged, escaped},
+    },
     error::{Result, found},
     list::List,
 };
@@ -25,7 +27,7 @@ pub struct Value {
 
 /// The operations on key-values.
 #[derive(Clone, Copy, Debug)]
-pub struct KeyValues<'a>(pub(super) &'a Client);
+pub struct KeyValues<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on key-values.

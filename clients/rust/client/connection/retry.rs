@@ -11,9 +11,8 @@ use grapevine_util::backoff::Backoff;
 use hyper::Method;
 use tokio::time::sleep;
 
-use super::{
-    address::NodeAddress,
-    call::Call,
+use super::{address::NodeAddress, call::Call};
+use crate::{
     error::{ClientError, Result},
     options::ClientOptions,
     problem::{Problem, ProblemKind},
@@ -26,7 +25,7 @@ const MAX_ROUND_PAUSE: Duration = Duration::from_secs(2);
 
 /// Why a request to one node failed.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The node could not be reached. Nothing was sent.
     Unreachable(String),
     /// The node did not answer. The request may have happened.
@@ -38,7 +37,7 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    pub(super) fn timed_out(limit: Duration) -> Self {
+    pub(crate) fn timed_out(limit: Duration) -> Self {
         Self::NoResponse(format!("no answer within {limit:?}"))
     }
 }
@@ -51,7 +50,7 @@ impl From<ClientError> for Failure {
 
 /// The attempts at one request.
 #[derive(Debug)]
-pub(super) struct RetryState<'a> {
+pub(crate) struct RetryState<'a> {
     options: &'a ClientOptions,
     call: &'a Call,
     first: usize,
@@ -66,7 +65,7 @@ pub(super) struct RetryState<'a> {
 
 impl<'a> RetryState<'a> {
     /// Starts with the node at index `first`.
-    pub(super) fn new(options: &'a ClientOptions, call: &'a Call, first: usize) -> Self {
+    pub(crate) fn new(options: &'a ClientOptions, call: &'a Call, first: usize) -> Self {
         Self {
             options,
             call,
@@ -80,18 +79,18 @@ impl<'a> RetryState<'a> {
     }
 
     /// Returns the index of the current node.
-    pub(super) fn node(&self) -> usize {
+    pub(crate) fn node(&self) -> usize {
         let attempt = self.attempt.saturating_sub(1);
         (self.first + attempt) % self.options.nodes.len()
     }
 
     /// Returns true if each node was tried before.
-    pub(super) fn is_later_round(&self) -> bool {
+    pub(crate) fn is_later_round(&self) -> bool {
         self.attempt > self.options.nodes.len()
     }
 
     /// Returns the next node, or `None` after the last round. Waits between two rounds.
-    pub(super) async fn next(&mut self) -> Option<&'a NodeAddress> {
+    pub(crate) async fn next(&mut self) -> Option<&'a NodeAddress> {
         let nodes = self.options.nodes.len();
         if self.attempt >= nodes.saturating_mul(self.options.rounds as usize) {
             return None;
@@ -105,7 +104,7 @@ impl<'a> RetryState<'a> {
     }
 
     /// Returns true if the item is missing because an earlier attempt probably deleted it.
-    pub(super) fn deleted_before(&self, problem: &Problem) -> bool {
+    pub(crate) fn deleted_before(&self, problem: &Problem) -> bool {
         self.call.method == Method::DELETE
             && match problem.kind {
                 // Another node may never have had the access token or the hint.
@@ -117,7 +116,7 @@ impl<'a> RetryState<'a> {
     }
 
     /// Records a failure. Returns an error if the request must not be repeated.
-    pub(super) fn failed(&mut self, failure: Failure) -> Result<()> {
+    pub(crate) fn failed(&mut self, failure: Failure) -> Result<()> {
         let node = self.options.nodes[self.node()].to_string();
         let write = self.call.is_write();
         let (error, may_be_done, is_retryable) = match failure {
@@ -152,7 +151,7 @@ impl<'a> RetryState<'a> {
     }
 
     /// Returns the error after the last round.
-    pub(super) fn into_error(self) -> ClientError {
+    pub(crate) fn into_error(self) -> ClientError {
         self.last.unwrap_or(ClientError::Unreachable {
             tried: self.unreached,
         })

@@ -6,17 +6,19 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use grapevine_api::{CardReport, ImportCounts, ImportLine};
 use hyper::{StatusCode, header::ACCEPT};
 
-use super::{
-    body::{Body, Payload},
-    call::Call,
+use crate::{
     client::Client,
-    deadline::next_chunk,
+    connection::{
+        body::{Body, Payload},
+        call::Call,
+        deadline::next_chunk,
+    },
     error::{ClientError, Result},
     problem::Problem,
 };
 
 /// How long the node may be silent after the upload, and between two lines of its report.
-pub(super) const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
+pub(crate) const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600);
 /// Maximum number of bytes of the report on one card.
 const MAX_LINE_BYTES: usize = 4 * 1_024 * 1_024;
 
@@ -96,7 +98,7 @@ impl ContactsFile {
 
     /// Sends the file, and calls `report` with the result of each card as soon as it is known.
     /// Importing the same file again changes nothing, also after an error in the middle.
-    pub(super) async fn import(
+    pub(crate) async fn import(
         self,
         client: &Client,
         mut report: impl FnMut(CardReport) + Send,

@@ -9,7 +9,11 @@ use grapevine_api::{
 use hyper::header::HeaderName;
 use tokio::io::AsyncWrite;
 
-use super::{body::Payload, call::Call, client::Client, error::Result};
+use crate::{
+    client::Client,
+    connection::{body::Payload, call::Call},
+    error::Result,
+};
 
 const MEDIA_TYPE: &str = "application/vnd.grapevine.bundle";
 /// The timeout for a node to check and apply a file.
@@ -17,7 +21,7 @@ const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3_600
 
 /// The operations on bundles.
 #[derive(Clone, Copy, Debug)]
-pub struct Bundles<'a>(pub(super) &'a Client);
+pub struct Bundles<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on bundles and backups.

@@ -9,12 +9,14 @@ use hyper::header;
 use serde::Serialize;
 use tokio::io::AsyncWrite;
 
-use super::{
-    body::Payload,
-    call::{Call, Condition, Tagged, escaped, unique_key},
+use super::import::{ContactsFile, REPORT_TIMEOUT};
+use crate::{
     client::Client,
+    connection::{
+        body::Payload,
+        call::{Call, Condition, Tagged, escaped, unique_key},
+    },
     error::Result,
-    import::{ContactsFile, REPORT_TIMEOUT},
     list::List,
 };
 
@@ -36,7 +38,7 @@ pub struct PhotoBytes {
 
 /// The address book of a cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Contacts<'a>(pub(super) &'a Client);
+pub struct Contacts<'a>(pub(crate) &'a Client);
 
 impl Client {
     /// Returns the operations on contacts.

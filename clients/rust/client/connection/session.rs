@@ -12,23 +12,23 @@ const HEADER: HeaderName = HeaderName::from_static("grapevine-token");
 
 /// The session of one client. Concurrent requests merge their tokens.
 #[derive(Debug, Default)]
-pub(super) struct Session(Mutex<Option<HeaderValue>>);
+pub(crate) struct Session(Mutex<Option<HeaderValue>>);
 
 impl Session {
-    pub(super) fn starting_with(token: Option<&str>) -> Self {
+    pub(crate) fn starting_with(token: Option<&str>) -> Self {
         Self(Mutex::new(
             token.and_then(|token| HeaderValue::try_from(token).ok()),
         ))
     }
 
-    pub(super) fn token(&self) -> Option<String> {
+    pub(crate) fn token(&self) -> Option<String> {
         let current = self.current();
         let text = current.as_ref()?.to_str().ok()?;
         Some(text.to_owned())
     }
 
     /// Adds the token to a request, and returns it.
-    pub(super) fn put(&self, headers: &mut HeaderMap) -> Option<HeaderValue> {
+    pub(crate) fn put(&self, headers: &mut HeaderMap) -> Option<HeaderValue> {
         let token = self.current().clone()?;
         headers.insert(HEADER, token.clone());
         Some(token)
@@ -37,7 +37,7 @@ impl Session {
     /// Stores the token of a response. It includes the token of the request, so it replaces that
     /// one. If another response has changed the token in the meantime, the two are merged. If the
     /// result is too large, the token of this response is kept.
-    pub(super) fn take(&self, sent: Option<&HeaderValue>, headers: &HeaderMap) {
+    pub(crate) fn take(&self, sent: Option<&HeaderValue>, headers: &HeaderMap) {
         let Some(received) = headers.get(HEADER) else {
             return;
         };
@@ -48,7 +48,7 @@ impl Session {
     }
 
     /// Merges a token from the body of a response into the session.
-    pub(super) fn join(&self, token: &str) {
+    pub(crate) fn join(&self, token: &str) {
         if let Ok(value) = HeaderValue::try_from(token) {
             let headers = HeaderMap::from_iter([(HEADER, value)]);
             self.take(None, &headers);

@@ -13,14 +13,11 @@ use hyper_util::{
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::error::Result;
+use super::{address::NodeAddress, body::Body, retry::Failure, trust};
 use crate::{
-    address::NodeAddress,
-    body::Body,
+    error::Result,
     error::{ClientError, root_cause},
     options::ClientOptions,
-    retry::Failure,
-    trust,
 };
 
 /// The timeouts to connect to a node: a short one in the first round, to find a live node quickly,
@@ -36,7 +33,7 @@ pub(crate) type Responder =
     Arc<dyn Fn(Request<Body>) -> Option<BoxFuture<'static, Response<Body>>> + Send + Sync>;
 
 #[derive(Clone)]
-pub(super) enum Transport {
+pub(crate) enum Transport {
     /// One pool of connections for each of [`CONNECT_TIMEOUTS`].
     Http(Arc<[legacy::Client<HttpsConnector<HttpConnector>, Body>; 2]>),
     /// With the runtime of the node.
@@ -44,7 +41,7 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    pub(super) fn http(options: &ClientOptions) -> Result<Self> {
+    pub(crate) fn http(options: &ClientOptions) -> Result<Self> {
         let encrypted = options.nodes.iter().any(NodeAddress::is_encrypted);
         let tls = trust::tls(options.authorities.as_deref(), encrypted)?;
         let http = CONNECT_TIMEOUTS.map(|connect_timeout| {
@@ -69,7 +66,7 @@ impl Transport {
     }
 
     /// Returns the response as soon as it begins. `is_patient` chooses the longer time to connect.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         request: Request<Body>,
         is_patient: bool,
@@ -93,7 +90,7 @@ impl Transport {
 
     /// Runs `future`, which uses timers, tasks or files of Tokio. A node in this process lends its
     /// runtime for these, so the caller can use any executor.
-    pub(super) async fn in_runtime<F: Future>(&self, future: F) -> F::Output {
+    pub(crate) async fn in_runtime<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|context| {
             let _entered = match self {

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use grapevine_api::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 
-use super::{call::Call, client::Client, error::Result, list::List};
+use crate::{client::Client, connection::call::Call, error::Result, list::List};
 
 /// The deleted contacts and groups of a cluster.
 #[derive(Clone, Copy, Debug)]

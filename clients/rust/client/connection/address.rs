@@ -7,7 +7,7 @@ use hyper::{
     http::uri::{Authority, Scheme},
 };
 
-use super::error::{ClientError, Result};
+use crate::error::{ClientError, Result};
 
 const DEFAULT_PORT: u16 = 7801;
 
@@ -51,7 +51,7 @@ impl NodeAddress {
     }
 
     /// Returns the URI of `path` on this node. `path` starts with a slash and is already escaped.
-    pub(super) fn uri(&self, path: &str) -> Result<Uri> {
+    pub(crate) fn uri(&self, path: &str) -> Result<Uri> {
         Uri::builder()
             .scheme(self.scheme.clone())
             .authority(self.authority.clone())
