@@ -8,83 +8,65 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod batch;
-mod bundles;
-mod card_data;
-mod cluster;
-mod conflicts;
-mod contacts;
-mod counters;
-mod duplicates;
+mod address_book;
+mod admin;
+mod data;
 mod duration;
-mod export;
-mod hints;
-mod import;
 mod invalid_field;
-mod kv;
-mod layout;
-mod leases;
-mod live;
-mod maps;
-mod offline;
 mod problem_kind;
-mod recovery;
-mod sets;
-mod summary;
-mod tokens;
-mod topics;
-mod trash;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub use batch::{BatchBody, BatchResults, WriteBody, WriteResult};
-pub use bundles::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, SKIP_DAMAGED_HEADER};
-pub use card_data::{CardData, CardProperty};
-pub use cluster::{
-    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
-    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
-};
-pub use conflicts::{Conflict, ConflictCounts, FieldVersion};
-pub use contacts::{
+pub use address_book::card_data::{CardData, CardProperty};
+pub use address_book::contacts::{
     AddressBody, ChangeKind, Contact, ContactBody, ContactChange, Email, EmailBody, Entry,
     FieldChange, NameParts, Phone, PhoneBody, Photo, PostalAddress, Url, UrlBody,
 };
-pub use counters::{Counter, Tally, TallyBody};
-pub use duplicates::{ContactName, DuplicateReason, Duplicates};
-pub use duration::{ApiDuration, InvalidDuration, Ttl};
-pub use export::ExportFormat;
-pub use grapevine_consistency::{InvalidWriteConcern, WriteConcern, session};
-pub use hints::{Hint, Hinted, HintsSummary};
-pub use import::{
+pub use address_book::duplicates::{ContactName, DuplicateReason, Duplicates};
+pub use address_book::export::ExportFormat;
+pub use address_book::import::{
     CardReport, CardStatus, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
     ImportLine, ImportReport, ImportUndoReport, KeptContact, RejectedProperty,
 };
-pub use invalid_field::InvalidField;
-pub use kv::{AddBody, KeyEntry, Number};
-pub use layout::{
+pub use address_book::summary::{ContactsSummary, GroupRename, GroupSize};
+pub use address_book::trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
+pub use admin::bundles::{
+    BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER, SKIP_DAMAGED_HEADER,
+};
+pub use admin::cluster::{
+    Alarms, Blocker, Check, ClusterStatus, Converged, Divergence, GarbageCollection, Health,
+    LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
+};
+pub use admin::hints::{Hint, Hinted, HintsSummary};
+pub use admin::layout::{
     ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,
     PartitionSize, RebalanceBody, RebalancePlan, Replacement, ShardingStatus,
 };
-pub use leases::{
-    AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
-    UnbindBody, UnbindReport, Voter, Voters, VotersBody,
-};
-pub use live::{Change, ChangesPage};
-pub use maps::{FieldNumber, MapEntry};
-pub use offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
-pub use problem_kind::ProblemKind;
-pub use recovery::{
+pub use admin::recovery::{
     MAX_RECOVERY_KEYS, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
     RecoveryReport,
 };
-pub use sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
-pub use summary::{ContactsSummary, GroupRename, GroupSize};
-pub use tokens::{
+pub use admin::tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };
-pub use topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
-pub use trash::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
+pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
+pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};
+pub use data::counters::{Counter, Tally, TallyBody};
+pub use data::kv::{AddBody, KeyEntry, Number};
+pub use data::leases::{
+    AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
+    UnbindBody, UnbindReport, Voter, Voters, VotersBody,
+};
+pub use data::live::{Change, ChangesPage};
+pub use data::maps::{FieldNumber, MapEntry};
+pub use data::offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
+pub use data::sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
+pub use data::topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
+pub use duration::{ApiDuration, InvalidDuration, Ttl};
+pub use grapevine_consistency::{InvalidWriteConcern, WriteConcern, session};
+pub use invalid_field::InvalidField;
+pub use problem_kind::ProblemKind;
 
 /// A page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -4,7 +4,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::{ApiDuration, MessageBody, Ttl, duration::DurationSchema, kv::whole_number};
+use super::kv::whole_number;
+use crate::{ApiDuration, MessageBody, Ttl, duration::DurationSchema};
 
 /// Writes that become durable together.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

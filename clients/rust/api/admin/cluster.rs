@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::ShardingStatus;
+use crate::ShardingStatus;
 
 /// The cluster as one node sees it. For a limited access token, all sizes in bytes are 0, `root` is
 /// empty and `remaining_ms` is null, because they depend on the values of others.

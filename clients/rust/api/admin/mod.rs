@@ -1,0 +1,8 @@
+//! What operators work with: the cluster, its layout, access tokens, bundles and backups.
+
+pub(crate) mod bundles;
+pub(crate) mod cluster;
+pub(crate) mod hints;
+pub(crate) mod layout;
+pub(crate) mod recovery;
+pub(crate) mod tokens;
