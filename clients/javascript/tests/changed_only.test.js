@@ -7,7 +7,13 @@ import assert from "node:assert/strict";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { draftOf, ENTRY_PARTS, NAME_PARTS, patchOf, TEXTS } from "../../../src/features/web/page/lazy_views/contact_draft.js";
+import {
+  draftOf,
+  ENTRY_PARTS,
+  NAME_PARTS,
+  patchOf,
+  TEXTS,
+} from "../../../src/features/web/page/lazy_views/contacts/contact_draft.js";
 import { Grapevine, LocalCopy } from "../src/client.js";
 import { Cluster, Link } from "./cluster.js";
 

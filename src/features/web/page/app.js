@@ -14,14 +14,14 @@ import { SignOut } from "./views/sign_out.js";
 
 const VIEWS = {
   contacts: Contacts,
-  counters: lazy("counters"),
-  keys: lazy("keys"),
-  maps: lazy("maps"),
-  sets: lazy("sets"),
-  topics: lazy("topics"),
-  cluster: lazy("cluster"),
-  access: lazy("access"),
-  transfer: lazy("transfer"),
+  counters: lazy("data/counters"),
+  keys: lazy("data/keys"),
+  maps: lazy("data/maps"),
+  sets: lazy("data/sets"),
+  topics: lazy("data/topics"),
+  cluster: lazy("admin/cluster"),
+  access: lazy("admin/access"),
+  transfer: lazy("admin/transfer"),
   offline: lazy("offline"),
 };
 /** The parts of the page, with their views. */

@@ -8,7 +8,7 @@ import { render } from "./vendor/preact.js";
 
 document.documentElement.lang = language;
 grapevine.onSessionLost = () => notify(t.state.sessionLost);
-const Setup = lazy("setup");
+const Setup = lazy("phone/setup");
 const [, view, token = ""] = location.hash.split("/");
 if (view === "setup") {
   // The token of a phone must not stay in the address bar.
@@ -16,7 +16,7 @@ if (view === "setup") {
   render(html`<${Setup} token=${token} />`, document.body);
 } else {
   // A copy of the contacts is of no use without these views, and its download must not delay them.
-  await open(preload("contact", "contact_form"));
+  await open(preload("contacts/contact", "contacts/contact_form"));
   render(html`<${App} />`, document.body);
   // Without a service worker, the page loads the other views now, while its node can be reached.
   keepForOffline().catch(() => Promise.allSettled(lazyModules.map((path) => import(path))));

@@ -4,9 +4,9 @@ import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { copy, mayWrite, readContact } from "../data.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
-import { Value } from "./conflicts.js";
-import ContactForm from "./contact_form.js";
-import { formatPath, patchRows, write } from "./map_values.js";
+import { Value } from "./contacts/conflicts.js";
+import ContactForm from "./contacts/contact_form.js";
+import { formatPath, patchRows, write } from "./data/map_values.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Outcome} Outcome */
 /** @typedef {import("../../../../../clients/javascript/src/client.js").PendingEdit} PendingEdit */

@@ -13,18 +13,18 @@ import { ContactsMenu, useGroup } from "./contacts_menu.js";
 
 /** The views that take the place of a contact. A contact has the address `contacts/id/ID`. */
 const TOOLS = {
-  ...(mayWrite && { import: lazy("import"), rename: lazy("rename_group") }),
-  export: lazy("export"),
-  conflicts: lazy("conflicts"),
+  ...(mayWrite && { import: lazy("import/import"), rename: lazy("contacts/rename_group") }),
+  export: lazy("contacts/export"),
+  conflicts: lazy("contacts/conflicts"),
   menu: ContactsMenu,
-  duplicates: lazy("duplicates"),
-  merge: lazy("merge"),
-  connect: lazy("connect"),
-  trash: lazy("trash"),
+  duplicates: lazy("contacts/duplicates"),
+  merge: lazy("contacts/merge"),
+  connect: lazy("phone/connect"),
+  trash: lazy("contacts/trash"),
 };
-const ContactForm = lazy("contact_form");
-const ContactView = lazy("contact");
-const Selection = lazy("selection");
+const ContactForm = lazy("contacts/contact_form");
+const ContactView = lazy("contacts/contact");
+const Selection = lazy("contacts/selection");
 /** Maximum number of selected contacts. */
 export const MAX_SELECTED = 10_000;
 

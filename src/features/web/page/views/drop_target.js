@@ -21,7 +21,7 @@ export function DropTarget() {
       event.preventDefault();
       setOver(false);
       const files = [...(event.dataTransfer?.files ?? [])];
-      import("../lazy_views/import_job.js").then(({ openFiles }) => openFiles(files));
+      import("../lazy_views/import/import_job.js").then(({ openFiles }) => openFiles(files));
     };
     addEventListener("dragover", over);
     addEventListener("dragleave", leave);

@@ -111,7 +111,9 @@ pageTest("the list has a count and groups, and finds by town, title and departme
     const main = document.querySelector("script")?.src;
     return Promise.all(names.map((name) => import(new URL(`lazy_views/${name}`, main).href).then(() => {})));
   };
-  await page.evaluate(importAll, await readdir(new URL("../../page/lazy_views/", import.meta.url)));
+  const entries = await readdir(new URL("../../page/lazy_views/", import.meta.url), { recursive: true });
+  const modules = entries.filter((name) => name.endsWith(".js"));
+  await page.evaluate(importAll, modules);
 });
 
 pageTest(

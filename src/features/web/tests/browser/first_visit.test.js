@@ -27,7 +27,7 @@ async function visitSlowly(slow) {
   // A blocked service worker never becomes ready, as on a slow network.
   /** @type {import("playwright-core").Route[]} */
   const routes = [];
-  await page.route(`**/lazy_views/${slow}.js`, (route) => (routes.push(route) > 1 ? route.continue() : undefined));
+  await page.route(`**/lazy_views/contacts/${slow}.js`, (route) => (routes.push(route) > 1 ? route.continue() : undefined));
   await page.goto(`${url}/#/contacts/id/eva`);
   await page.getByText("Connected to").waitFor();
   await page.getByRole("option").waitFor();

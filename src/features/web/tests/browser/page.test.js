@@ -124,7 +124,7 @@ for (const { other, ...appearance } of APPEARANCES) {
 test("the first load is below 80 kB and quick", async () => {
   const { page, context } = await visit(browser, "about:blank");
   // The first paint must not need these.
-  await page.route("**/lazy_views/*", () => {});
+  await page.route("**/lazy_views/**", () => {});
   await page.goto(urls[0]);
   await page.getByText("Nguyễn Thị Hoa").waitFor();
   await until(() => page.evaluate(() => performance.getEntriesByName("first-contentful-paint").length), "the first paint");

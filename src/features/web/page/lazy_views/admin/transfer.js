@@ -1,0 +1,119 @@
+// Bundles for a USB stick, and backups. A bundle from here has all data, so nobody handles tokens or keeps files in order.
+import { ConflictCount, useConflictCounts } from "../../counts.js";
+import { mayOpen } from "../../data.js";
+import { refusalOf, TEXTS } from "../../texts/transfer.js";
+import { formatSize, language, t } from "../../texts.js";
+import { Failure, html, Icon, link, useLatest } from "../../ui.js";
+import { useEffect, useRef } from "../../vendor/hooks.js";
+import { cancel, download, jobEvents, jobs, upload } from "./transfer_job.js";
+
+/** @import { BundleImported, Job, JobKind } from "./transfer_job.js" */
+
+const texts = TEXTS[language];
+
+/** @param {{ status?: import("../../../../../../clients/javascript/src/client.js").ClusterStatus }} properties */
+export default function Transfer({ status }) {
+  const current = useLatest(jobEvents, "change", () => jobs);
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  useDroppedFile();
+  if (!mayOpen("transfer")) return html`<div class="page"><${Failure} error=${t.errors.forbidden} /></div>`;
+  const isBusy = Object.values(current).some((job) => job?.isRunning);
+  const nodeName = status?.node.name ?? "grapevine";
+  const choose = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
+    if (target.files?.[0]) upload(target.files[0]);
+    target.value = "";
+  };
+  const card = (/** @type {JobKind} */ kind) =>
+    html`<section class="card" aria-label=${texts[kind].title}>
+      <h3>${texts[kind].title}</h3>
+      <p class="muted">${texts[kind].help}</p>
+      <button type="button" disabled=${isBusy} onClick=${() => (kind === "import" ? input.current?.click() : download(kind, nodeName))}>
+        <${Icon} name=${kind === "import" ? "upload" : "download"} />${texts[kind].button}
+      </button>
+      ${current[kind] && html`<${JobState} kind=${kind} job=${current[kind]} />`}
+    </section>`;
+  return html`<div class="page transfer">
+    <h1>${t.nav.transfer}</h1>
+    ${status?.sharding && html`<p class="note">${texts.sharded(nodeName)}</p>`}
+    <h2>${texts.exchange}</h2>
+    <p class="muted">${texts.exchangeHelp}</p>
+    ${card("import")} ${card("bundle")}
+    <h2>${texts.backups}</h2>
+    ${card("backup")}
+    <input ref=${input} type="file" hidden onChange=${choose} />
+  </div>`;
+}
+
+function useDroppedFile() {
+  useEffect(() => {
+    const closing = new AbortController();
+    const { signal } = closing;
+    const drop = (/** @type {DragEvent} */ event) => {
+      event.preventDefault();
+      const file = event.dataTransfer?.files[0];
+      if (file) upload(file);
+    };
+    addEventListener("dragover", (event) => event.preventDefault(), { signal });
+    addEventListener("drop", drop, { signal });
+    return () => closing.abort();
+  }, []);
+}
+
+/** The progress of a job, and then its result. @param {{ kind: JobKind, job: Job }} properties */
+function JobState({ kind, job }) {
+  const box = useRef(/** @type {HTMLElement | null} */ (null));
+  // The result of an earlier job must not move the view when it opens.
+  const hasRun = useRef(false);
+  hasRun.current ||= Boolean(job.isRunning);
+  useEffect(() => {
+    if (hasRun.current) box.current?.parentElement?.scrollIntoView({ block: "nearest" });
+  }, [job.isRunning]);
+  const View = job.isRunning ? Progress : job.error ? JobError : job.imported ? ImportResult : SavedFile;
+  return html`<div ref=${box} role="status" aria-busy=${job.isRunning}><${View} kind=${kind} ...${job} /></div>`;
+}
+
+/** @param {Job} job */
+function Progress({ name, bytes, size }) {
+  if (bytes === size) return html`<progress key="merge" aria-label=${name}></progress><p>${texts.merging}</p>`;
+  return html`<progress aria-label=${name} ...${size && { value: bytes, max: size }}></progress>
+    <p class="actions">
+      <span class="grow">${size ? texts.reading(formatSize(bytes), formatSize(size)) : texts.saving(formatSize(bytes))}</span>
+      <button type="button" onClick=${cancel}>${t.common.cancel}</button>
+    </p>`;
+}
+
+/** @param {{ kind: JobKind, name: string, error: any }} properties */
+function JobError({ kind, name, error }) {
+  const refusal = refusalOf(error);
+  const common = error.status && t.errors[/** @type {"forbidden"} */ (error.kind)];
+  const text = refusal ? texts.refusals[refusal] : common || (kind === "import" ? texts.notRead : texts.notSaved);
+  return html`<${Failure} error=${text} />
+    <details><summary>${texts.details}</summary><p class="mono">${name}: ${error.message}</p></details>`;
+}
+
+/** @param {Job & { kind: "bundle" | "backup" }} properties */
+function SavedFile({ kind, name, bytes, isSealed }) {
+  return html`<p class="summary online"><span class="dot"></span><strong>${name} (${formatSize(bytes)})</strong></p>
+    <p>${texts[kind].next}</p>
+    ${isSealed ? html`<p class="muted">${texts[kind].sealed}</p>` : html`<p class="note">${texts.unsealed}</p>`}`;
+}
+
+/** @param {{ name: string, imported: BundleImported }} properties */
+function ImportResult({ name, imported: { from, changes, deferred, skipped, omitted } }) {
+  const counts = useConflictCounts();
+  const gaps = [
+    deferred && texts.deferred(from),
+    skipped.length && texts.skipped,
+    omitted?.length && texts.omitted(from, omitted.length),
+  ].filter(Boolean);
+  const result = gaps.length ? texts.partial : changes ? texts.merged : texts.nothingNew;
+  const conflicts = /** @type {const} */ (["contacts", "maps"]).filter((collection) => counts?.[collection]);
+  return html`<p class=${`summary ${gaps.length ? "waiting" : "online"}`}><span class="dot"></span><strong>${result(from)}</strong></p>
+    <p class="muted">${name}</p>
+    ${gaps.map((text) => html`<p class="note">${text}</p>`)}
+    ${conflicts.map(
+      (collection) => html`<p class="note">
+        ${texts.conflicts}${" "}<a href=${link(collection, "conflicts")}><u>${texts.review[collection]}</u></a><${ConflictCount} collection=${collection} />
+      </p>`,
+    )}`;
+}

@@ -1,0 +1,25 @@
+// The export of all contacts to a file.
+import { grapevine, saveFile } from "../../data.js";
+import { t } from "../../texts.js";
+import { Failure, html, useAction } from "../../ui.js";
+
+export default function Export() {
+  const { run, isRunning, error } = useAction();
+  const save = async (/** @type {"vcard3" | "vcard4" | "csv"} */ format) => {
+    const response = await grapevine.contacts.export({ format });
+    saveFile(await response.blob(), format === "csv" ? "contacts.csv" : "contacts.vcf");
+  };
+  return html`<h2>${t.contacts.export}</h2>
+    <p class="muted">${t.export.help}</p>
+    <div class="stack">
+      ${
+        /** @type {const} */ (["vcard3", "vcard4", "csv"]).map(
+          (format) =>
+            html`<button type="button" disabled=${isRunning} onClick=${() => run(() => save(format))}>
+              ${t.export[format]}
+            </button>`,
+        )
+      }
+    </div>
+    <${Failure} error=${error} />`;
+}
