@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::{MAX_BODY_BYTES, TestNode},
     responses::{expect, expect_problem, send},
-    server::{MAX_BODY_BYTES, TestServer},
 };
 
-async fn batch(server: &TestServer, writes: &Value) -> Vec<Value> {
+async fn batch(server: &TestNode, writes: &Value) -> Vec<Value> {
     let response = server
         .json("POST", "/v1/batch", &json!({ "writes": writes }))
         .await;
@@ -22,10 +22,10 @@ fn statuses(results: &[Value]) -> Vec<u64> {
 
 #[tokio::test]
 async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     // A node makes its first checkpoint when it starts, or when a client asks for a position.
     expect(server.get("/v1/changes").await, 200).await;
-    let commits = server.store.stats().commits;
+    let commits = server.store().stats().commits;
     let results = batch(
         &server,
         &json!([
@@ -63,7 +63,7 @@ async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
             204, 201, 200, 204, 204, 204, 200
         ]
     );
-    assert_eq!(server.store.stats().commits, commits + 1);
+    assert_eq!(server.store().stats().commits, commits + 1);
     assert_eq!(results[2]["value"]["title"], "Countess");
     assert_eq!(
         results[3]["problem"]["type"],
@@ -91,7 +91,7 @@ async fn writes_of_every_kind_share_one_commit_and_see_those_before_them() {
 
 #[tokio::test]
 async fn a_batch_that_is_retried_counts_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let writes = json!({"writes": [
         {"collection": "contacts", "op": "create", "contact": {"name": "Grace"}},
         {"collection": "counters", "op": "increment", "key": "visits"},
@@ -120,7 +120,7 @@ async fn a_batch_that_is_retried_counts_once() {
 
 #[tokio::test]
 async fn each_count_of_a_repeated_batch_returns_its_first_result() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let count = json!({"collection": "counters", "op": "increment", "key": "visits"});
     let writes = json!({ "writes": vec![count; 1_000] });
     for number in 1_u64..=4 {
@@ -139,7 +139,7 @@ async fn each_count_of_a_repeated_batch_returns_its_first_result() {
 
 #[tokio::test]
 async fn a_write_that_does_not_match_the_schema_refuses_the_whole_batch() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let good = json!({"collection": "kv", "op": "put", "key": "good", "text": "x"});
     let with = |name: &str, value: Value| {
         let mut write = good.clone();
@@ -171,7 +171,7 @@ async fn a_write_that_does_not_match_the_schema_refuses_the_whole_batch() {
 
 #[tokio::test]
 async fn invalid_writes_are_named_and_do_not_stop_the_others() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let bad = [
         (json!({"collection": "kv", "op": "burn", "key": "a"}), "op"),
         (json!({"collection": "kv", "op": "put", "key": "a"}), "text"),
@@ -233,7 +233,7 @@ async fn invalid_writes_are_named_and_do_not_stop_the_others() {
 
 #[tokio::test]
 async fn the_session_token_of_a_batch_covers_all_its_writes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let writes: Vec<Value> = (0..50)
         .map(|number| json!({"collection": "kv", "op": "put", "key": number.to_string(), "text": "x"}))
         .collect();
@@ -241,7 +241,7 @@ async fn the_session_token_of_a_batch_covers_all_its_writes() {
         .json("POST", "/v1/batch", &json!({ "writes": writes }))
         .await;
     let token = response.headers()["grapevine-token"].clone();
-    let other = TestServer::start().await;
+    let other = TestNode::start_api().await;
     let read = other
         .request("GET", "/v1/kv/49")
         .header("Grapevine-Token", token);
@@ -250,7 +250,7 @@ async fn the_session_token_of_a_batch_covers_all_its_writes() {
 
 #[tokio::test]
 async fn the_response_to_a_small_batch_has_a_bounded_size() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let note = "x".repeat(60_000);
     let contact = json!({"name": "Ada", "note": note});
     expect(server.json("PUT", "/v1/contacts/ada", &contact).await, 201).await;
@@ -264,7 +264,7 @@ async fn the_response_to_a_small_batch_has_a_bounded_size() {
 
 #[tokio::test]
 async fn the_response_to_small_offline_edits_has_a_bounded_size() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let contact = json!({ "name": "Ada", "note": "n".repeat(60_000) });
     let put = server.json("PUT", "/v1/contacts/ada", &contact).await;
     assert_eq!(put.status(), 201);
@@ -296,7 +296,9 @@ async fn the_response_to_small_offline_edits_has_a_bounded_size() {
 
 #[tokio::test]
 async fn a_batch_that_reads_too_much_is_stopped() {
-    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 9 << 20).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = 9 << 20)
+        .await;
     let large = server
         .request("PUT", "/v1/kv/large")
         .body(vec![b'x'; 7 << 20]);

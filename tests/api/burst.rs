@@ -17,8 +17,8 @@ use grapevine_util::clock::SystemClock;
 use tokio::task::JoinSet;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, expect_problem, send},
-    server::TestServer,
     wait::{DEADLINE, POLL_INTERVAL},
 };
 
@@ -44,12 +44,14 @@ async fn stall(store: &Store) -> mpsc::Sender<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_write() {
-    let server = TestServer::start_tuned(Duration::from_secs(120), |options| {
-        options.queue_length = QUEUE;
-        options.queue_wait_ms = 200;
-    })
-    .await;
-    let release = stall(&server.store).await;
+    let server = TestNode::start_api()
+        .store(|options| {
+            options.queue_length = QUEUE;
+            options.queue_wait_ms = 200;
+        })
+        .limits(|limits| limits.request_timeout = Duration::from_secs(120))
+        .await;
+    let release = stall(server.store()).await;
     let refused = Arc::new(AtomicUsize::new(0));
     let mut writers = JoinSet::new();
     for number in 0..WRITERS {
@@ -81,8 +83,8 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
     drop(release);
     let acknowledged: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
     assert_eq!(acknowledged.len(), QUEUE);
-    let options = StoreOptions::new(server.directory(), SCHEMA);
-    server.store.close().await;
+    let options = StoreOptions::new(&server.data, SCHEMA);
+    server.store().close().await;
     let again = Store::open(options, Arc::new(SystemClock)).expect("the store was closed");
     for key in acknowledged {
         let id = EntityId::new(Collection::Kv, key).expect("a valid key");

@@ -7,8 +7,8 @@ use serde_json::json;
 use crate::{
     access::world::World,
     support::{
+        nodes::TestNode,
         responses::{body, etag, expect, send},
-        server::TestServer,
     },
 };
 
@@ -32,7 +32,7 @@ fn card(uid: &str, name: &str, more: &str) -> String {
 }
 
 /// An address book program.
-struct Program<'a>(&'a TestServer);
+struct Program<'a>(&'a TestNode);
 
 impl Program<'_> {
     /// Sends a request that is answered with the status of several resources.
@@ -84,7 +84,7 @@ async fn status(response: impl Future<Output = Response>) -> u16 {
 
 #[tokio::test]
 async fn an_iphone_finds_the_address_book_and_reads_it() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Program(&server);
     let who = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<A:propfind xmlns:A=\"DAV:\">\n  <A:prop>\n    \
                <A:current-user-principal/>\n    <A:principal-URL/>\n    <A:resourcetype/>\n  </A:prop>\n</A:propfind>\n";
@@ -136,12 +136,12 @@ async fn an_iphone_finds_the_address_book_and_reads_it() {
     assert!(got.contains("gone.vcf</href><status>HTTP/1.1 404"), "{got}");
     let (nothing, _) = phone.changes(&token, "").await;
     assert!(!nothing.contains("<response>"), "{nothing}");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_program_gets_only_what_has_changed_since_its_position() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let program = Program(&server);
     for name in ["a", "b", "c"] {
         let sent = card(name, name, "");
@@ -191,12 +191,12 @@ async fn a_program_gets_only_what_has_changed_since_its_position() {
             .expect("XML")
             .contains("<valid-sync-token/>")
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn thunderbird_synchronizes_by_the_tag_of_the_address_book() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let program = Program(&server);
     let list = "<propfind xmlns=\"DAV:\" xmlns:d=\"DAV:\" xmlns:cs=\"http://calendarserver.org/ns/\" \
                 xmlns:card=\"urn:ietf:params:xml:ns:carddav\">\n<prop>\n<resourcetype/>\n<getetag/>\n<cs:getctag/>\n</prop>\n</propfind>";
@@ -225,12 +225,12 @@ async fn thunderbird_synchronizes_by_the_tag_of_the_address_book() {
         (&json!([]), &json!(0)),
         "{contact}"
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_query_finds_cards_and_a_card_is_served_in_both_versions() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let program = Program(&server);
     for name in ["Ada Lovelace", "Ada Byron", "Tom"] {
         let uid = name.replace(' ', "-");
@@ -264,12 +264,14 @@ async fn a_query_finds_cards_and_a_card_is_served_in_both_versions() {
         .header("Accept", "text/vcard; version=\"4.0\"");
     let text = send(four).await.text().await.expect("a card is text");
     assert!(text.contains("VERSION:4.0\r\n"), "{text}");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn harmful_and_wrong_requests_get_a_clear_refusal() {
-    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 16 << 20).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = 16 << 20)
+        .await;
     let hrefs = format!("<D:href>{BOOK}a.vcf</D:href>").repeat(100_000);
     let multiget = format!(
         "<C:addressbook-multiget xmlns:D=\"DAV:\" xmlns:C=\"urn:ietf:params:xml:ns:carddav\"><D:prop/>{hrefs}</C:addressbook-multiget>"
@@ -312,7 +314,7 @@ async fn harmful_and_wrong_requests_get_a_clear_refusal() {
         assert_eq!(program.put(name, none, text).await, expected, "{name}");
     }
     assert_eq!(status(server.get("/dav/elsewhere")).await, 404);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
@@ -396,7 +398,7 @@ async fn an_access_token_is_the_password_and_its_rights_apply() {
 
 #[tokio::test]
 async fn the_address_book_can_be_renamed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let program = Program(&server);
     let rename = |change: &str| {
         format!(
@@ -428,12 +430,12 @@ async fn the_address_book_can_be_renamed() {
             .await
             .contains("403 Forbidden")
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_repeated_property_is_answered_once_and_too_many_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let asking = |times| {
         let names = "<displayname/>".repeat(times);
         format!("<propfind xmlns=\"DAV:\"><prop>{names}</prop></propfind>")

@@ -7,7 +7,7 @@ use grapevine_client::{Client, ClientError, ClientOptions, Condition, ContactBod
 use serde_json::json;
 
 use crate::support::{
-    nodes::{UnresponsiveServer, nobody, node, url},
+    nodes::{TestCluster, UnresponsiveServer, nobody, url},
     proxy::TearingProxy,
 };
 
@@ -32,8 +32,7 @@ fn named(name: &str) -> ContactBody {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_client_uses_the_next_node_when_one_is_down() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let client = client(&[nobody(), url(&node), nobody()]);
     client
         .counters()
@@ -58,8 +57,7 @@ async fn the_client_uses_the_next_node_when_one_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unanswered_request_is_repeated_only_if_it_is_idempotent() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     for silent in [false, true] {
         let mute = UnresponsiveServer::start(silent).await;
         let fresh = || {
@@ -112,8 +110,7 @@ async fn an_unanswered_request_is_repeated_only_if_it_is_idempotent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_after_a_lost_answer_takes_effect_once() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let direct = client(&[url(&node)]);
     // The first attempt reaches the node, but its response is lost.
     let client_with_a_lost_answer = async || {
@@ -163,10 +160,9 @@ async fn a_retry_after_a_lost_answer_takes_effect_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_reads_its_own_writes_or_gets_an_error() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let here = node(directory.path(), "here", &[]).await;
-    let elsewhere = directory.path().join("elsewhere");
-    let apart = node(&elsewhere, "apart", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
+    let apart = TestCluster::new().start("apart", &[]).secret().await;
     let writer = client(&[url(&here)]);
     writer
         .kv()
@@ -195,8 +191,7 @@ async fn a_session_reads_its_own_writes_or_gets_an_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn problems_have_a_kind_and_conditions_are_checked() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let client = client(&[url(&node)]);
     let error = client.contacts().create(&named("")).await;
     let error = error.expect_err("a contact needs a name");
@@ -232,8 +227,7 @@ async fn problems_have_a_kind_and_conditions_are_checked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_several_pages_is_read_completely() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let client = client(&[url(&node)]);
     let mut writes = tokio::task::JoinSet::new();
     for number in 0..1_203 {
@@ -262,8 +256,7 @@ async fn a_list_of_several_pages_is_read_completely() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_retry_does_not_hide_that_the_first_attempt_may_have_happened() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     node.handle()
         .tokens()
         .create_first()
@@ -282,8 +275,7 @@ async fn a_refused_retry_does_not_hide_that_the_first_attempt_may_have_happened(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_is_repeated_only_if_that_changes_no_result() -> Result<(), ClientError> {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let lose_first_response = async |writes| {
         let proxy = TearingProxy::start(node.http_addr().to_string(), vec![1]).await;
         client(&[format!("http://{}", proxy.address()), url(&node)])

@@ -8,8 +8,8 @@ use grapevine_model::{Collection, EntityId, SessionToken};
 use crate::{
     sessions::HEADER,
     support::{
+        nodes::TestNode,
         responses::{expect_problem, send},
-        server::TestServer,
     },
 };
 
@@ -17,8 +17,9 @@ const LONG: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn a_node_that_stops_sends_waiting_clients_to_another_node() {
-    let mut server =
-        TestServer::start_set(|_| {}, |_| {}, |options| options.token_wait = LONG).await;
+    let mut server = TestNode::start_api()
+        .service(|options| options.token_wait = LONG)
+        .await;
     let counter = server.request("GET", "/v1/counters/visits?at-least=1&wait=60s");
     let ada = EntityId::new(Collection::Contacts, "ada").expect("a valid key");
     let mut token = SessionToken::default();
@@ -39,6 +40,6 @@ async fn a_node_that_stops_sends_waiting_clients_to_another_node() {
         let problem = expect_problem(response, 503, None).await;
         assert_eq!(problem["type"], "urn:problem-type:grapevine:unavailable");
     }
-    server.stop().await;
+    server.shutdown().await;
     assert!(began.elapsed() < LONG / 6, "{:?}", began.elapsed());
 }

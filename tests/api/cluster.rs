@@ -9,8 +9,8 @@ use grapevine_model::{FeatureSet, PartitionId};
 use serde_json::json;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 fn member(name: &str, agrees: bool) -> MemberStatus {
@@ -35,9 +35,9 @@ fn member(name: &str, agrees: bool) -> MemberStatus {
     }
 }
 
-fn set_members(server: &TestServer, members: Vec<MemberStatus>) {
+fn set_members(server: &TestNode, members: Vec<MemberStatus>) {
     *server
-        .cluster
+        .view
         .members
         .lock()
         .expect("no holder of the lock panics") = members;
@@ -45,7 +45,7 @@ fn set_members(server: &TestServer, members: Vec<MemberStatus>) {
 
 #[tokio::test]
 async fn the_cluster_has_the_promised_shape() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let beta = MemberStatus {
         route: Route::Relayed(vec!["home".to_owned(), "port".to_owned()]),
         transfer: TransferStatus {
@@ -84,7 +84,7 @@ async fn the_cluster_has_the_promised_shape() {
 
 #[tokio::test]
 async fn convergence_names_the_members_that_do_not_agree() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     set_members(&server, vec![member("alpha", true)]);
     let agreed = expect(server.get("/v1/cluster/convergence").await, 200).await;
     assert_eq!(agreed, json!({"converged": true, "uncompared": []}));
@@ -120,7 +120,7 @@ async fn convergence_names_the_members_that_do_not_agree() {
 
 #[tokio::test]
 async fn convergence_names_the_members_that_could_not_be_compared() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     // Its last report agreed, but it may have written since.
     let away = MemberStatus {
         alive: false,
@@ -147,7 +147,7 @@ async fn convergence_names_the_members_that_could_not_be_compared() {
 
 #[tokio::test]
 async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let calm = expect(server.get("/v1/cluster").await, 200).await;
     let nothing = json!({"partitions_collected": 0, "garbage": 0, "remembered": 0, "remembered_bytes": 0, "blocked_by": []});
     assert_eq!(calm["collection"], nothing);
@@ -156,7 +156,7 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
     let replica = beta.replica;
     set_members(&server, vec![beta]);
     *server
-        .cluster
+        .view
         .health
         .lock()
         .expect("no holder of the lock panics") = Health {
@@ -199,7 +199,7 @@ async fn the_cluster_status_names_who_blocks_garbage_collection_and_what_differs
 
 #[tokio::test]
 async fn an_absent_member_can_be_removed_and_a_live_one_cannot() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     set_members(&server, vec![member("beta", true)]);
     let path = "/v1/cluster/members/07070707-0707-0707-0707-070707070707";
     expect_problem(server.delete(path).await, 409, None).await;
@@ -216,7 +216,7 @@ async fn an_absent_member_can_be_removed_and_a_live_one_cannot() {
 
 #[tokio::test]
 async fn health_is_reported() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let pong = server.get("/ping").await;
     assert_eq!(pong.text().await.expect("text"), "pong");
     let live = expect(server.get("/healthz").await, 200).await;

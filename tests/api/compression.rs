@@ -7,14 +7,14 @@ use reqwest::Response;
 use serde_json::json;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, send},
-    server::TestServer,
 };
 
 const CONTACTS: usize = 30;
 
-async fn server_with_contacts() -> TestServer {
-    let server = TestServer::start().await;
+async fn server_with_contacts() -> TestNode {
+    let server = TestNode::start_api().await;
     for number in 0..CONTACTS {
         let contact = json!({"name": format!("Ada Lovelace {number}")});
         expect(server.json("POST", "/v1/contacts", &contact).await, 201).await;
@@ -22,7 +22,7 @@ async fn server_with_contacts() -> TestServer {
     server
 }
 
-async fn get(server: &TestServer, path: &str, codings: &str) -> Response {
+async fn get(server: &TestNode, path: &str, codings: &str) -> Response {
     send(
         server
             .request("GET", path)
@@ -53,7 +53,7 @@ async fn lists_changes_and_exports_are_compressed() {
 
 #[tokio::test]
 async fn a_page_of_many_chunks_arrives_unchanged() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for number in 0..200_u8 {
         let key = blake3::hash(&[number]).to_hex().repeat(4);
         let put = server.request("PUT", &format!("/v1/kv/{key}"));
@@ -92,7 +92,7 @@ async fn bundles_event_streams_and_small_pages_are_not_compressed() {
 
 #[tokio::test]
 async fn a_client_that_accepts_gzip_gets_a_tag_for_if_match() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let put = || server.request("PUT", "/v1/kv/a").body("a".repeat(10_000));
     expect(send(put()).await, 204).await;
     let value = get(&server, "/v1/kv/a", "gzip").await;

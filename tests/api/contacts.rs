@@ -21,11 +21,11 @@ mod trash;
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, body, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn create(server: &TestServer, contact: &Value) -> Value {
+async fn create(server: &TestNode, contact: &Value) -> Value {
     expect(server.json("POST", "/v1/contacts", contact).await, 201).await
 }
 
@@ -35,7 +35,7 @@ fn path(contact: &Value) -> String {
 
 #[tokio::test]
 async fn a_contact_has_the_documented_shape_and_location() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let draft = json!({
         "name": "Ada Lovelace",
         "name_parts": {"family": "Lovelace", "given": "Ada"},
@@ -95,7 +95,7 @@ async fn a_contact_has_the_documented_shape_and_location() {
 
 #[tokio::test]
 async fn putting_back_what_was_read_writes_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let created = create(
         &server,
         &json!({"name": "Ada", "phones": [{"number": "1"}]}),
@@ -109,7 +109,7 @@ async fn putting_back_what_was_read_writes_nothing() {
 
 #[tokio::test]
 async fn put_creates_a_missing_contact_and_replaces_an_existing_one() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/contacts/ada";
     let first =
         json!({"name": "Ada", "title": "Countess", "phones": [{"number": "1"}, {"number": "2"}]});
@@ -128,7 +128,7 @@ async fn put_creates_a_missing_contact_and_replaces_an_existing_one() {
 
 #[tokio::test]
 async fn a_uuid_names_the_same_contact_in_upper_and_lower_case() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let upper = "/v1/contacts/9D2B61F0-4A7C-3E58-B1C6-D0937F5E2A84";
     let lower = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
     let created = expect(
@@ -143,7 +143,7 @@ async fn a_uuid_names_the_same_contact_in_upper_and_lower_case() {
 
 #[tokio::test]
 async fn a_put_after_a_deletion_brings_no_old_field_back() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/contacts/ada";
     let old =
         json!({"name": "Ada", "note": "secret", "phones": [{"number": "1"}], "groups": ["g"]});
@@ -160,7 +160,7 @@ async fn a_put_after_a_deletion_brings_no_old_field_back() {
 
 #[tokio::test]
 async fn a_missing_contact_is_not_found() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect(server.delete("/v1/contacts/nobody").await, 204).await;
     expect_problem(server.get("/v1/contacts/nobody").await, 404, None).await;
     let patched = server
@@ -173,7 +173,7 @@ async fn a_missing_contact_is_not_found() {
 
 #[tokio::test]
 async fn a_merge_patch_changes_only_what_it_names() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let created = create(
         &server,
         &json!({"name": "Ada", "title": "Countess", "note": "n", "phones": [{"number": "1"}, {"number": "2"}]}),
@@ -238,7 +238,7 @@ fn bad_parts() -> Vec<(Value, &'static str)> {
 
 #[tokio::test]
 async fn invalid_contacts_are_refused_and_the_field_is_named() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let long = "x".repeat(257);
     let many: Vec<Value> = (0..101).map(|n| json!({"number": n.to_string()})).collect();
     let cases = [
@@ -331,7 +331,7 @@ async fn invalid_contacts_are_refused_and_the_field_is_named() {
 
 #[tokio::test]
 async fn invalid_ids_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for id in ["a%20b", "a%2Fb", "%FF", "%C3%A9", &"x".repeat(129)] {
         let at = format!("/v1/contacts/{id}");
         expect_problem(server.get(&at).await, 400, Some("id")).await;
@@ -342,7 +342,7 @@ async fn invalid_ids_are_refused() {
 
 #[tokio::test]
 async fn conditions_guard_reads_and_writes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/contacts/ada";
     let put = |name: &'static str, header: &'static str, tag: String| {
         let request = server.request("PUT", at).header(header, tag);
@@ -386,7 +386,7 @@ async fn conditions_guard_reads_and_writes() {
 
 #[tokio::test]
 async fn of_many_conditional_writers_one_wins() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/contacts/ada";
     let created = server.json("PUT", at, &json!({"name": "Ada"})).await;
     let tag = etag(&created);
@@ -404,8 +404,8 @@ async fn of_many_conditional_writers_one_wins() {
 
 #[tokio::test]
 async fn a_retried_post_makes_one_contact_on_any_node() {
-    let server = TestServer::start().await;
-    let post = |server: &TestServer, contact: Value| {
+    let server = TestNode::start_api().await;
+    let post = |server: &TestNode, contact: Value| {
         let request = server
             .request("POST", "/v1/contacts")
             .header("idempotency-key", "k1");
@@ -418,7 +418,7 @@ async fn a_retried_post_makes_one_contact_on_any_node() {
     assert_eq!(expect(again, 201).await, first);
     let other = post(&server, json!({"name": "Eve"})).await;
     expect_problem(other, 409, Some("Idempotency-Key")).await;
-    let elsewhere = TestServer::start().await;
+    let elsewhere = TestNode::start_api().await;
     let there = expect(post(&elsewhere, ada.clone()).await, 201).await;
     assert_eq!(there["id"], first["id"]);
     assert_eq!(server.delete(&path(&first)).await.status(), NO_CONTENT);
@@ -432,7 +432,7 @@ async fn a_retried_post_makes_one_contact_on_any_node() {
 
 #[tokio::test]
 async fn a_name_in_parts_is_one_value_and_is_found_by_its_words() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let parts = json!({"prefix": "Lady", "given": "Ada", "family": "Lovelace"});
     let created = create(&server, &json!({"name_parts": parts})).await;
     assert_eq!(created["name"], "Lady Ada Lovelace");

@@ -4,8 +4,8 @@ use reqwest::Response;
 use serde_json::Value;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
 const ALLOWED: &str = "https://a.example";
@@ -13,7 +13,7 @@ const OTHER: &str = "https://b.example";
 
 #[tokio::test]
 async fn a_page_of_an_allowed_origin_counts_a_visit_with_one_request() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let count = async |origin: &str| {
         let request = server.request("POST", "/v1/counters/visits/increment");
         send(request.header("Origin", origin)).await
@@ -38,7 +38,7 @@ async fn a_page_of_an_allowed_origin_counts_a_visit_with_one_request() {
 
 #[tokio::test]
 async fn a_preflight_request_is_answered() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let call = async |origin: &str| {
         let request = server.request("OPTIONS", "/v1/kv/a");
         let request = request.header("Origin", origin);
@@ -65,7 +65,7 @@ async fn a_preflight_request_is_answered() {
 
 #[tokio::test]
 async fn a_page_may_use_each_header_of_the_api_description() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let description = expect(server.get("/openapi.json").await, 200).await;
     let mut allowed = vec!["Authorization", "Content-Type", "traceparent"];
     let mut exposed = vec!["Content-Disposition", "WWW-Authenticate", "X-Request-Id"];

@@ -3,18 +3,18 @@ use grapevine_model::{Collection, EntityId};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
-    server::TestServer,
     wait::eventually,
 };
 
-async fn count(server: &TestServer, path: &str, body: &Value) -> Value {
+async fn count(server: &TestNode, path: &str, body: &Value) -> Value {
     expect(server.json("POST", path, body).await, 200).await
 }
 
 #[tokio::test]
 async fn counters_count_both_ways_from_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/visits";
     let untouched = expect(server.get(at).await, 200).await;
     assert_eq!(untouched, json!({"key": "visits", "value": 0}));
@@ -38,7 +38,7 @@ async fn counters_count_both_ways_from_nothing() {
 
 #[tokio::test]
 async fn a_deleted_counter_is_hidden_until_it_is_counted_again() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/a%2Fb";
     assert_eq!(server.delete(at).await.status(), NO_CONTENT);
     count(&server, "/v1/counters/a%2Fb/increment", &json!({"by": 5})).await;
@@ -54,7 +54,7 @@ async fn a_deleted_counter_is_hidden_until_it_is_counted_again() {
 
 #[tokio::test]
 async fn invalid_counts_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/visits/increment";
     for by in [
         json!(-1e19),
@@ -87,7 +87,7 @@ async fn invalid_counts_are_refused() {
 
 #[tokio::test]
 async fn an_overflow_is_refused_and_changes_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/big/increment";
     let max = json!({"by": u64::MAX});
     assert_eq!(count(&server, at, &max).await["value"], u64::MAX);
@@ -111,7 +111,7 @@ async fn an_overflow_is_refused_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_reset_can_be_conditional() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let read = server.get("/v1/counters/c").await;
     let stale = etag(&read);
     count(&server, "/v1/counters/c/increment", &json!({"by": 3})).await;
@@ -133,14 +133,14 @@ async fn a_reset_can_be_conditional() {
     assert_eq!(expect(send(reset).await, 200).await["value"], 0);
 }
 
-async fn keyed(server: &TestServer, path: &str, key: &str, body: &Value) -> reqwest::Response {
+async fn keyed(server: &TestNode, path: &str, key: &str, body: &Value) -> reqwest::Response {
     let request = server.request("POST", path).header("idempotency-key", key);
     send(request.json(body)).await
 }
 
 #[tokio::test]
 async fn a_count_that_is_retried_with_its_key_counts_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let path = "/v1/counters/k/increment";
     let down = json!({"by": -1});
     let five = json!({"by": 5});
@@ -187,7 +187,7 @@ async fn a_count_that_is_retried_with_its_key_counts_once() {
 
 #[tokio::test]
 async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/day";
     let nothing = json!({});
     let patch = async |query| send(server.request("PATCH", &format!("{at}{query}"))).await;
@@ -213,7 +213,7 @@ async fn a_counter_keeps_its_lifetime_until_a_request_changes_it() {
     assert_eq!(again, json!({"key": "day", "value": 1}));
 }
 
-async fn report_count(server: &TestServer, writer: &str, value: u64) -> Value {
+async fn report_count(server: &TestNode, writer: &str, value: u64) -> Value {
     let at = format!("/v1/counters/t/tallies/{writer}");
     expect(
         server.json("PUT", &at, &json!({ "value": value })).await,
@@ -224,7 +224,7 @@ async fn report_count(server: &TestServer, writer: &str, value: u64) -> Value {
 
 #[tokio::test]
 async fn an_external_count_only_rises_and_is_kept_by_a_reset() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let first = report_count(&server, "kiosk", 7).await;
     assert_eq!(first, json!({"writer": "kiosk", "value": 7, "counted": 7}));
     // The same count again, and a late one, change nothing.
@@ -261,7 +261,7 @@ async fn an_external_count_only_rises_and_is_kept_by_a_reset() {
 
 #[tokio::test]
 async fn external_counts_are_listed_in_pages() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for number in 0..5 {
         report_count(&server, &format!("w{number}"), number).await;
     }
@@ -288,7 +288,7 @@ async fn external_counts_are_listed_in_pages() {
 
 #[tokio::test]
 async fn invalid_external_counts_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/t/tallies/kiosk";
     for value in [json!(-1), json!(1.5), json!("3"), Value::Null] {
         let refused = server.json("PUT", at, &json!({ "value": value })).await;
@@ -314,7 +314,7 @@ async fn invalid_external_counts_are_refused() {
 /// Two nodes that count during a partition may together exceed what either would accept.
 #[tokio::test]
 async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for replica in [1, 2] {
         let id = EntityId::new(Collection::Counters, "sum").expect("a valid key");
         let dot = Dot::new(ReplicaId::from_bytes([replica; 16]), Seq::new(1));
@@ -351,7 +351,7 @@ async fn a_sum_beyond_its_range_is_shown_exactly_and_can_only_move_back() {
 
 #[tokio::test]
 async fn a_read_can_wait_until_a_counter_reaches_a_value() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = "/v1/counters/visits";
     let there = server.get("/v1/counters/visits?at-least=0&wait=10s").await;
     assert_eq!(expect(there, 200).await["value"], 0);
@@ -390,7 +390,7 @@ async fn a_read_can_wait_until_a_counter_reaches_a_value() {
 
 #[tokio::test]
 async fn concurrent_counts_share_writes_and_each_gets_its_own_value_and_a_session_token() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let counts = (0..200).map(|_| send(server.request("POST", "/v1/counters/hot/increment")));
     let mut seqs = std::collections::BTreeMap::new();
     for response in futures_util::future::join_all(counts).await {

@@ -6,8 +6,8 @@ use tokio::{
 };
 
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 const INCREMENT: &str = "/v1/counters/visits/increment";
@@ -20,7 +20,7 @@ const FORM_TYPES: [&str; 3] = [
 
 #[tokio::test]
 async fn the_content_type_is_checked_only_if_there_is_a_body() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for content_type in FORM_TYPES {
         let post = || {
             server
@@ -40,7 +40,7 @@ async fn the_content_type_is_checked_only_if_there_is_a_body() {
 
 #[tokio::test]
 async fn an_empty_form_of_a_foreign_page_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for origin in ["https://evil.example", "null"] {
         for content_type in FORM_TYPES {
             let form = server
@@ -56,7 +56,7 @@ async fn an_empty_form_of_a_foreign_page_is_refused() {
 
 #[tokio::test]
 async fn an_upgrade_to_another_protocol_than_websocket_is_ignored() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (method, path) in [("GET", "/v1/watch"), ("GET", "/v1/kv"), ("POST", INCREMENT)] {
         let request = server
             .request(method, path)
@@ -69,7 +69,7 @@ async fn an_upgrade_to_another_protocol_than_websocket_is_ignored() {
 
 #[tokio::test]
 async fn a_request_names_exactly_one_host() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (head, status) in [
         ("/v1/kv HTTP/1.0", "200"),
         ("/v1/kv HTTP/1.1", "400"),
@@ -79,7 +79,7 @@ async fn a_request_names_exactly_one_host() {
         ("http://a/v1/kv HTTP/1.1\r\nHost: evil.example", "200"),
         ("http://evil.example/v1/kv HTTP/1.1\r\nHost: a", "421"),
     ] {
-        let mut stream = TcpStream::connect(server.http.address)
+        let mut stream = TcpStream::connect(server.http_addr())
             .await
             .expect("the server listens");
         let request = format!("GET {head}\r\nConnection: close\r\n\r\n");
@@ -95,7 +95,7 @@ async fn a_request_names_exactly_one_host() {
 
 #[tokio::test]
 async fn empty_elements_in_a_list_of_tags_are_ignored() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let put = || server.request("PUT", "/v1/kv/a").body("x");
     let tag = etag(&send(put()).await);
     expect(send(put().header("if-match", ",")).await, 412).await;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn put(server: &TestServer, path: &str) -> reqwest::Response {
+async fn put(server: &TestNode, path: &str) -> reqwest::Response {
     let put = send(server.request("PUT", path).body("value")).await;
     assert_eq!(put.status(), NO_CONTENT);
     put
@@ -17,7 +17,7 @@ async fn put(server: &TestServer, path: &str) -> reqwest::Response {
 
 #[tokio::test]
 async fn a_value_is_gone_after_its_time() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(&server, "/v1/kv/stays").await;
     let expires = put(&server, "/v1/kv/goes?ttl=60").await;
     let expires = expires.headers()["grapevine-expires"]
@@ -56,7 +56,7 @@ async fn a_value_is_gone_after_its_time() {
 
 #[tokio::test]
 async fn a_renewed_value_lives_until_its_new_time() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(&server, "/v1/kv/lease?ttl=60").await;
     server.clock.advance(Duration::from_secs(40));
     put(&server, "/v1/kv/lease?ttl=60").await;
@@ -69,7 +69,7 @@ async fn a_renewed_value_lives_until_its_new_time() {
 
 #[tokio::test]
 async fn invalid_expiry_times_are_refused_and_named() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for ttl in [
         "0",
         "-1",
@@ -89,7 +89,7 @@ async fn invalid_expiry_times_are_refused_and_named() {
 
 #[tokio::test]
 async fn a_set_is_gone_after_its_time() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (path, member, status) in [
         ("/v1/sets/k?ttl=60", "ada", 201),
         ("/v1/sets/k", "bob", 200),

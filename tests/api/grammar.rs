@@ -7,8 +7,8 @@ use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{body, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 /// A write: its method, the path after the key, and its body. `#` stands for a digit.
@@ -95,12 +95,12 @@ const COLLECTIONS: [Collection; 6] = [
 ];
 
 struct Item<'a> {
-    server: &'a TestServer,
+    server: &'a TestNode,
     path: String,
 }
 
 impl<'a> Item<'a> {
-    fn new(server: &'a TestServer, collection: &Collection, key: &str) -> Self {
+    fn new(server: &'a TestNode, collection: &Collection, key: &str) -> Self {
         let path = format!("/v1/{}/{key}", collection.name);
         Self { server, path }
     }
@@ -137,7 +137,7 @@ async fn has_status(request: RequestBuilder, status: u16) {
     assert_eq!(response.status(), status, "{response:?}");
 }
 
-async fn listed_keys(server: &TestServer, collection: &Collection, query: &str) -> Vec<Value> {
+async fn listed_keys(server: &TestNode, collection: &Collection, query: &str) -> Vec<Value> {
     let page = expect(
         server
             .get(&format!("/v1/{}?{query}", collection.name))
@@ -154,7 +154,7 @@ async fn listed_keys(server: &TestServer, collection: &Collection, query: &str) 
 
 #[tokio::test]
 async fn every_collection_follows_the_grammar() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for collection in &COLLECTIONS {
         check_life_cycle(&server, collection).await;
         check_lists(&server, collection).await;
@@ -166,22 +166,22 @@ async fn every_collection_follows_the_grammar() {
             }
         }
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn every_write_takes_a_lifetime() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for collection in &COLLECTIONS {
         for write in collection.writes {
             println!("{} {write:?}", collection.name);
             check_lifetimes(&server, collection, *write).await;
         }
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
-async fn check_life_cycle(server: &TestServer, collection: &Collection) {
+async fn check_life_cycle(server: &TestNode, collection: &Collection) {
     let name = collection.name;
     let item = Item::new(server, collection, "cycle");
     let mut watch =
@@ -235,7 +235,7 @@ async fn check_life_cycle(server: &TestServer, collection: &Collection) {
     }
 }
 
-async fn check_lists(server: &TestServer, collection: &Collection) {
+async fn check_lists(server: &TestNode, collection: &Collection) {
     for key in ["a1", "a2", "b1"] {
         Item::new(server, collection, key)
             .write(collection.writes[0], "")
@@ -259,7 +259,7 @@ async fn check_lists(server: &TestServer, collection: &Collection) {
     );
 }
 
-async fn check_conditions(server: &TestServer, collection: &Collection, write: Write) {
+async fn check_conditions(server: &TestNode, collection: &Collection, write: Write) {
     let item = Item::new(server, collection, "guarded");
     has_status(item.request(write, 1, "").header("If-Match", "*"), 412).await;
     let first = etag(&succeeds(item.request(write, 1, "").header("If-None-Match", "*")).await);
@@ -281,7 +281,7 @@ async fn check_conditions(server: &TestServer, collection: &Collection, write: W
     has_status(item.request(DELETE, 0, "").header("If-Match", &second), 412).await;
 }
 
-async fn check_lifetimes(server: &TestServer, collection: &Collection, write: Write) {
+async fn check_lifetimes(server: &TestNode, collection: &Collection, write: Write) {
     let item = Item::new(server, collection, "expiring");
     if !collection.has_lifetime {
         return has_status(item.request(write, 1, "ttl=60"), 400).await;
@@ -330,7 +330,7 @@ async fn check_lifetimes(server: &TestServer, collection: &Collection, write: Wr
 
 #[tokio::test]
 async fn only_a_path_that_ends_with_increment_adds_to_a_key() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (path, key) in [
         ("num", "num"),
         ("a/b", "a/b"),
@@ -361,12 +361,12 @@ async fn only_a_path_that_ends_with_increment_adds_to_a_key() {
         )
         .await;
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_topic_with_more_messages_than_one_commit_takes_is_deleted_alone() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (topic, count) in [("news", 1_000), ("news", 50), ("new", 1), ("news2", 1)] {
         let message = json!({"author": "ada", "body": "hello"});
         let post = json!({"collection": "topics", "op": "post", "key": topic, "message": message});
@@ -381,5 +381,5 @@ async fn a_topic_with_more_messages_than_one_commit_takes_is_deleted_alone() {
         listed_keys(&server, &COLLECTIONS[4], "").await,
         ["new", "news2"]
     );
-    server.stop().await;
+    server.shutdown().await;
 }

@@ -1,23 +1,20 @@
 //! Raw bytes to a real node: ambiguous lengths do not smuggle a request, a compressed body is not
 //! unpacked, endless headers and silence are bounded, and every client gets its own answers.
 
-use grapevine_node::Node;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     time::timeout,
 };
 
-use crate::support::{client::NodeClient, nodes, wait::DEADLINE};
-
-async fn node() -> (Node, tempfile::TempDir) {
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let node = nodes::node(directory.path(), "alone", &[]).await;
-    (node, directory)
-}
+use crate::support::{
+    client::NodeClient,
+    nodes::{self, TestCluster, TestNode},
+    wait::DEADLINE,
+};
 
 /// Sends `bytes` unchanged and reads until the node closes the connection.
-async fn raw(node: &Node, bytes: &[u8]) -> String {
+async fn raw(node: &TestNode, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(node.http_addr())
         .await
         .expect("the node listens");
@@ -39,7 +36,7 @@ const SMUGGLED: &str =
 
 #[tokio::test]
 async fn a_request_with_an_ambiguous_length_smuggles_nothing() {
-    let (node, _directory) = node().await;
+    let node = TestCluster::new().start("alone", &[]).secret().await;
     let heads = [
         // Both lengths, in either order: the bytes after the chunks might belong to another
         // request, so the node answers none.
@@ -77,7 +74,7 @@ async fn a_request_with_an_ambiguous_length_smuggles_nothing() {
 
 #[tokio::test]
 async fn an_invalid_chunk_ends_the_connection() {
-    let (node, _directory) = node().await;
+    let node = TestCluster::new().start("alone", &[]).secret().await;
     for chunks in [
         "5\r\nab\r\n0\r\n\r\n",
         "zz\r\nab\r\n",
@@ -113,7 +110,7 @@ async fn an_invalid_chunk_ends_the_connection() {
 
 #[tokio::test]
 async fn a_compressed_body_is_refused() {
-    let (node, _directory) = node().await;
+    let node = TestCluster::new().start("alone", &[]).secret().await;
     for coding in ["gzip", "br", "identity, gzip", "x"] {
         let request = format!(
             "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Encoding: {coding}\r\nContent-Length: 4\r\n\r\nabcd"
@@ -139,7 +136,7 @@ async fn a_compressed_body_is_refused() {
 
 #[tokio::test]
 async fn too_many_or_too_large_headers_are_refused() {
-    let (node, _directory) = node().await;
+    let node = TestCluster::new().start("alone", &[]).secret().await;
     let many = "X: y\r\n".repeat(101);
     let long = format!("X: {}\r\n", "y".repeat(64 * 1_024));
     let name = format!("{}: y\r\n", "x".repeat(64 * 1_024));
@@ -179,7 +176,7 @@ async fn too_many_or_too_large_headers_are_refused() {
 
 #[tokio::test]
 async fn pipelined_requests_are_answered_in_order() {
-    let (node, _directory) = node().await;
+    let node = TestCluster::new().start("alone", &[]).secret().await;
     let both = |number: usize| {
         format!(
             "PUT /v1/kv/{number} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\n{number:03}\

@@ -1,13 +1,13 @@
 use serde_json::json;
 
 use crate::support::{
+    nodes::{MAX_BODY_BYTES, TestNode},
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
-    server::{MAX_BODY_BYTES, TestServer},
 };
 
 #[tokio::test]
 async fn a_value_is_returned_byte_for_byte() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let bytes: Vec<u8> = (0..=255).collect();
     let put = server
         .request("PUT", "/v1/kv/a")
@@ -31,7 +31,7 @@ async fn a_value_is_returned_byte_for_byte() {
 
 #[tokio::test]
 async fn a_deleted_key_is_absent_and_deleting_it_again_succeeds() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect_problem(server.get("/v1/kv/a").await, 404, None).await;
     send(server.request("PUT", "/v1/kv/a").body("1")).await;
     assert_eq!(server.delete("/v1/kv/a").await.status(), NO_CONTENT);
@@ -48,7 +48,7 @@ async fn a_deleted_key_is_absent_and_deleting_it_again_succeeds() {
 
 #[tokio::test]
 async fn a_key_is_any_text_and_may_contain_slashes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (path, key) in [
         ("a/b/c", "a/b/c"),
         ("a%2Fb", "a/b"),
@@ -84,7 +84,7 @@ async fn a_key_is_any_text_and_may_contain_slashes() {
 
 #[tokio::test]
 async fn invalid_keys_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for key in ["%FF%FE".to_owned(), "x".repeat(1_025), "%C3%A9".repeat(513)] {
         let at = format!("/v1/kv/{key}");
         expect_problem(server.get(&at).await, 400, Some("key")).await;
@@ -103,7 +103,7 @@ async fn invalid_keys_are_refused() {
 
 #[tokio::test]
 async fn a_body_at_the_size_limit_is_accepted_and_a_larger_one_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let largest = send(
         server
             .request("PUT", "/v1/kv/a")
@@ -121,7 +121,7 @@ async fn a_body_at_the_size_limit_is_accepted_and_a_larger_one_is_refused() {
 
 #[tokio::test]
 async fn invalid_content_types_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for content_type in ["x".repeat(256), "text/\u{e9}".to_owned()] {
         let put = server
             .request("PUT", "/v1/kv/a")
@@ -132,7 +132,7 @@ async fn invalid_content_types_are_refused() {
 
 #[tokio::test]
 async fn conditions_guard_keys() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let put = |header: &'static str, tag: String| {
         send(
             server
@@ -171,7 +171,7 @@ async fn conditions_guard_keys() {
 
 #[tokio::test]
 async fn a_list_shows_the_size_type_and_time_of_each_key() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for key in ["b", "a/1", "a/2", "A"] {
         let put = server
             .request("PUT", &format!("/v1/kv/{key}"))
@@ -196,7 +196,7 @@ async fn a_list_shows_the_size_type_and_time_of_each_key() {
 
 #[tokio::test]
 async fn a_number_is_counted_and_stays_a_key_value() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let add = async |body| server.json("POST", "/v1/kv/stock/increment", &body).await;
     let added = add(json!({})).await;
     let tag = etag(&added);

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use crate::{
     access::world::{World, token_of},
     support::{
+        nodes::TestNode,
         responses::{expect, send},
-        server::TestServer,
         shards::is_sharded_run,
         wait::{DEADLINE, eventually},
     },
@@ -32,11 +32,13 @@ async fn read_until(stream: &mut Response, last: &str) -> String {
 
 #[tokio::test]
 async fn a_listener_keeps_no_old_data_in_use() {
-    let server =
-        TestServer::start_tuned(DEADLINE, |options| options.idle_apply_after_ms = 600_000).await;
+    let server = TestNode::start_api()
+        .store(|options| options.idle_apply_after_ms = 600_000)
+        .limits(|limits| limits.request_timeout = DEADLINE)
+        .await;
     // The first listener makes the node write a checkpoint.
     let _streams = [server.get("/v1/watch").await, server.get("/v1/watch").await];
-    let old = Arc::downgrade(&server.store.snapshot());
+    let old = Arc::downgrade(&server.store().snapshot());
     send(server.request("PUT", "/v1/kv/a").body("1")).await;
     eventually("the snapshot is freed", async || {
         (old.strong_count() == 0).then_some(())
@@ -50,10 +52,10 @@ async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
     if is_sharded_run() {
         return;
     }
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let service = Arc::new(Service::new(
-        server.store.clone(),
-        server.cluster.clone(),
+        server.store().clone(),
+        server.view.clone(),
         ServiceOptions::default(),
     ));
     let caller = service

@@ -1,12 +1,12 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 /// Returns all pages of a list.
-async fn pages(server: &TestServer, path: &str, limit: usize) -> Vec<Vec<Value>> {
+async fn pages(server: &TestNode, path: &str, limit: usize) -> Vec<Vec<Value>> {
     let mut pages = Vec::new();
     let mut cursor: Option<String> = None;
     loop {
@@ -23,7 +23,7 @@ async fn pages(server: &TestServer, path: &str, limit: usize) -> Vec<Vec<Value>>
 
 #[tokio::test]
 async fn pages_are_complete_ordered_and_full() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut expected = Vec::new();
     for n in 0..25 {
         let key = format!("k{n:02}");
@@ -50,7 +50,7 @@ async fn pages_are_complete_ordered_and_full() {
 
 #[tokio::test]
 async fn contacts_in_a_list_look_as_when_read_one_by_one() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for n in 0..7 {
         let at = format!("/v1/contacts/c{n}");
         server
@@ -64,13 +64,13 @@ async fn contacts_in_a_list_look_as_when_read_one_by_one() {
         let at = format!("/v1/contacts/{}", contact["id"].as_str().expect("an id"));
         assert_eq!(expect(server.get(&at).await, 200).await, contact);
     }
-    let empty = expect(TestServer::start().await.get("/v1/contacts").await, 200).await;
+    let empty = expect(TestNode::start_api().await.get("/v1/contacts").await, 200).await;
     assert_eq!(empty, json!({"items": [], "next": null}));
 }
 
 #[tokio::test]
 async fn bad_parameters_are_refused_and_named() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for n in 0..2 {
         send(server.request("PUT", &format!("/v1/kv/{n}")).body("x")).await;
     }
@@ -101,7 +101,7 @@ async fn bad_parameters_are_refused_and_named() {
 
 #[tokio::test]
 async fn changes_can_be_limited_to_a_collection_and_a_prefix() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     send(server.request("PUT", "/v1/kv/notes/1").body("x")).await;
     send(server.request("PUT", "/v1/kv/other").body("x")).await;
     send(server.request("POST", "/v1/counters/notes/increment")).await;

@@ -15,17 +15,17 @@ use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::{
     events::Events,
+    nodes::TestNode,
     responses::{NO_CONTENT, expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn post(server: &TestServer, topic: &str, text: &str) -> Value {
+async fn post(server: &TestNode, topic: &str, text: &str) -> Value {
     let message = json!({"author": "ada", "body": text});
     let path = format!("/v1/topics/{topic}/messages");
     expect(server.json("POST", &path, &message).await, 201).await
 }
 
-async fn put(server: &TestServer, key: &str, value: &str) {
+async fn put(server: &TestNode, key: &str, value: &str) {
     let request = server.request("PUT", &format!("/v1/kv/{key}"));
     let put = request
         .header("Content-Type", "text/plain")
@@ -33,7 +33,7 @@ async fn put(server: &TestServer, key: &str, value: &str) {
     assert_eq!(send(put).await.status(), NO_CONTENT);
 }
 
-async fn stream(server: &TestServer, path: &str, last: Option<&str>) -> Events {
+async fn stream(server: &TestNode, path: &str, last: Option<&str>) -> Events {
     let request = server.request("GET", path);
     Events::open(match last {
         Some(last) => request.header("Last-Event-ID", last),
@@ -44,7 +44,7 @@ async fn stream(server: &TestServer, path: &str, last: Option<&str>) -> Events {
 
 #[tokio::test]
 async fn a_message_reaches_only_the_listeners_of_its_topic() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut news = stream(&server, "/v1/topics/news/stream", None).await;
     news.position().await;
     post(&server, "other", "not for you").await;
@@ -53,12 +53,12 @@ async fn a_message_reaches_only_the_listeners_of_its_topic() {
     let event = news.expect().await;
     assert_eq!((event.name.as_str(), &event.data), ("message", &first));
     assert_eq!(news.expect().await.data, second);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_listener_that_reconnects_gets_the_messages_it_missed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let path = "/v1/topics/news/stream";
     let mut listener = stream(&server, path, None).await;
     listener.position().await;
@@ -88,12 +88,12 @@ async fn a_listener_that_reconnects_gets_the_messages_it_missed() {
         }
         assert!(event.data["at"].as_str() >= Some(since));
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn every_kind_of_change_is_watched_and_filters_apply() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut all = stream(&server, "/v1/watch", None).await;
     let mut some = stream(&server, "/v1/watch?collection=kv&prefix=a/", None).await;
     all.position().await;
@@ -149,12 +149,12 @@ async fn every_kind_of_change_is_watched_and_filters_apply() {
     expect_problem(bad, 400, Some("collection")).await;
     let bad = server.get("/v1/watch?since=nonsense").await;
     expect_problem(bad, 400, Some("since")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_watcher_goes_on_where_it_stopped() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut listener = stream(&server, "/v1/watch", None).await;
     let last = listener.position().await;
     drop(listener);
@@ -172,12 +172,12 @@ async fn a_watcher_goes_on_where_it_stopped() {
     // A position comes after the events that it covers.
     listener.last_id = None;
     listener.position().await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_stream_continues_after_an_event_that_the_url_names() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let path = "/v1/topics/news/stream";
     let mut listener = stream(&server, path, None).await;
     let last = listener.position().await;
@@ -187,13 +187,13 @@ async fn a_stream_continues_after_an_event_that_the_url_names() {
     assert_eq!(listener.expect().await.data, missed);
     let neither = server.request("GET", &format!("{path}?since=yesterday"));
     expect_problem(send(neither).await, 400, Some("since")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_idle_stream_sends_heartbeats() {
     let set = |options: &mut ServiceOptions| options.heartbeat = Duration::from_millis(100);
-    let server = TestServer::start_set(|_| {}, |_| {}, set).await;
+    let server = TestNode::start_api().service(set).await;
     let mut topic = stream(&server, "/v1/topics/quiet/stream", None).await;
     let mut watch = stream(&server, "/v1/watch", None).await;
     for listener in [&mut topic, &mut watch] {
@@ -203,12 +203,14 @@ async fn an_idle_stream_sends_heartbeats() {
             listener.beat().await;
         }
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn listeners_above_the_limit_are_refused() {
-    let server = TestServer::start_set(|_| {}, |_| {}, |options| options.max_listeners = 2).await;
+    let server = TestNode::start_api()
+        .service(|options| options.max_listeners = 2)
+        .await;
     let first = stream(&server, "/v1/watch", None).await;
     let mut second = stream(&server, "/v1/topics/news/stream", None).await;
     second.position().await;
@@ -221,12 +223,12 @@ async fn listeners_above_the_limit_are_refused() {
         }
         tokio::task::yield_now().await;
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 /// Reconnects as an `EventSource` does, which gives up for good at any status but 200. Returns the
 /// stream that stays open.
-async fn browser(server: &TestServer) -> Response {
+async fn browser(server: &TestNode) -> Response {
     loop {
         let request = server.request("GET", "/v1/watch");
         let mut response = send(request.header("accept", "text/event-stream")).await;
@@ -253,17 +255,14 @@ async fn browser(server: &TestServer) -> Response {
 #[tokio::test]
 async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
     const MAX_LISTENERS: usize = 4;
-    let server = TestServer::start_set(
-        |_| {},
-        |_| {},
-        |options| options.max_listeners = MAX_LISTENERS,
-    )
-    .await;
+    let server = TestNode::start_api()
+        .service(|options| options.max_listeners = MAX_LISTENERS)
+        .await;
     let began = Instant::now();
     for _ in 0..2 {
         let mut gone = Vec::new();
         for _ in 0..MAX_LISTENERS {
-            let mut socket = TcpStream::connect(server.http.address)
+            let mut socket = TcpStream::connect(server.http_addr())
                 .await
                 .expect("the node listens");
             let request = b"GET /v1/watch HTTP/1.1\r\nhost: x\r\naccept: text/event-stream\r\n\r\n";
@@ -289,16 +288,16 @@ async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
     }
     let heartbeat = ServiceOptions::default().heartbeat;
     assert!(began.elapsed() < heartbeat, "{:?}", began.elapsed());
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_that_reads_too_slowly_does_not_hold_up_the_others() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut quick = stream(&server, "/v1/topics/news/stream", None).await;
     quick.position().await;
     // The client sends its request, and then reads nothing.
-    let mut slow = TcpStream::connect(server.http.address)
+    let mut slow = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     slow.write_all(
@@ -321,15 +320,15 @@ async fn a_listener_that_reads_too_slowly_does_not_hold_up_the_others() {
     let rest = String::from_utf8(rest).expect("events are text");
     let last = rest.rsplit_once("event: ").expect("events came").1;
     assert!(last.starts_with("overflow"), "{last}");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_web_socket_gets_the_same_changes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(&server, "before", "1").await;
     let connect = async |query: &str| {
-        let url = format!("ws://{}/v1/watch{query}", server.http.address);
+        let url = format!("ws://{}/v1/watch{query}", server.http_addr());
         tokio_tungstenite::connect_async(url)
             .await
             .expect("the connection is accepted")
@@ -379,13 +378,13 @@ async fn a_web_socket_gets_the_same_changes() {
         .send(Message::text("hello"))
         .await
         .expect("the connection closes");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_web_socket_with_an_unfinished_frame_is_closed() {
-    let server = TestServer::start().await;
-    let mut socket = TcpStream::connect(server.http.address)
+    let server = TestNode::start_api().await;
+    let mut socket = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     let request = "GET /v1/watch HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
@@ -406,5 +405,5 @@ async fn a_web_socket_with_an_unfinished_frame_is_closed() {
     let _reset_or_end = ended
         .await
         .expect("the server closes without waiting for the rest");
-    server.stop().await;
+    server.shutdown().await;
 }

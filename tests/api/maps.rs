@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 #[tokio::test]
 async fn a_map_is_stored_patched_and_deleted() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect_problem(server.get("/v1/maps/a%2Fb").await, 404, None).await;
     let fields = json!({"theme": "dark", "size": 12, "nested": {"x": 1, "y": 2}});
     let put = server.json("PUT", "/v1/maps/a%2Fb?ttl=60", &fields).await;
@@ -47,7 +47,7 @@ async fn a_map_is_stored_patched_and_deleted() {
 
 #[tokio::test]
 async fn single_fields_are_read_set_counted_and_deleted() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let at = |field: &str| format!("/v1/maps/m/fields/{field}");
     let put = async |field, value| server.json("PUT", &at(field), &value).await;
     assert_eq!(expect(put("a%2Fb", json!("x")).await, 201).await, "x");

@@ -10,7 +10,7 @@ use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::json;
 
-use crate::support::server::FakeCluster;
+use crate::support::nodes::FakeCluster;
 
 #[tokio::test]
 async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
@@ -25,7 +25,7 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     let checkpoints = Arc::new(Checkpoints::new(store.clone(), clock, no_space));
     let options = ServiceOptions {
         checkpoints: Some(Arc::clone(&checkpoints)),
-        ..crate::support::server::service_options()
+        ..crate::support::nodes::service_options()
     };
     let service = Service::new(store.clone(), Arc::new(FakeCluster::default()), options);
     let caller = service

@@ -9,14 +9,14 @@ use tokio::{
 };
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
     wait::DEADLINE,
 };
 
 #[tokio::test]
 async fn unknown_paths_and_wrong_methods_get_a_problem() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for path in [
         "/nowhere",
         "/v1",
@@ -51,7 +51,7 @@ async fn unknown_paths_and_wrong_methods_get_a_problem() {
 
 #[tokio::test]
 async fn bodies_that_are_not_json_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let post = |body: Vec<u8>, content_type: &'static str| {
         let request = server
             .request("POST", "/v1/contacts")
@@ -99,8 +99,8 @@ async fn bodies_that_are_not_json_are_refused() {
 }
 
 /// Sends `request` and reads until the server closes the connection or has sent its whole response.
-async fn raw(server: &TestServer, request: &[u8]) -> String {
-    let mut stream = TcpStream::connect(server.http.address)
+async fn raw(server: &TestNode, request: &[u8]) -> String {
+    let mut stream = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     stream
@@ -116,7 +116,7 @@ async fn raw(server: &TestServer, request: &[u8]) -> String {
 
 #[tokio::test]
 async fn a_chunked_body_above_the_limit_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut request = b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
     for _ in 0..40 {
         request.extend_from_slice(b"2000\r\n");
@@ -131,7 +131,7 @@ async fn a_chunked_body_above_the_limit_is_refused() {
 
 #[tokio::test]
 async fn garbage_on_a_connection_ends_only_that_connection() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let long = format!(
         "GET /ping HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n",
         "x".repeat(100_000)
@@ -152,9 +152,11 @@ async fn garbage_on_a_connection_ends_only_that_connection() {
 
 #[tokio::test]
 async fn a_request_that_takes_too_long_is_answered() {
-    let server = TestServer::start_with(Duration::from_millis(150)).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.request_timeout = Duration::from_millis(150))
+        .await;
     // A body that never ends.
-    let mut stream = TcpStream::connect(server.http.address)
+    let mut stream = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     let head =
@@ -181,8 +183,8 @@ async fn a_request_that_takes_too_long_is_answered() {
 
 #[tokio::test]
 async fn a_shutdown_answers_accepted_requests_and_accepts_no_more() {
-    let mut server = TestServer::start().await;
-    let mut accepted = TcpStream::connect(server.http.address)
+    let mut server = TestNode::start_api().await;
+    let mut accepted = TcpStream::connect(server.http_addr())
         .await
         .expect("the server listens");
     let half = b"PUT /v1/kv/slow HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\n1";
@@ -190,7 +192,7 @@ async fn a_shutdown_answers_accepted_requests_and_accepts_no_more() {
     server.wait_for_requests(1).await;
     server.begin_stop();
     let refused = async {
-        while TcpStream::connect(server.http.address).await.is_ok() {
+        while TcpStream::connect(server.http_addr()).await.is_ok() {
             tokio::task::yield_now().await;
         }
     };
@@ -204,14 +206,14 @@ async fn a_shutdown_answers_accepted_requests_and_accepts_no_more() {
         .expect("the node answers")
         .expect("the response can be read");
     assert!(response.starts_with("HTTP/1.1 204 "), "{response}");
-    timeout(DEADLINE, server.stop())
+    timeout(DEADLINE, server.shutdown())
         .await
         .expect("it ends in time");
 }
 
 /// Sends `request` unchanged, closes the sending side, and reads the response to its end.
-async fn response_to_half_closed(server: &TestServer, request: &str) -> String {
-    let mut stream = TcpStream::connect(server.http.address)
+async fn response_to_half_closed(server: &TestNode, request: &str) -> String {
+    let mut stream = TcpStream::connect(server.http_addr())
         .await
         .expect("the server listens");
     stream
@@ -229,7 +231,7 @@ async fn response_to_half_closed(server: &TestServer, request: &str) -> String {
 
 #[tokio::test]
 async fn a_client_that_closes_its_sending_side_gets_its_response() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let request =
         "POST /v1/counters/half/increment HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n";
     let response = response_to_half_closed(&server, request).await;
@@ -242,7 +244,7 @@ async fn a_client_that_closes_its_sending_side_gets_its_response() {
 
 #[tokio::test]
 async fn a_giant_body_is_refused_before_it_arrives() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let request = "PUT /v1/kv/q HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: 99999999999\r\n\r\nabc";
     let response = response_to_half_closed(&server, request).await;
     assert!(response.starts_with("HTTP/1.1 413"), "{response}");
@@ -250,7 +252,7 @@ async fn a_giant_body_is_refused_before_it_arrives() {
 
 #[tokio::test]
 async fn a_json_patch_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let patch = server
         .request("PATCH", "/v1/contacts/anybody")
         .header("content-type", "application/json-patch+json")
@@ -260,7 +262,7 @@ async fn a_json_patch_is_refused() {
 
 #[tokio::test]
 async fn a_json_object_with_a_repeated_member_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (method, path, body, member) in [
         (
             "POST",
@@ -300,12 +302,10 @@ async fn a_json_object_with_a_repeated_member_is_refused() {
 
 #[tokio::test]
 async fn connections_that_are_too_slow_or_idle_are_closed() {
-    let server = TestServer::start_limited(
-        |_| {},
-        |limits| limits.headers_within = Duration::from_millis(200),
-    )
-    .await;
-    let mut stream = TcpStream::connect(server.http.address)
+    let server = TestNode::start_api()
+        .limits(|limits| limits.headers_within = Duration::from_millis(200))
+        .await;
+    let mut stream = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     let head = b"GET /ping HTTP/1.1\r\n";
@@ -333,7 +333,7 @@ async fn connections_that_are_too_slow_or_idle_are_closed() {
         .await
         .expect("the server closes the connection in time");
     // A connection that is silent between two requests is closed too.
-    let mut idle = TcpStream::connect(server.http.address)
+    let mut idle = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     let request = b"GET /ping HTTP/1.1\r\nHost: localhost\r\n\r\n";
@@ -349,7 +349,7 @@ async fn connections_that_are_too_slow_or_idle_are_closed() {
 
 #[tokio::test]
 async fn a_wrong_path_or_method_names_the_likely_one() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (path, status, advice) in [
         ("/contacts", 404, "try /v1/contacts,"),
         ("/api/counter/a/incr", 404, "/v1/counters/{key}/increment"),

@@ -4,21 +4,21 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem},
-    server::TestServer,
 };
 
 const PATH: &str = "/v1/maps/car";
 
 /// A node with one record, and the version that offline clients have read.
 struct Record {
-    server: TestServer,
+    server: TestNode,
     version: Value,
 }
 
 impl Record {
     async fn put(fields: Value) -> Self {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         expect(server.json("PUT", PATH, &fields).await, 201).await;
         let list = expect(server.get("/v1/maps").await, 200).await;
         let version = list["items"][0]["version"].clone();

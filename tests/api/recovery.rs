@@ -7,12 +7,12 @@ use grapevine_model::{Collection, EntityId, kv};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 /// Sends a request that must succeed, and returns its body.
-async fn call(server: &TestServer, method: &str, path: &str, body: Value) -> Value {
+async fn call(server: &TestNode, method: &str, path: &str, body: Value) -> Value {
     let response = if body.is_null() {
         send(server.request(method, path)).await
     } else {
@@ -22,16 +22,16 @@ async fn call(server: &TestServer, method: &str, path: &str, body: Value) -> Val
     response.json().await.unwrap_or_default()
 }
 
-async fn get(server: &TestServer, path: &str) -> Value {
+async fn get(server: &TestNode, path: &str) -> Value {
     call(server, "GET", path, Value::Null).await
 }
 
-async fn delete(server: &TestServer, path: &str) {
+async fn delete(server: &TestNode, path: &str) {
     call(server, "DELETE", path, Value::Null).await;
 }
 
 /// Returns the backups of the nodes that have the data: one, or three in a sharded run.
-async fn backup(server: &TestServer) -> Vec<Vec<u8>> {
+async fn backup(server: &TestNode) -> Vec<Vec<u8>> {
     let mut files = Vec::new();
     for request in server.request_of_replicas("/v1/backup") {
         files.push(
@@ -47,7 +47,7 @@ async fn backup(server: &TestServer) -> Vec<Vec<u8>> {
 }
 
 /// Recovers from each file, and adds up the reports.
-async fn recover(server: &TestServer, backup: &[Vec<u8>], query: &str) -> Value {
+async fn recover(server: &TestNode, backup: &[Vec<u8>], query: &str) -> Value {
     let mut total = Value::Null;
     for file in backup {
         let request = server.request("POST", &format!("/v1/recover?{query}"));
@@ -93,14 +93,14 @@ fn keys(list: &Value) -> Vec<String> {
 }
 
 /// Recovers, and checks that the node writes nothing.
-async fn recover_nothing(server: &TestServer, backup: &[Vec<u8>], query: &str) -> Value {
+async fn recover_nothing(server: &TestNode, backup: &[Vec<u8>], query: &str) -> Value {
     let before = server.vectors();
     let report = recover(server, backup, query).await;
     assert_eq!(server.vectors(), before, "{report}");
     report
 }
 
-async fn post(server: &TestServer, topic: &str, body: &str) -> String {
+async fn post(server: &TestNode, topic: &str, body: &str) -> String {
     let path = format!("/v1/topics/{topic}/messages");
     let request = server
         .request("POST", &path)
@@ -111,7 +111,7 @@ async fn post(server: &TestServer, topic: &str, body: &str) -> String {
 }
 
 /// Writes nine keys in all collections, and returns the path of the message.
-async fn fill(server: &TestServer) -> String {
+async fn fill(server: &TestNode) -> String {
     for (method, path, body) in [
         ("PUT", "/v1/kv/a?ttl=3600", json!("one")),
         ("PUT", "/v1/maps/a?ttl=3600", json!({"x": 1, "y": "two"})),
@@ -137,7 +137,7 @@ async fn fill(server: &TestServer) -> String {
 }
 
 /// Returns what users see of the data of [`fill`], with the deadlines.
-async fn visible(server: &TestServer) -> Vec<String> {
+async fn visible(server: &TestNode) -> Vec<String> {
     let mut visible = Vec::new();
     for path in [
         "kv/a",
@@ -157,7 +157,7 @@ async fn visible(server: &TestServer) -> Vec<String> {
 
 #[tokio::test]
 async fn deleted_data_comes_back_once_with_its_deadlines() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let message = fill(&server).await;
     let before = visible(&server).await;
     let file = backup(&server).await;
@@ -182,13 +182,13 @@ async fn deleted_data_comes_back_once_with_its_deadlines() {
         let again = recover_nothing(&server, &file, query).await;
         assert_eq!(counts(&again), [0, 0, 9, 0, 0]);
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
-    let source = TestServer::start().await;
-    let target = TestServer::start().await;
+    let source = TestNode::start_api().await;
+    let target = TestNode::start_api().await;
     fill(&source).await;
     let before = visible(&source).await;
     let id = EntityId::new(Collection::Tokens, "other").expect("a valid key");
@@ -215,13 +215,13 @@ async fn an_empty_cluster_gets_the_data_but_not_the_access_tokens() {
     assert_eq!(get(&target, "/v1/counters/a").await["value"], 8);
     let refused = send(target.request("POST", "/v1/recover?collection=tokens")).await;
     expect_problem(refused, 400, Some("collection")).await;
-    source.stop().await;
-    target.stop().await;
+    source.shutdown().await;
+    target.shutdown().await;
 }
 
 #[tokio::test]
 async fn changed_data_stays_unless_it_is_to_be_overwritten() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     fill(&server).await;
     let before = visible(&server).await;
     let file = backup(&server).await;
@@ -258,13 +258,13 @@ async fn changed_data_stays_unless_it_is_to_be_overwritten() {
     assert_eq!(visible(&server).await, before);
     assert_eq!(get(&server, "/v1/kv/later").await, "stays");
     recover_nothing(&server, &file, "overwrite=true").await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn only_the_selected_collections_and_prefix_are_recovered() {
-    let source = TestServer::start().await;
-    let target = TestServer::start().await;
+    let source = TestNode::start_api().await;
+    let target = TestNode::start_api().await;
     for path in ["kv/in-1", "kv/out", "maps/in-2"] {
         call(&source, "PUT", &format!("/v1/{path}"), json!({"x": 1})).await;
     }
@@ -281,12 +281,12 @@ async fn only_the_selected_collections_and_prefix_are_recovered() {
     let refused = send(request.body(file[0][..file[0].len() - 1].to_vec())).await;
     expect_problem(refused, 400, Some("body")).await;
     expect_problem(target.get("/v1/maps/in-2").await, 404, None).await;
-    source.stop().await;
-    target.stop().await;
+    source.shutdown().await;
+    target.shutdown().await;
 }
 
 /// Stores a value without the checks of the service.
-async fn write_directly(server: &TestServer, id: EntityId, fence: Option<Fence>) {
+async fn write_directly(server: &TestNode, id: EntityId, fence: Option<Fence>) {
     let written = server.store_of(&id).write_batch(move |batch| {
         batch.write_under(fence.as_ref(), &id, |edit| {
             let value = kv::encode("text/plain", b"x", None)?;
@@ -298,8 +298,8 @@ async fn write_directly(server: &TestServer, id: EntityId, fence: Option<Fence>)
 
 #[tokio::test]
 async fn expired_and_fenced_keys_are_skipped_and_listed() {
-    let source = TestServer::start().await;
-    let target = TestServer::start().await;
+    let source = TestNode::start_api().await;
+    let target = TestNode::start_api().await;
     for path in [
         "kv/brief?ttl=100",
         "maps/short?ttl=100",
@@ -326,13 +326,13 @@ async fn expired_and_fenced_keys_are_skipped_and_listed() {
         ]
     );
     expect_problem(target.get("/v1/kv/bound-then").await, 404, None).await;
-    source.stop().await;
-    target.stop().await;
+    source.shutdown().await;
+    target.shutdown().await;
 }
 
 #[tokio::test]
 async fn messages_that_their_topic_does_not_keep_are_skipped() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut old = Vec::new();
     for topic in ["full", "aged"] {
         call(
@@ -371,12 +371,12 @@ async fn messages_that_their_topic_does_not_keep_are_skipped() {
     // The settings come back first, so one run is enough.
     let report = recover(&server, &file, "overwrite=true").await;
     assert_eq!(counts(&report), [2, 2, 2, 0, 0]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_recovery_neither_splits_merged_contacts_nor_loses_the_version_in_the_trash() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for id in ["ada", "twin", "bo"] {
         call(
             &server,
@@ -401,12 +401,12 @@ async fn a_recovery_neither_splits_merged_contacts_nor_loses_the_version_in_the_
     assert_eq!(get(&server, "/v1/contacts/bo").await["note"], Value::Null);
     let undone = call(&server, "POST", "/v1/contacts/bo/undo", json!({})).await;
     assert_eq!(undone["note"], "newer");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_deleted_group_is_recovered_with_its_members() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ada = call(&server, "POST", "/v1/contacts", json!({"name": "Ada"})).await;
     let id = ada["id"].as_str().expect("an id");
     let card = format!(
@@ -424,12 +424,12 @@ async fn a_deleted_group_is_recovered_with_its_members() {
     assert_eq!(groups().await, json!(["Choir"]));
     let again = recover_nothing(&server, &file, "overwrite=true").await;
     assert_eq!(counts(&again), [0, 0, 2, 0, 0]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (id, number) in [("a", "501"), ("b", "502")] {
         let contact = json!({"name": id, "phones": [{"number": number}]});
         call(&server, "PUT", &format!("/v1/contacts/{id}"), contact).await;
@@ -449,14 +449,14 @@ async fn a_contact_that_was_merged_into_a_recovered_one_is_recovered_too() {
     delete(&server, "/v1/contacts/b").await;
     let report = recover(&server, &file, "prefix=b").await;
     assert_eq!(keys(&report["differing"]), ["recovered b"]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
-    let one = TestServer::start().await;
-    let two = TestServer::start().await;
-    let copy = async |from: &TestServer, to: &TestServer| {
+    let one = TestNode::start_api().await;
+    let two = TestNode::start_api().await;
+    let copy = async |from: &TestNode, to: &TestNode| {
         let request = to
             .request("POST", "/v1/bundle")
             .body(backup(from).await.remove(0));
@@ -474,13 +474,13 @@ async fn two_nodes_that_recover_a_counter_at_the_same_time_count_once() {
         get(&one, "/v1/cluster/convergence?live=true").await;
         assert_eq!(get(&one, "/v1/counters/a").await["value"], 12);
     }
-    one.stop().await;
-    two.stop().await;
+    one.shutdown().await;
+    two.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_recovered_set_has_the_deadline_of_the_backup() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let members = json!({"add": ["ada", "bob"]});
     for path in ["short?ttl=10", "long?ttl=900", "always"] {
         call(

@@ -4,11 +4,11 @@ use reqwest::Response;
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
-async fn post(server: &TestServer, path: &str, body: &Value) -> Response {
+async fn post(server: &TestNode, path: &str, body: &Value) -> Response {
     send(
         server
             .request("POST", path)
@@ -22,13 +22,13 @@ fn count(counter: &str) -> Value {
     json!({"collection": "counters", "op": "increment", "key": counter})
 }
 
-async fn counters(server: &TestServer) -> Value {
+async fn counters(server: &TestNode) -> Value {
     expect(server.get("/v1/counters").await, 200).await["items"].take()
 }
 
 #[tokio::test]
 async fn a_retry_is_marked_and_gets_the_first_response() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (path, body, status) in [
         ("/v1/counters/a/increment?ttl=100", json!({"by": 2}), 200),
         (
@@ -63,7 +63,7 @@ async fn a_retry_is_marked_and_gets_the_first_response() {
 
 #[tokio::test]
 async fn the_key_of_a_batch_is_refused_for_any_other_batch() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let batch = async |names: &[&str]| {
         let writes: Vec<Value> = names.iter().copied().map(count).collect();
         post(&server, "/v1/batch", &json!({ "writes": writes })).await
@@ -78,7 +78,7 @@ async fn the_key_of_a_batch_is_refused_for_any_other_batch() {
 
 #[tokio::test]
 async fn a_batch_refuses_its_key_and_names_the_write_that_a_retry_would_make_again() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for write in [
         json!({"collection": "counters", "op": "reset", "key": "a"}),
         json!({"collection": "kv", "op": "increment", "key": "a"}),
@@ -98,7 +98,7 @@ async fn a_batch_refuses_its_key_and_names_the_write_that_a_retry_would_make_aga
 
 #[tokio::test]
 async fn of_two_decrements_with_the_same_tag_only_the_first_and_its_retry_succeed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let filled = send(server.request("POST", "/v1/counters/stock/increment")).await;
     for (key, status) in [("first", 200), ("second", 412), ("first", 200)] {
         let request = server.request("POST", "/v1/counters/stock/increment");
@@ -111,7 +111,7 @@ async fn of_two_decrements_with_the_same_tag_only_the_first_and_its_retry_succee
 
 #[tokio::test]
 async fn no_key_of_a_client_is_that_of_a_write_in_a_batch() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect(
         post(&server, "/v1/batch", &json!({"writes": [count("a")]})).await,
         200,

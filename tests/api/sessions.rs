@@ -6,8 +6,8 @@ use reqwest::Response;
 use serde_json::json;
 
 use crate::support::{
+    nodes::{TOKEN_WAIT, TestNode},
     responses::{etag, expect_problem, send},
-    server::{TOKEN_WAIT, TestServer},
     shards::is_sharded_run,
 };
 
@@ -48,8 +48,8 @@ fn token_of_a_missing_write() -> String {
 }
 
 /// Checks that the node has asked its peers at least so often. Real nodes do not count that.
-fn assert_asked_peers(server: &TestServer, times: usize) {
-    assert!(is_sharded_run() || server.cluster.peer_requests.load(Ordering::SeqCst) >= times);
+fn assert_asked_peers(server: &TestNode, times: usize) {
+    assert!(is_sharded_run() || server.view.peer_requests.load(Ordering::SeqCst) >= times);
 }
 
 const READS: [&str; 10] = [
@@ -67,7 +67,7 @@ const READS: [&str; 10] = [
 
 #[tokio::test]
 async fn every_write_returns_a_session_token_that_its_node_accepts_at_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let contact = json!({ "name": "Ada" });
     let writes = [
         send(server.request("PUT", "/v1/kv/a").body("1")).await,
@@ -106,12 +106,12 @@ async fn every_write_returns_a_session_token_that_its_node_accepts_at_once() {
             assert_eq!(send(read).await.status().as_u16(), 200, "{path}");
         }
     }
-    assert_eq!(server.cluster.peer_requests.load(Ordering::SeqCst), 0);
+    assert_eq!(server.view.peer_requests.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
 async fn a_read_of_a_write_that_never_arrives_is_refused_after_the_wait() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let behind = token_of_a_missing_write();
     for path in READS {
         for method in ["GET", "HEAD"] {
@@ -131,7 +131,7 @@ async fn a_read_of_a_write_that_never_arrives_is_refused_after_the_wait() {
 
 #[tokio::test]
 async fn a_malformed_session_token_is_refused_on_every_path() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let long = "A".repeat(8_001);
     for bad in ["x", "not a token", "AgAA", &long] {
         for (method, path) in [
@@ -154,7 +154,7 @@ async fn a_malformed_session_token_is_refused_on_every_path() {
 
 #[tokio::test]
 async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut elsewhere = token_of_unknown_writes(2, 3);
     let put = server
         .request("PUT", "/v1/kv/a")
@@ -175,7 +175,7 @@ async fn a_session_token_grows_with_every_write_and_keeps_the_earlier_ones() {
 
 #[tokio::test]
 async fn conditional_reads_work_with_a_session_token() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let put = send(server.request("PUT", "/v1/kv/a").body("1")).await;
     let tag = etag(&put);
     let token = token(&put);
@@ -190,7 +190,7 @@ async fn conditional_reads_work_with_a_session_token() {
 
 #[tokio::test]
 async fn a_session_with_writes_on_many_nodes_has_a_short_token_that_covers_all() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mut session = None;
     for number in 0..300 {
         let mut put = server.request("PUT", &format!("/v1/kv/{number}")).body("1");
@@ -209,7 +209,7 @@ async fn a_session_with_writes_on_many_nodes_has_a_short_token_that_covers_all()
     assert_eq!(read.status().as_u16(), 200);
 }
 
-fn writes_of_every_kind(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
+fn writes_of_every_kind(server: &TestNode) -> Vec<reqwest::RequestBuilder> {
     let contact = json!({ "name": "Grace" });
     let conflict = "/v1/contacts/ada/conflicts/5f0c";
     vec![
@@ -284,7 +284,7 @@ fn writes_of_every_kind(server: &TestServer) -> Vec<reqwest::RequestBuilder> {
 
 #[tokio::test]
 async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let contact = json!({ "name": "Ada" });
     server.json("PUT", "/v1/contacts/ada", &contact).await;
     send(server.request("POST", "/v1/counters/visits/increment")).await;
@@ -307,7 +307,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
 
 #[tokio::test]
 async fn a_write_waits_only_for_its_own_partition_and_not_at_all_without_a_token() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ada = EntityId::new(Collection::Contacts, "ada".to_owned()).expect("an id");
     let mut elsewhere = SessionToken::default();
     let unknown = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
@@ -323,5 +323,5 @@ async fn a_write_waits_only_for_its_own_partition_and_not_at_all_without_a_token
         let done = send(write).await;
         assert_ne!(done.status().as_u16(), 503, "{done:?}");
     }
-    assert_eq!(server.cluster.peer_requests.load(Ordering::SeqCst), 0);
+    assert_eq!(server.view.peer_requests.load(Ordering::SeqCst), 0);
 }

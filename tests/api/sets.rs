@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, expect, expect_problem},
-    server::TestServer,
 };
 
-async fn change(server: &TestServer, what: &str, members: Value, status: u16) -> Value {
+async fn change(server: &TestNode, what: &str, members: Value, status: u16) -> Value {
     let patch = json!({ what: members });
     let changed = server.json("PATCH", "/v1/sets/users%2Fonline", &patch);
     expect(changed.await, status).await["changed"].clone()
@@ -15,7 +15,7 @@ async fn change(server: &TestServer, what: &str, members: Value, status: u16) ->
 
 #[tokio::test]
 async fn members_are_added_listed_and_removed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let bytes = json!({"$base64": "/wA="});
     let long = "x".repeat(2_000);
     let members = json!(["ada", "a/b", bytes, long, "ada"]);
@@ -93,7 +93,7 @@ async fn members_are_added_listed_and_removed() {
 
 #[tokio::test]
 async fn invalid_sets_and_members_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for members in [
         json!([]),
         json!([7]),

@@ -9,7 +9,6 @@ use std::{
 };
 
 use grapevine_client::{Client, ClientError, ClientOptions};
-use grapevine_node::Node;
 use rand::{Rng as _, SeedableRng as _, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
 use tokio::{
@@ -20,10 +19,9 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{self, Site, url},
+    nodes::{TestCluster, TestNode, url},
     proxy::{Shape, ShapedProxy},
     responses::expect,
-    server::TestServer,
     wait::DEADLINE,
 };
 
@@ -38,11 +36,11 @@ const SLOW: Shape = Shape {
 /// So many bytes take twice the time limit.
 const LARGE: usize = 64_000;
 
-async fn start(site: &Site) -> Node {
+async fn start(site: &TestCluster) -> TestNode {
     let mut config = site.config("ann", &[]);
     config.redis = Some(FREE);
     config.request_timeout_ms = LIMIT_MS;
-    nodes::start(config).await
+    TestNode::start(config).await
 }
 
 fn client(url: &str) -> Client {
@@ -51,7 +49,7 @@ fn client(url: &str) -> Client {
     options.rounds(1).connect().expect("the client has a node")
 }
 
-async fn slow_client(node: &Node) -> (Client, ShapedProxy) {
+async fn slow_client(node: &TestNode) -> (Client, ShapedProxy) {
     let proxy = ShapedProxy::start(node.http_addr().to_string(), SLOW).await;
     (client(&format!("http://{}", proxy.address())), proxy)
 }
@@ -70,7 +68,7 @@ fn noise() -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_a_bundle_and_a_redis_command_cross_a_slow_link() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let node = start(&site).await;
     let fast = client(&url(&node));
     let stored = fast.kv().put("stored", "a/b", noise()).await;
@@ -119,7 +117,7 @@ async fn a_value_a_bundle_and_a_redis_command_cross_a_slow_link() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_that_only_trickles_is_refused() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let node = start(&site).await;
     let trickle = async |request: &str| {
         let stream = TcpStream::connect(node.http_addr()).await;
@@ -172,7 +170,7 @@ async fn the_client_notices_a_response_that_stops() {
 
 #[tokio::test]
 async fn a_slow_upload_does_not_make_an_offline_edit_newer() -> io::Result<()> {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     server.json("PUT", "/v1/kv/note", &json!("later")).await;
     let edit = json!({
         "id": "01990000-0000-7000-8000-000000000000", "at": 0, "collection": "kv",
@@ -184,7 +182,7 @@ async fn a_slow_upload_does_not_make_an_offline_edit_newer() -> io::Result<()> {
          Content-Length: {}\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n",
         body.len()
     );
-    let mut stream = TcpStream::connect(server.http.address).await?;
+    let mut stream = TcpStream::connect(server.http_addr()).await?;
     stream.write_all(head.as_bytes()).await?;
     // The node sends `100 Continue` when it begins to read the body.
     timeout(DEADLINE, stream.peek(&mut [0])).await??;

@@ -11,7 +11,6 @@ use std::{
 };
 
 use grapevine_client::{ClientError, ClientOptions};
-use grapevine_node::Node;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, KeyPair};
@@ -22,7 +21,6 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -31,7 +29,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::support::{
-    nodes,
+    nodes::{self, TestCluster, TestNode},
     program::{error_message, grapevine, run},
     redis::RedisClient,
     wait::{DEADLINE, until},
@@ -77,29 +75,29 @@ impl Authority {
 
 /// A node that serves over TLS.
 struct TlsNode {
-    node: Node,
+    node: TestNode,
     cert: PathBuf,
     key: PathBuf,
-    directory: TempDir,
+    site: TestCluster,
 }
 
 impl TlsNode {
     async fn by(authority: &Authority) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let cert = directory.path().join("cert.pem");
-        let key = directory.path().join("key.pem");
+        let site = TestCluster::new();
+        let cert = site.data("cert.pem");
+        let key = site.data("key.pem");
         write(&authority.issue(), &cert, &key);
-        let mut config = nodes::config(directory.path(), "alone", &[]);
+        let mut config = site.config("alone", &[]);
         config.tls_cert = Some(cert.clone());
         config.tls_key = Some(key.clone());
         config.cluster_secrets = nodes::secrets();
         config.redis = Some(config.http);
-        let node = nodes::start(config).await;
+        let node = TestNode::start(config).await;
         Self {
             node,
             cert,
             key,
-            directory,
+            site,
         }
     }
 
@@ -521,8 +519,8 @@ async fn a_client_trusts_only_the_authority_that_it_is_given() {
             "{refused}"
         );
     }
-    let ca = served.directory.path().join("ca.pem");
-    let token = served.directory.path().join("token");
+    let ca = served.site.data("ca.pem");
+    let token = served.site.data("token");
     fs::write(&ca, ours.pem()).expect("the file can be written");
     let call = |arguments: &[&str]| {
         let mut command = grapevine();

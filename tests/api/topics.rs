@@ -5,17 +5,17 @@ use grapevine_crdt::raw::{FieldKey, LwwMapView};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, body, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn post(server: &TestServer, topic: &str, text: &str) -> Value {
+async fn post(server: &TestNode, topic: &str, text: &str) -> Value {
     let message = json!({"author": "ada", "body": text});
     let path = format!("/v1/topics/{topic}/messages");
     expect(server.json("POST", &path, &message).await, 201).await
 }
 
-async fn bodies(server: &TestServer, path: &str) -> Vec<String> {
+async fn bodies(server: &TestNode, path: &str) -> Vec<String> {
     let list = expect(server.get(path).await, 200).await;
     let items = list["items"].as_array().expect("items").iter();
     items
@@ -25,7 +25,7 @@ async fn bodies(server: &TestServer, path: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn messages_are_listed_in_the_order_of_their_posts() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for number in 0..25 {
         let message = post(&server, "news", &number.to_string()).await;
         assert_eq!(message["topic"], "news");
@@ -51,12 +51,12 @@ async fn messages_are_listed_in_the_order_of_their_posts() {
         expect_problem(server.get(&foreign).await, 400, Some("cursor")).await;
     }
     assert_eq!(paged, all);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_list_with_the_newest_first_has_every_message_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     post(&server, "new", "another topic").await;
     post(&server, "news0", "another topic").await;
     let mut posted = Vec::new();
@@ -100,12 +100,12 @@ async fn a_list_with_the_newest_first_has_every_message_once() {
     assert_eq!(oldest, ["0", "1"]);
     let bad = server.get("/v1/topics/news/messages?order=random").await;
     expect_problem(bad, 400, Some("order")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_list_can_begin_at_a_time() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     post(&server, "news", "early").await;
     let late = post(&server, "news", "late").await;
     let at = late["at"].as_str().expect("a time");
@@ -125,12 +125,12 @@ async fn a_list_can_begin_at_a_time() {
     );
     let bad = server.get("/v1/topics/news/messages?since=yesterday").await;
     expect_problem(bad, 400, Some("since")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_message_is_read_and_removed_by_its_id() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let message = json!({"author": "a", "body": "b"});
     let created = server
         .json("POST", "/v1/topics/caf%C3%A9/messages", &message)
@@ -161,12 +161,12 @@ async fn a_message_is_read_and_removed_by_its_id() {
     );
     let none = server.get("/v1/topics/t/messages/nonsense").await;
     expect_problem(none, 400, Some("id")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_post_that_is_retried_with_its_key_makes_one_message() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let post = |key: &'static str, text: &'static str| {
         let request = server.request("POST", "/v1/topics/news/messages");
         let message = json!({"author": "ada", "body": text});
@@ -184,12 +184,12 @@ async fn a_post_that_is_retried_with_its_key_makes_one_message() {
     );
     assert_eq!(server.delete(&path).await.status(), NO_CONTENT);
     expect_problem(post("k1", "one").await, 409, Some("Idempotency-Key")).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn invalid_messages_are_refused_and_the_field_is_named() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let path = "/v1/topics/news/messages";
     for (message, status, field) in [
         (json!({"author": "a"}), 422, "body"),
@@ -223,12 +223,12 @@ async fn invalid_messages_are_refused_and_the_field_is_named() {
         body(server.get("/v1/topics").await).await["items"],
         json!([])
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_topic_is_listed_while_it_has_messages_or_settings() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let list = async || {
         let list = expect(server.get("/v1/topics?limit=1000").await, 200).await;
         let items = list["items"].as_array().expect("items").clone();
@@ -270,12 +270,12 @@ async fn a_topic_is_listed_while_it_has_messages_or_settings() {
         NO_CONTENT
     );
     assert_eq!(list().await, ["a", "c"]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_settings_of_a_topic_are_checked_stored_and_guarded_by_a_tag() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect_problem(server.get("/v1/topics/news").await, 404, None).await;
     let set = server
         .json("PUT", "/v1/topics/news", &json!({"retain_count": 10}))
@@ -307,12 +307,12 @@ async fn the_settings_of_a_topic_are_checked_stored_and_guarded_by_a_tag() {
         expect(server.get("/v1/topics").await, 200).await["items"][0]["key"],
         "news"
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let request = server.request("POST", "/v1/topics/news/messages");
     let message = json!({"author": "ada", "body": "one"});
     let first = send(request.header("Idempotency-Key", "k").json(&message)).await;
@@ -359,5 +359,5 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         first["id"].as_str().expect("an id")
     );
     expect(server.get(&path).await, 200).await;
-    server.stop().await;
+    server.shutdown().await;
 }

@@ -1,8 +1,8 @@
 //! Each header that changes the meaning of a write is obeyed or refused.
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
 const HEADERS: [(&str, &str); 10] = [
@@ -20,7 +20,7 @@ const HEADERS: [(&str, &str); 10] = [
 
 #[tokio::test]
 async fn each_write_refuses_the_headers_that_its_description_lacks() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let description = expect(server.get("/openapi.json").await, 200).await;
     let mut refusals = 0;
     for (pattern, operations) in description["paths"].as_object().expect("there are paths") {
@@ -47,7 +47,7 @@ async fn each_write_refuses_the_headers_that_its_description_lacks() {
 
 #[tokio::test]
 async fn a_card_is_not_written_under_a_header_that_it_would_ignore() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let card = "BEGIN:VCARD\r\nVERSION:3.0\r\nUID:ann\r\nFN:Ann\r\nEND:VCARD\r\n";
     let put = || {
         server

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::support::{
     client::http_client,
-    nodes::{UnresponsiveServer, nobody, node, url},
+    nodes::{TestCluster, UnresponsiveServer, nobody, url},
     process::lines_of,
     program::{
         command_for, error_message, grapevine, json_of, run, run_on, run_with_input, stdout_of,
@@ -20,11 +20,11 @@ use crate::support::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kv_returns_the_stored_bytes_unchanged() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("one", &[]).secret().await;
     let node = url(&node);
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
-    let file = directory.path().join("bytes");
+    let file = site.data("bytes");
     fs::write(&file, &bytes).expect("the file can be written");
     let path = file.to_str().expect("the path is UTF-8");
     text_of(&node, &["kv", "put", "a/file", "--file", path]);
@@ -72,8 +72,7 @@ async fn kv_returns_the_stored_bytes_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_value_is_stored_only_if_it_is_written_out() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     for arguments in [&["kv", "put", "k"][..], &["kv", "put", "k", "-"]] {
         let refused = run_with_input(&node, arguments, b"");
@@ -91,8 +90,7 @@ async fn an_empty_value_is_stored_only_if_it_is_written_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn familiar_names_of_commands_work() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     text_of(&node, &["kv", "set", "k", "-5"]);
     assert!(text_of(&node, &["kv", "ls"]).contains('k'));
@@ -125,8 +123,7 @@ fn a_secret_file_is_private_and_never_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lifetimes_work_alike_in_all_collections() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
     for (kind, write) in [
@@ -150,8 +147,7 @@ async fn lifetimes_work_alike_in_all_collections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_set_can_be_replaced_and_a_topic_deleted() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
     assert_eq!(lines("set size online")[0]["size"], 0);
@@ -167,8 +163,7 @@ async fn a_set_can_be_replaced_and_a_topic_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_count_with_a_key_takes_effect_once() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     assert_eq!(text_of(&node, &["counter", "get", "visits"]), "0\n");
     assert_eq!(text_of(&node, &["counter", "incr", "visits"]), "1\n");
@@ -203,9 +198,9 @@ async fn a_count_with_a_key_takes_effect_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_one() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let first = node(directory.path(), "first", &[]).await;
-    let second = node(directory.path(), "second", &[&first]).await;
+    let site = TestCluster::new();
+    let first = site.start("first", &[]).secret().await;
+    let second = site.start("second", &[&first]).secret().await;
     let at = url(&first);
     text_of(&at, &["kv", "put", "k", "v"]);
     text_of(&at, &["cluster", "wait", "--members", "2", "--for", "30"]);
@@ -255,8 +250,7 @@ async fn cluster_shows_the_members_waits_for_them_and_refuses_to_forget_a_live_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_skips_a_node_that_is_down() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let up = url(&node);
     let down = nobody();
     let counted = run(&mut command_for(
@@ -321,8 +315,7 @@ async fn unreachable_nodes_wrong_arguments_and_unknown_results_have_their_own_ex
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_ends_silently_when_its_reader_closes_the_pipe() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let large = vec![b'x'; 4_000_000];
     stdout_of(&run_with_input(&node, &["kv", "put", "large"], &large));
@@ -350,8 +343,7 @@ fn every_shell_gets_completions_for_the_commands() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn follow_and_watch_print_events_as_they_happen() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let post = |body: &str| text_of(&node, &["topic", "post", "news", body, "--author", "ada"]);
     post("one");
@@ -404,8 +396,8 @@ async fn follow_and_watch_print_events_as_they_happen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_command_sends_its_access_token() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "alone", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("alone", &[]).secret().await;
     let url = url(&node);
     let first = text_of(&url, &["token", "bootstrap"]);
     let first = first.trim();
@@ -413,7 +405,7 @@ async fn every_client_command_sends_its_access_token() {
         let mut command = command_for(&[&url], arguments);
         run(command.env("GRAPEVINE_TOKEN", token))
     };
-    let file = directory.path().join("till.token");
+    let file = site.data("till.token");
     let path = file.display().to_string();
     let new = [
         "token", "new", "--role", "write", "--days", "1", "--json", "--out", &path,
@@ -430,7 +422,7 @@ async fn every_client_command_sends_its_access_token() {
     );
     let listed = stdout_of(&run_with_token(first, &["token", "list"]));
     assert!(listed.contains(id) && listed.contains("first"), "{listed}");
-    let bundle = directory.path().join("bundle").display().to_string();
+    let bundle = site.data("bundle").display().to_string();
     let stress = ["stress", "--connections", "2", "--duration", "200ms"];
     for arguments in [
         &["kv", "put", "a", "x"][..],
@@ -478,8 +470,7 @@ async fn every_client_command_sends_its_access_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_conflicts_of_a_deleted_map_are_listed_with_their_paths_and_settled() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let lines = |command: &str| json_of(&node, &command.split(' ').collect::<Vec<_>>());
     for (action, result) in [

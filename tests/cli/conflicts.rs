@@ -5,15 +5,14 @@ use uuid::Uuid;
 
 use crate::support::{
     client::http_client,
-    nodes::{node, url},
+    nodes::{TestCluster, url},
     program::{json_of, run_on, text_of},
     responses::{expect, send},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_words_in_the_list_of_conflicts_are_enough_to_resolve_them() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let http = http_client();
     let ada =

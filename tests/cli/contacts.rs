@@ -6,14 +6,14 @@ use std::{fs, process::Stdio};
 use serde_json::{Value, json};
 
 use crate::support::{
-    nodes::{node, url},
+    nodes::{TestCluster, url},
     program::{command_for, error_message, json_of, run_on, run_with_input, stdout_of, text_of},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flags_set_the_parts_of_names_and_addresses() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("one", &[]).secret().await;
     let node = url(&node);
     let site = "https://harbour.example/?minh=1";
     let address = "home=1 Quay;Haiphong;;;Vietnam";
@@ -74,8 +74,7 @@ async fn flags_set_the_parts_of_names_and_addresses() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contacts_are_written_from_flags_and_from_json() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let id = text_of(
         &node,
@@ -163,10 +162,10 @@ async fn contacts_are_written_from_flags_and_from_json() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_reports_the_result_of_every_card() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("one", &[]).secret().await;
     let node = url(&node);
-    let file = directory.path().join("cards.vcf");
+    let file = site.data("cards.vcf");
     let card = |name: &str| format!("BEGIN:VCARD\r\nVERSION:3.0\r\nFN:{name}\r\nEND:VCARD\r\n");
     let cards: String = ["Ada", "Bob", "Cleo"].map(card).concat();
     fs::write(&file, &cards).expect("the file can be written");
@@ -190,11 +189,11 @@ async fn an_import_reports_the_result_of_every_card() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exported_address_book_can_be_imported_again() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("one", &[]).secret().await;
     let node = url(&node);
     let at = |name: &str| {
-        let path = directory.path().join(name);
+        let path = site.data(name);
         path.to_str().expect("the path is UTF-8").to_owned()
     };
     let table = at("kontakte.csv");
@@ -229,7 +228,7 @@ async fn an_exported_address_book_can_be_imported_again() {
     }
     let again = &json_of(&node, &["contacts", "import", &out])[0];
     assert_eq!(again["unchanged"], 2, "{again}");
-    let left: Vec<_> = fs::read_dir(directory.path())
+    let left: Vec<_> = fs::read_dir(site.path())
         .expect("the directory can be read")
         .map(|entry| entry.expect("the entry can be read").file_name())
         .filter(|name| name.to_string_lossy().ends_with(".partial"))
@@ -255,8 +254,7 @@ async fn an_exported_address_book_can_be_imported_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_ends_silently_when_its_reader_closes_the_pipe() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let card = |number| format!("BEGIN:VCARD\r\nVERSION:3.0\r\nFN:N {number}\r\nEND:VCARD\r\n");
     let cards: String = (0..3_000).map(card).collect();
@@ -279,8 +277,7 @@ async fn an_export_ends_silently_when_its_reader_closes_the_pipe() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contacts_are_found_and_merged() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let phone = ["--phone", "mobile=+44 20 7946 0000"];
     let add = |id: &'static str, name: &'static str, group: &'static str| {
@@ -305,13 +302,13 @@ async fn contacts_are_found_and_merged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_photo_is_returned_unchanged() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let site = TestCluster::new();
+    let node = site.start("one", &[]).secret().await;
     let node = url(&node);
     let id = text_of(&node, &["contacts", "add", "Ada"]);
     let id = id.trim();
     let png = b"\x89PNG\r\n\x1a\n\xff\x00\n";
-    let file = directory.path().join("ada.png");
+    let file = site.data("ada.png");
     fs::write(&file, png).expect("the file can be written");
     let path = file.to_str().expect("the path is UTF-8");
     let get = ["contacts", "photo", "get", id];
@@ -330,7 +327,7 @@ async fn a_photo_is_returned_unchanged() {
     let photo = &json_of(&node, &get)[0];
     assert_eq!(photo["base64"], "iVBORw0KGgr/AAo=");
     let tag = photo["etag"].as_str().expect("the response has a tag");
-    let copy = directory.path().join("copy.png");
+    let copy = site.data("copy.png");
     let copy_path = copy.to_str().expect("the path is UTF-8");
     assert_eq!(text_of(&node, &[&get[..], &[copy_path]].concat()), "");
     assert_eq!(fs::read(&copy).expect("the file exists"), png);
@@ -365,8 +362,7 @@ async fn a_photo_is_returned_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_names_the_rejected_values() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -392,8 +388,7 @@ async fn an_import_names_the_rejected_values() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_unique_name_can_replace_the_id_of_a_contact() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let name = "Đặng Thị Hồng";
     let id = text_of(&node, &["contacts", "add", name, "--phone", "1"]);

@@ -1,15 +1,15 @@
 //! `contacts import --dry-run`, `contacts imports` and `contacts undo-import`.
 
 use crate::support::{
-    nodes::{all_equal, node, url},
+    nodes::{TestCluster, all_equal, url},
     program::{error_message, json_of, run_on, text_of},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let first = node(directory.path(), "one", &[]).await;
-    let file = directory.path().join("crew.csv");
+    let site = TestCluster::new();
+    let first = site.start("one", &[]).secret().await;
+    let file = site.data("crew.csv");
     std::fs::write(&file, b"Name,Shoe\nJos\xe9 Garc\xeda,41\n").expect("the file can be written");
     let file = file.to_str().expect("the path is UTF-8");
     let preview = text_of(&url(&first), &["contacts", "import", file, "--dry-run"]);
@@ -27,7 +27,7 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
     assert!(hints.contains("guessed the charset"), "{hints}");
     first.shutdown().await;
 
-    let second = node(directory.path(), "one", &[]).await;
+    let second = site.start("one", &[]).secret().await;
     let url = url(&second);
     let import = &json_of(&url, &["contacts", "imports"])[0];
     assert_eq!(import["name"], "crew.csv");
@@ -43,10 +43,10 @@ async fn an_import_has_a_preview_and_can_be_undone_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_undoes_an_import_and_the_history_undoes_an_update() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let first = node(directory.path(), "one", &[]).await;
-    let second = node(directory.path(), "two", &[&first]).await;
-    let file = directory.path().join("crew.csv");
+    let site = TestCluster::new();
+    let first = site.start("one", &[]).secret().await;
+    let second = site.start("two", &[&first]).secret().await;
+    let file = site.data("crew.csv");
     let import = |rows: &str| {
         std::fs::write(&file, format!("Id,Name,Title\n{rows}")).expect("the file can be written");
         let file = file.to_str().expect("the path is UTF-8");

@@ -4,7 +4,7 @@ use grapevine_client::{Client, ClientOptions, Condition};
 use serde_json::Value;
 
 use crate::support::{
-    nodes::{nobody, node, url},
+    nodes::{TestCluster, nobody, url},
     program::{error_message, grapevine, run},
     wait::until,
 };
@@ -18,9 +18,9 @@ fn client(node: &str) -> Client {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let first = node(directory.path(), "first", &[]).await;
-    let second = node(directory.path(), "second", &[&first]).await;
+    let site = TestCluster::new();
+    let first = site.start("first", &[]).secret().await;
+    let second = site.start("second", &[&first]).secret().await;
     let nodes = [url(&first), url(&second)];
     let wait = ["cluster", "wait", "--members", "2", "--node", &nodes[0]];
     let joined = run(grapevine().args(wait));
@@ -73,8 +73,7 @@ async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stress_reports_a_counter_that_was_reset_during_the_run() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let node = node(directory.path(), "one", &[]).await;
+    let node = TestCluster::new().start("one", &[]).secret().await;
     let node = url(&node);
     let arguments = [
         "stress",

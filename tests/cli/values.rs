@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, fs};
 use anyhow::{Context as _, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_client::Condition;
-use grapevine_node::Node;
 use proptest::{
     collection::{btree_map, vec},
     num::f64::{NEGATIVE, NORMAL, POSITIVE, SUBNORMAL, ZERO},
@@ -22,7 +21,7 @@ use uuid::Uuid;
 use crate::support::{
     client::http_client,
     events::Events,
-    nodes::{Site, close, secrets, start, url},
+    nodes::{TestCluster, TestNode, close, secrets, url},
     program::{error_message, run_on, run_with_input, text, text_of},
     redis::RedisClient,
     responses::{expect, expect_problem, send},
@@ -82,23 +81,28 @@ fn samples() -> [Sample; 3] {
     })
 }
 
-async fn node(site: &Site, name: &str, seeds: &[&Node]) -> Node {
+async fn node(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> TestNode {
     let mut config = site.config(name, seeds);
     (config.cluster_secrets, config.redis) = (secrets(), Some(config.http));
-    start(config).await
+    TestNode::start(config).await
 }
 
-async fn request(node: &Node, method: Method, path: &str, body: impl Into<Vec<u8>>) -> Response {
+async fn request(
+    node: &TestNode,
+    method: Method,
+    path: &str,
+    body: impl Into<Vec<u8>>,
+) -> Response {
     let request = http_client().request(method, url(node) + path);
     send(request.body(body.into())).await
 }
 
-async fn get(node: &Node, path: &str) -> Result<Vec<u8>> {
+async fn get(node: &TestNode, path: &str) -> Result<Vec<u8>> {
     let response = request(node, Method::GET, path, "").await;
     Ok(response.error_for_status()?.bytes().await?.into())
 }
 
-async fn redis(node: &Node, words: &[&[u8]]) -> String {
+async fn redis(node: &TestNode, words: &[&[u8]]) -> String {
     let mut client = RedisClient::connect(node.redis_addr().expect("it serves Redis")).await;
     let mut command = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
@@ -127,7 +131,7 @@ impl Sample {
         ["map", "kv"].map(|kind| format!("{}.{way}.{kind}", self.name))
     }
 
-    async fn write(&self, node: &Node) -> Result<()> {
+    async fn write(&self, node: &TestNode) -> Result<()> {
         let Self {
             name,
             fields,
@@ -191,7 +195,7 @@ impl Sample {
         Ok(())
     }
 
-    async fn check(&self, node: &Node) -> Result<()> {
+    async fn check(&self, node: &TestNode) -> Result<()> {
         let Self {
             name,
             fields,
@@ -244,7 +248,7 @@ impl Sample {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let samples = samples();
     let replica = node(&site, "replica", &[]).await;
     let gateway = node(&site, "gateway", &[&replica]).await;
@@ -282,7 +286,7 @@ async fn generated_json_and_bytes_come_back_through_every_way_in_and_out() -> Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let node = node(&site, "ann", &[]).await;
     let url = url(&node);
     let file = site.data("input");

@@ -3,15 +3,15 @@
 use serde_json::json;
 
 use crate::support::{
-    manual_cluster::ManualCluster,
+    nodes::{Kind, TestCluster},
     responses::{expect, send},
 };
 
 #[tokio::test]
 async fn an_edit_names_its_node_after_that_node_has_restarted() {
-    let mut cluster = ManualCluster::start(2).await;
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     for (node, name) in cluster.nodes.iter().zip(["Ada", "Eve"]) {
-        let put = node.http.request("PUT", "/v1/contacts/ada");
+        let put = node.request("PUT", "/v1/contacts/ada");
         expect(send(put.json(&json!({ "name": name }))).await, 201).await;
     }
     for index in [0, 1, 1] {
@@ -19,7 +19,7 @@ async fn an_edit_names_its_node_after_that_node_has_restarted() {
     }
     cluster.sync().await;
     for node in &cluster.nodes {
-        let request = node.http.request("GET", "/v1/contacts/ada/conflicts");
+        let request = node.request("GET", "/v1/contacts/ada/conflicts");
         let conflict = &expect(send(request).await, 200).await["items"][0];
         let lost = &conflict["node"];
         let winner = &conflict["shown"]["node"];

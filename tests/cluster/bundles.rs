@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::support::{
     client::NodeClient,
-    nodes::{Site, all_equal, close, get, put, root, start, url},
+    nodes::{TestCluster, TestNode, all_equal, close, get, put, root, url},
     wait::eventually,
 };
 
@@ -37,11 +36,11 @@ fn forgetful(config: NodeConfig) -> NodeConfig {
     }
 }
 
-fn client(node: &Node) -> NodeClient {
+fn client(node: &TestNode) -> NodeClient {
     NodeClient::new(url(node))
 }
 
-async fn export(node: &Node, since: Option<&str>) -> Vec<u8> {
+async fn export(node: &TestNode, since: Option<&str>) -> Vec<u8> {
     let body = (
         "application/json",
         json!({ "since": since }).to_string().into(),
@@ -54,7 +53,7 @@ async fn export(node: &Node, since: Option<&str>) -> Vec<u8> {
 }
 
 /// Returns the result, or the detail of the refusal.
-async fn import(node: &Node, bundle: &[u8]) -> Result<Value, String> {
+async fn import(node: &TestNode, bundle: &[u8]) -> Result<Value, String> {
     let body = ("application/octet-stream", bundle.to_vec());
     let client = client(node);
     let response = client.send(Method::POST, "/v1/bundle", Some(body)).await;
@@ -70,12 +69,12 @@ async fn import(node: &Node, bundle: &[u8]) -> Result<Value, String> {
 }
 
 /// Carries a full bundle.
-pub(crate) async fn carry(from: &Node, to: &Node) -> Result<Value, String> {
+pub(crate) async fn carry(from: &TestNode, to: &TestNode) -> Result<Value, String> {
     import(to, &export(from, None).await).await
 }
 
 /// Two bundles cross. Each was exported with the token from the import before.
-async fn swap(nodes: [&Node; 2], tokens: &mut [Option<String>; 2]) {
+async fn swap(nodes: [&TestNode; 2], tokens: &mut [Option<String>; 2]) {
     let for_first = export(nodes[1], tokens[0].as_deref()).await;
     let for_second = export(nodes[0], tokens[1].as_deref()).await;
     for ((node, bundle), token) in nodes.iter().zip([for_first, for_second]).zip(tokens) {
@@ -84,37 +83,37 @@ async fn swap(nodes: [&Node; 2], tokens: &mut [Option<String>; 2]) {
     }
 }
 
-async fn names(node: &Node) -> Vec<String> {
+async fn names(node: &TestNode) -> Vec<String> {
     let members = node.cluster().members().await.into_iter();
     members.map(|member| member.name).collect()
 }
 
-async fn forget(node: &Node, name: &str) {
+async fn forget(node: &TestNode, name: &str) {
     let members = node.cluster().members().await;
     let member = members.iter().find(|member| member.name == name);
     let forgotten = node.cluster().forget(member.expect("a member").replica);
     forgotten.await.expect("the member is not alive");
 }
 
-async fn create(node: &Node, name: &str) -> String {
+async fn create(node: &TestNode, name: &str) -> String {
     let created = client(node).create_contact(json!({ "name": name })).await;
     created.expect("the write is acknowledged")
 }
 
-async fn delete(node: &Node, id: &str) {
+async fn delete(node: &TestNode, id: &str) {
     let deleted = client(node).delete_contact(id).await;
     deleted.expect("the write is acknowledged");
 }
 
 /// Returns true if the node has any cell of a contact, also a hidden one.
-fn holds(node: &Node, id: &str) -> bool {
+fn holds(node: &TestNode, id: &str) -> bool {
     let id = EntityId::new(Collection::Contacts, id).expect("a valid key");
     let entity = node.store().snapshot().entity(&id);
     entity.expect("it can be read").is_some()
 }
 
 /// Returns the name and the organization of each contact.
-async fn contacts(node: &Node) -> Vec<String> {
+async fn contacts(node: &TestNode) -> Vec<String> {
     let listed = client(node).get("/v1/contacts").await.expect("the list");
     let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
     let items = listed["items"].as_array().expect("the items").iter();
@@ -127,11 +126,11 @@ async fn contacts(node: &Node) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
-    let site = Site::new();
-    let home = start(impatient(site.config("home", &[]))).await;
-    let office = start(impatient(site.config("office", &[&home]))).await;
-    let bridge = start(impatient(site.config("bridge", &[]))).await;
-    let galley = start(impatient(site.config("galley", &[&bridge]))).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(impatient(site.config("home", &[]))).await;
+    let office = TestNode::start(impatient(site.config("office", &[&home]))).await;
+    let bridge = TestNode::start(impatient(site.config("bridge", &[]))).await;
+    let galley = TestNode::start(impatient(site.config("galley", &[&bridge]))).await;
     all_equal(&[&home, &office]).await;
     all_equal(&[&bridge, &galley]).await;
     let all = [&home, &office, &bridge, &galley];
@@ -162,9 +161,9 @@ async fn sites_that_swap_bundles_evict_nobody_and_collect_tombstones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
-    let site = Site::new();
-    let mut home = start(forgetful(site.config("home", &[]))).await;
-    let ship = start(forgetful(site.config("ship", &[]))).await;
+    let site = TestCluster::new();
+    let mut home = TestNode::start(forgetful(site.config("home", &[]))).await;
+    let ship = TestNode::start(forgetful(site.config("ship", &[]))).await;
     carry(&ship, &home).await.expect("the bundle is accepted");
     let id = create(&home, "Ada").await;
     delete(&home, &id).await;
@@ -177,7 +176,7 @@ async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
     let bundle = export(&ship, None).await;
     for _ in 0..2 {
         home.shutdown().await;
-        home = start(forgetful(site.config("home", &[]))).await;
+        home = TestNode::start(forgetful(site.config("home", &[]))).await;
     }
     assert!(holds(&home, &id));
     import(&home, &bundle)
@@ -192,10 +191,10 @@ async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
-    let site = Site::new();
-    let home = start(impatient(site.config("home", &[]))).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(impatient(site.config("home", &[]))).await;
     // The ship is a leaf, so the one hub is a majority.
-    let ship = start(NodeConfig {
+    let ship = TestNode::start(NodeConfig {
         link: LinkKind::Metered,
         ..forgetful(site.config("ship", &[]))
     })
@@ -252,9 +251,9 @@ async fn a_site_that_imports_nothing_is_evicted_and_rejoins_with_its_edits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ship_that_has_rejoined_gets_a_second_bundle_before_it_sends_one() {
-    let site = Site::new();
-    let home = start(forgetful(site.config("home", &[]))).await;
-    let ship = start(forgetful(site.config("ship", &[]))).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(forgetful(site.config("home", &[]))).await;
+    let ship = TestNode::start(forgetful(site.config("ship", &[]))).await;
     let id = create(&home, "Ada").await;
     carry(&home, &ship).await.expect("the bundle is accepted");
     carry(&ship, &home).await.expect("the bundle is accepted");
@@ -282,11 +281,11 @@ async fn a_ship_that_has_rejoined_gets_a_second_bundle_before_it_sends_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_sites_that_evicted_each_other_rejoin_and_bring_nothing_back() {
-    let site = Site::new();
-    let home = start(forgetful(site.config("home", &[]))).await;
-    let office = start(forgetful(site.config("office", &[&home]))).await;
-    let bridge = start(forgetful(site.config("bridge", &[]))).await;
-    let galley = start(forgetful(site.config("galley", &[&bridge]))).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(forgetful(site.config("home", &[]))).await;
+    let office = TestNode::start(forgetful(site.config("office", &[&home]))).await;
+    let bridge = TestNode::start(forgetful(site.config("bridge", &[]))).await;
+    let galley = TestNode::start(forgetful(site.config("galley", &[&bridge]))).await;
     let sites = [[&home, &office], [&bridge, &galley]];
     let ids = [create(&office, "Ada").await, create(&galley, "Bo").await];
     for [from, to] in [[0, 1], [1, 0]] {

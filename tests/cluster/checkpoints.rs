@@ -6,7 +6,7 @@ use grapevine_model::{PartitionId, PartitionSet};
 use serde_json::{Value, json};
 
 use crate::support::{
-    manual_cluster::{ManualCluster, ManualNode},
+    nodes::{Kind, TestCluster, TestNode},
     responses::{expect, send, token},
 };
 
@@ -14,32 +14,32 @@ const PERIOD: Duration = Duration::from_secs(10);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
 /// Counts the writes and deletions of checkpoints that the node has made.
-fn checkpoint_writes(node: &ManualNode) -> u64 {
-    let snapshot = node.store.snapshot();
+fn checkpoint_writes(node: &TestNode) -> u64 {
+    let snapshot = node.store().snapshot();
     let vector = &snapshot
         .state()
         .partition(PartitionId::checkpoints())
         .vector;
-    let replica = node.store.replica().expect("the node has written");
+    let replica = node.store().replica().expect("the node has written");
     vector.get(replica).get()
 }
 
 /// Lets `duration` pass and runs one round of the background task. Returns its number of writes.
-async fn round_after(cluster: &ManualCluster, duration: Duration) -> u64 {
+async fn round_after(cluster: &TestCluster, duration: Duration) -> u64 {
     let node = &cluster.nodes[0];
     let before = checkpoint_writes(node);
-    cluster.clock.advance(duration);
-    let published = node.checkpoints.publish_if_due().await;
+    cluster.advance_clock(duration);
+    let published = node.service().checkpoints().publish_if_due().await;
     published.expect("the store writes");
-    let pruned = node.checkpoints.prune(|_| true).await;
+    let pruned = node.service().checkpoints().prune(|_| true).await;
     pruned.expect("the store writes");
     checkpoint_writes(node) - before
 }
 
 /// Returns the keys that changed since `position`, and the new position.
-async fn changes(node: &ManualNode, position: Option<&str>) -> (Vec<Value>, String) {
+async fn changes(node: &TestNode, position: Option<&str>) -> (Vec<Value>, String) {
     let since = position.map_or(String::new(), |since| format!("?since={since}"));
-    let request = node.http.request("GET", &format!("/v1/changes{since}"));
+    let request = node.request("GET", &format!("/v1/changes{since}"));
     let page = expect(send(request).await, 200).await;
     let items = page["items"].as_array().expect("a list");
     let keys = items.iter().map(|item| item["key"].clone()).collect();
@@ -47,16 +47,16 @@ async fn changes(node: &ManualNode, position: Option<&str>) -> (Vec<Value>, Stri
 }
 
 /// Writes to so many partitions that the session token names a moment.
-async fn token_with_a_moment(node: &ManualNode) -> String {
+async fn token_with_a_moment(node: &TestNode) -> String {
     let put =
         |key: u32| json!({ "collection": "kv", "op": "put", "key": key.to_string(), "text": "v" });
     let batch = json!({ "writes": (0..300).map(put).collect::<Vec<_>>() });
-    token(&send(node.http.request("POST", "/v1/batch").json(&batch)).await)
+    token(&send(node.request("POST", "/v1/batch").json(&batch)).await)
 }
 
 #[tokio::test]
 async fn writes_that_no_client_follows_cause_few_checkpoints() {
-    let cluster = ManualCluster::start(1).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let node = &cluster.nodes[0];
     for number in 0..20 {
         node.write("PUT", &format!("/v1/kv/{number}"), "v").await;
@@ -70,14 +70,14 @@ async fn writes_that_no_client_follows_cause_few_checkpoints() {
     // These writes are in one partition, so their session token names no moment.
     let write = json!({ "collection": "topics", "op": "post", "key": "t", "message": { "author": "a", "body": "b" } });
     let batch = json!({ "writes": vec![write; 1_000] });
-    let request = node.http.request("POST", "/v1/batch").json(&batch);
+    let request = node.request("POST", "/v1/batch").json(&batch);
     expect(send(request).await, 200).await;
     assert_eq!(round_after(&cluster, PERIOD).await, 1);
 }
 
 #[tokio::test]
 async fn another_node_repeats_nothing_for_the_first_position_after_a_pause() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
     ann.write("PUT", "/v1/kv/old", "v").await;
     assert_eq!(round_after(&cluster, HOUR).await, 0);
@@ -89,11 +89,11 @@ async fn another_node_repeats_nothing_for_the_first_position_after_a_pause() {
 
 #[tokio::test]
 async fn a_position_is_valid_although_its_checkpoint_does_not_arrive() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
     bob.write("PUT", "/v1/kv/old", "v").await;
     cluster.sync().await;
-    cluster.clock.advance(HOUR);
+    cluster.advance_clock(HOUR);
     let before = checkpoint_writes(ann);
     changes(ann, None).await;
     let (_, position) = changes(ann, None).await;
@@ -103,7 +103,7 @@ async fn a_position_is_valid_although_its_checkpoint_does_not_arrive() {
 
 #[tokio::test]
 async fn a_client_that_follows_causes_one_checkpoint_in_each_period() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
     ann.write("PUT", "/v1/kv/first", "v").await;
     ann.checkpoint().await;
@@ -121,18 +121,18 @@ async fn a_client_that_follows_causes_one_checkpoint_in_each_period() {
 
 #[tokio::test]
 async fn a_session_token_with_a_moment_gets_its_checkpoint_at_once() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
     let token = token_with_a_moment(ann).await;
     cluster.sync().await;
-    let read = bob.http.request("GET", "/v1/kv");
+    let read = bob.request("GET", "/v1/kv");
     expect(send(read.header("grapevine-token", &token)).await, 200).await;
     assert_eq!(round_after(&cluster, Duration::ZERO).await, 0);
 }
 
 #[tokio::test]
 async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
-    let mut cluster = ManualCluster::start(2).await;
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let token = token_with_a_moment(&cluster.nodes[0]).await;
     cluster.nodes[0].checkpoint().await;
     cluster.restart(0).await;
@@ -141,8 +141,8 @@ async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
     cluster.sync().await;
     assert!(round_after(&cluster, 31 * 24 * HOUR).await > 0);
     cluster.sync().await;
-    let read = |node: &ManualNode| {
-        let request = node.http.request("GET", "/v1/kv/299");
+    let read = |node: &TestNode| {
+        let request = node.request("GET", "/v1/kv/299");
         send(request.header("grapevine-token", &token))
     };
     for node in &cluster.nodes {
@@ -150,7 +150,7 @@ async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
     }
 
     // A new node knows that the checkpoints are deleted, but it lacks the data.
-    let other = ManualCluster::start(1).await;
+    let other = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let new = &other.nodes[0];
     let old = &cluster.nodes[1];
     new.pull_partitions(old, |id| PartitionSet::SYSTEM.contains(id))
@@ -162,7 +162,7 @@ async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
 
 #[tokio::test]
 async fn checkpoints_are_thinned_out_many_at_a_time() {
-    let cluster = ManualCluster::start(1).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let node = &cluster.nodes[0];
     for (written, deleted) in [(10, 0), (10, 19)] {
         for _ in 0..written {
@@ -170,9 +170,9 @@ async fn checkpoints_are_thinned_out_many_at_a_time() {
             node.checkpoint().await;
         }
         // Compared with their age, they are close together. The first and the last one stay.
-        let commits = node.store.stats().commits;
+        let commits = node.store().stats().commits;
         let pause = if deleted == 0 { HOUR } else { 600 * HOUR };
         assert_eq!(round_after(&cluster, pause).await, deleted);
-        assert!(node.store.stats().commits <= commits + 1);
+        assert!(node.store().stats().commits <= commits + 1);
     }
 }

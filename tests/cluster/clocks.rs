@@ -10,14 +10,13 @@ use std::{
 };
 
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_node::Node;
 use grapevine_util::clock::{SystemClock, WallClock};
 use reqwest::StatusCode;
 use serde_json::Value;
 
 use crate::support::{
     client::http_client,
-    nodes::{Site, all_equal, get, put, sees_alive},
+    nodes::{TestCluster, TestNode, all_equal, get, put, sees_alive},
     wait::eventually,
 };
 
@@ -46,15 +45,9 @@ impl WallClock for MovedClock {
     }
 }
 
-async fn start(config: NodeConfig, clock: &Arc<MovedClock>) -> Node {
-    let clock: Arc<dyn WallClock> = clock.clone();
-    let started = Node::start_with_clock(config, clock).await;
-    started.expect("the node starts")
-}
-
 /// Writes as a client does. Returns the status, the header `Retry-After`, and the problem if there
 /// is one.
-async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Value) {
+async fn client_put(node: &TestNode, key: &str) -> (StatusCode, Option<String>, Value) {
     let url = format!("http://{}/v1/kv/{key}", node.http_addr());
     let request = http_client().put(url).body("value");
     let response = request.send().await.expect("the node answers");
@@ -68,7 +61,7 @@ async fn client_put(node: &Node, key: &str) -> (StatusCode, Option<String>, Valu
     )
 }
 
-async fn cluster(node: &Node) -> Value {
+async fn cluster(node: &TestNode) -> Value {
     let url = format!("http://{}/v1/cluster", node.http_addr());
     let response = http_client()
         .get(url)
@@ -79,7 +72,7 @@ async fn cluster(node: &Node) -> Value {
 }
 
 /// Returns the entry of `name` in the list of peers that `node` refuses.
-async fn refused(node: &Node, name: &str) -> Value {
+async fn refused(node: &TestNode, name: &str) -> Value {
     eventually("a peer refused by name", async || {
         let cluster = cluster(node).await;
         let refused = cluster["refused"].as_array().expect("a list");
@@ -89,7 +82,7 @@ async fn refused(node: &Node, name: &str) -> Value {
 }
 
 /// Checks that no node holds a timestamp further ahead than a correct clock may be.
-fn assert_no_clock_is_too_far_ahead(nodes: &[&Node]) {
+fn assert_no_clock_is_too_far_ahead(nodes: &[&TestNode]) {
     let latest_ms = SystemClock.unix_ms() + MAX_SKEW_MS;
     for node in nodes {
         let clock = node.store().snapshot().state().clock();
@@ -101,7 +94,7 @@ fn assert_no_clock_is_too_far_ahead(nodes: &[&Node]) {
     }
 }
 
-async fn wait_until_writable(node: &Node, key: &str) {
+async fn wait_until_writable(node: &TestNode, key: &str) {
     eventually("writes are accepted again", async || {
         let (status, _, _) = client_put(node, key).await;
         (status == StatusCode::NO_CONTENT).then_some(())
@@ -110,21 +103,21 @@ async fn wait_until_writable(node: &Node, key: &str) {
 }
 
 struct ThreeNodes {
-    _site: Site,
-    ann: Node,
-    bob: Node,
-    carol: Node,
+    _site: TestCluster,
+    ann: TestNode,
+    bob: TestNode,
+    carol: TestNode,
     clock: Arc<MovedClock>,
 }
 
 impl ThreeNodes {
     /// Starts three nodes that agree. The clock of the third can be moved.
     async fn start() -> Self {
-        let site = Site::new();
+        let site = TestCluster::new();
         let clock = MovedClock::moved_by(0);
         let ann = site.start("ann", &[]).await;
         let bob = site.start("bob", &[&ann]).await;
-        let carol = start(site.config("carol", &[&ann]), &clock).await;
+        let carol = site.start("carol", &[&ann]).clock(clock.clone()).await;
         let names = ["ann", "bob", "carol"];
         for node in [&ann, &bob, &carol] {
             sees_alive(node, &names).await;
@@ -254,12 +247,12 @@ async fn a_clock_that_drifts_is_compared_again_and_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_starts_in_1970_joins_when_its_clock_is_right() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     let epoch_ms = -i64::try_from(SystemClock.unix_ms()).expect("the value fits");
     let clock = MovedClock::moved_by(epoch_ms);
-    let carol = start(site.config("carol", &[&ann]), &clock).await;
+    let carol = site.start("carol", &[&ann]).clock(clock.clone()).await;
     // The node knows no peer yet, so it accepts writes.
     put(carol.store(), "early", b"value").await;
     refused(&ann, "carol").await;
@@ -284,11 +277,11 @@ async fn a_node_that_starts_in_1970_joins_when_its_clock_is_right() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     let clock = MovedClock::moved_by(CENTURY_MS);
-    let carol = start(site.config("carol", &[&ann]), &clock).await;
+    let carol = site.start("carol", &[&ann]).clock(clock.clone()).await;
     refused(&ann, "carol").await;
     refused(&bob, "carol").await;
     // The clock is right again, but the timestamps that the node wrote are not: it stays refused.
@@ -327,14 +320,16 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaves_with_wrong_clocks_stop_no_hub() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     for (name, offset_ms) in [("early", -HOUR_MS), ("late", HOUR_MS), ("later", HOUR_MS)] {
         let config = NodeConfig {
             link: LinkKind::Metered,
             ..site.config(name, &[&ann])
         };
-        let shop = start(config, &MovedClock::moved_by(offset_ms)).await;
+        let shop = TestNode::start(config)
+            .clock(MovedClock::moved_by(offset_ms))
+            .await;
         refused(&ann, name).await;
         // Only one hub disagrees with the shop, so the shop accepts writes too.
         for node in [&ann, &shop] {
@@ -352,10 +347,10 @@ const LEAP_MS: i64 = 30_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_clock_leaps_writes_on_under_a_new_incarnation() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let clock = MovedClock::moved_by(0);
-    let bob = start(site.config("bob", &[&ann]), &clock).await;
+    let bob = site.start("bob", &[&ann]).clock(clock.clone()).await;
     put(bob.store(), "before", b"value").await;
     let mut incarnations = vec![bob.store().replica().expect("the node has written")];
     // No write came in between: the very next write is under a new incarnation.
@@ -390,10 +385,10 @@ async fn a_node_whose_clock_leaps_writes_on_under_a_new_incarnation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_whose_clocks_differ_stop_writing_as_neither_knows_who_is_right() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let clock = MovedClock::moved_by(-HOUR_MS);
-    let bob = start(site.config("bob", &[&ann]), &clock).await;
+    let bob = site.start("bob", &[&ann]).clock(clock.clone()).await;
     refused(&ann, "bob").await;
     refused(&bob, "ann").await;
     for node in [&ann, &bob] {
@@ -410,12 +405,14 @@ async fn two_nodes_whose_clocks_differ_stop_writing_as_neither_knows_who_is_righ
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jump_of_either_clock_ends_the_hand_over_of_a_replica_id() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let hub_clock = Arc::new(MovedClock::default());
     let own_clock = Arc::new(MovedClock::default());
-    let hub = start(site.config("hub", &[]), &hub_clock).await;
+    let hub = site.start("hub", &[]).clock(hub_clock.clone()).await;
     let config = site.config("ann", &[&hub]);
-    let mut node = start(config.clone(), &own_clock).await;
+    let mut node = TestNode::start(config.clone())
+        .clock(own_clock.clone())
+        .await;
     for (own_jump_ms, hub_jump_ms, keeps_id) in [(0, 0, true), (6_000, 0, false), (0, 6_000, false)]
     {
         all_equal(&[&hub, &node]).await;
@@ -423,7 +420,9 @@ async fn a_jump_of_either_clock_ends_the_hand_over_of_a_replica_id() {
         own_clock.0.fetch_add(own_jump_ms, Ordering::SeqCst);
         node.shutdown().await;
         hub_clock.0.fetch_add(hub_jump_ms, Ordering::SeqCst);
-        node = start(config.clone(), &own_clock).await;
+        node = TestNode::start(config.clone())
+            .clock(own_clock.clone())
+            .await;
         assert_eq!(node.store().replica() == before, keeps_id);
     }
     node.shutdown().await;

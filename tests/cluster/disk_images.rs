@@ -4,40 +4,39 @@ use std::collections::BTreeSet;
 
 use grapevine_cluster::MemberList;
 use grapevine_config::LinkKind;
-use grapevine_node::Node;
 
 use crate::support::{
-    nodes::{Site, all_equal, put, start},
+    nodes::{TestCluster, TestNode, all_equal, put},
     process::copy_directory,
     wait::eventually,
 };
 
 /// Starts a leaf from `directory`, and waits until it has a write at the hub.
-async fn start_shop(site: &Site, directory: &str, name: &str, hub: &Node) -> Node {
+async fn start_shop(site: &TestCluster, directory: &str, name: &str, hub: &TestNode) -> TestNode {
     let mut config = site.config(directory, &[hub]);
     name.clone_into(&mut config.name);
     config.link = LinkKind::Metered;
-    let shop = start(config).await;
+    let shop = TestNode::start(config).await;
     put(shop.store(), directory, b"sale").await;
     all_equal(&[hub, &shop]).await;
     shop
 }
 
-fn install_image(site: &Site) {
+fn install_image(site: &TestCluster) {
     for directory in ["east", "west"] {
         copy_directory(&site.data("image"), &site.data(directory));
     }
 }
 
 /// Returns the number of members, and that of their store ids.
-fn count_members(hub: &Node) -> (usize, usize) {
+fn count_members(hub: &TestNode) -> (usize, usize) {
     let members = MemberList::new(hub.store().clone()).members();
     let members = members.expect("the list can be read");
     let stores: BTreeSet<_> = members.iter().map(|(_, member)| member.store_id).collect();
     (members.len(), stores.len())
 }
 
-async fn until_warning(node: &Node, is_expected: bool) {
+async fn until_warning(node: &TestNode, is_expected: bool) {
     eventually("the warning about copies", async || {
         let warnings = node.cluster().membership_warnings().join(" ");
         (warnings.contains("copies of one data directory") == is_expected).then_some(())
@@ -47,7 +46,7 @@ async fn until_warning(node: &Node, is_expected: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_a_node_that_ran_alone_are_members_of_their_own_at_once() {
-    let site = Site::new();
+    let site = TestCluster::new();
     site.start("image", &[]).await.shutdown().await;
     install_image(&site);
     let hub = site.start("hub", &[]).await;
@@ -63,7 +62,7 @@ async fn copies_of_a_node_that_ran_alone_are_members_of_their_own_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_a_member_stay_listed_and_are_reported_until_one_restarts() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let hub = site.start("hub", &[]).await;
     start_shop(&site, "image", "shop", &hub)
         .await
@@ -94,7 +93,7 @@ async fn copies_of_a_member_stay_listed_and_are_reported_until_one_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_moved_and_renamed_node_stays_the_same_member() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let hub = site.start("hub", &[]).await;
     // It gets a new store id at its second start, and must keep that one.
     site.start("old", &[]).await.shutdown().await;

@@ -20,11 +20,11 @@ use grapevine::{ClientError, Condition, ContactBody, Node, NodeBuilder, ProblemK
 use serde_json::json;
 
 use crate::support::{
-    nodes::Site,
+    nodes::TestCluster,
     wait::{DEADLINE, cancel_at},
 };
 
-fn builder(site: &Site, name: &str) -> NodeBuilder {
+fn builder(site: &TestCluster, name: &str) -> NodeBuilder {
     let config = site.config(name, &[]);
     Node::builder(name)
         .cluster(&config.cluster)
@@ -65,7 +65,7 @@ fn block_on<F: Future>(future: F) -> F::Output {
 #[test]
 fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> Result<()> {
     block_on(async {
-        let site = Site::new();
+        let site = TestCluster::new();
         let secret = new_secret();
         let node = builder(&site, "office").secret(&secret).start().await?;
         node.tokens().create_first().await?;
@@ -111,7 +111,7 @@ fn a_node_does_what_http_does_on_any_executor_and_without_an_access_token() -> R
 
 #[tokio::test]
 async fn a_node_does_not_start_with_a_wrong_setting() {
-    let site = Site::new();
+    let site = TestCluster::new();
     for (builder, cause) in [
         (builder(&site, "a").secret_file("mistyped"), "mistyped"),
         (builder(&site, "a").secret(""), "secret"),
@@ -127,7 +127,7 @@ async fn a_node_does_not_start_with_a_wrong_setting() {
 #[tokio::test]
 async fn a_node_is_small_and_frees_everything_wherever_its_start_or_shutdown_is_dropped()
 -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     for point in 0.. {
         drop(cancel_at(point, builder(&site, "kiosk").start()).await);
         let node = builder(&site, "kiosk").start().await?;
@@ -153,7 +153,7 @@ async fn a_node_is_small_and_frees_everything_wherever_its_start_or_shutdown_is_
 
 #[tokio::test]
 async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let office = builder(&site, "office").start().await?;
     let kiosk = builder(&site, "kiosk").seed(office.peer_addr());
     for starts in 1..=2 {
@@ -177,7 +177,7 @@ async fn a_node_is_synced_only_when_another_has_its_writes() -> Result<()> {
 
 #[tokio::test]
 async fn a_program_can_wait_for_its_first_download() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let office = builder(&site, "office").start().await?;
     let put =
         |key: u32| json!({"collection": "counters", "op": "increment", "key": key.to_string()});
@@ -200,7 +200,7 @@ async fn a_program_can_wait_for_its_first_download() -> Result<()> {
 
 #[tokio::test]
 async fn a_shutdown_hands_over_the_writes_of_other_tasks_too() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let office = builder(&site, "office").start().await?;
     let kiosk = builder(&site, "kiosk").start().await?;
     connect(&kiosk, &office).await?;

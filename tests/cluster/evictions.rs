@@ -6,11 +6,10 @@ use grapevine_cluster::{ForgetError, LeaveError, MemberList, MemberListSnapshot}
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_node::Node;
 use grapevine_store::Store;
 
 use crate::support::{
-    nodes::{Site, all_equal, close, get, put, sees_alive, start},
+    nodes::{TestCluster, TestNode, all_equal, close, get, put, sees_alive},
     wait::eventually,
 };
 
@@ -33,14 +32,14 @@ fn member_list(store: &Store) -> MemberListSnapshot {
     read.expect("the member list can be read")
 }
 
-fn names(node: &Node) -> Vec<String> {
+fn names(node: &TestNode) -> Vec<String> {
     let members = member_list(node.store()).members.into_values();
     let mut names: Vec<_> = members.map(|member| member.name).collect();
     names.sort();
     names
 }
 
-async fn runs_for(node: &Node, time: Duration) {
+async fn runs_for(node: &TestNode, time: Duration) {
     let end = node.cluster().node().uptime + time;
     eventually("the uptime", async || {
         (node.cluster().node().uptime > end).then_some(())
@@ -50,10 +49,10 @@ async fn runs_for(node: &Node, time: Duration) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaf_and_one_of_two_hubs_evict_nobody_and_the_hub_asks_for_an_operator() {
-    let site = Site::new();
-    let ann = start(impatient(site.config("ann", &[]))).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(impatient(site.config("ann", &[]))).await;
     let bob = site.start("bob", &[&ann]).await;
-    let shop = start(impatient(leaf(site.config("shop", &[&ann])))).await;
+    let shop = TestNode::start(impatient(leaf(site.config("shop", &[&ann])))).await;
     all_equal(&[&ann, &bob, &shop]).await;
     let lost = bob.store().replica().expect("it has written");
     bob.shutdown().await;
@@ -78,10 +77,10 @@ async fn a_leaf_and_one_of_two_hubs_evict_nobody_and_the_hub_asks_for_an_operato
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_that_restarts_often_still_evicts_a_dead_member() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let config = impatient(site.config("ann", &[]));
-    let ann = start(config.clone()).await;
-    let shop = start(leaf(site.config("shop", &[&ann]))).await;
+    let ann = TestNode::start(config.clone()).await;
+    let shop = TestNode::start(leaf(site.config("shop", &[&ann]))).await;
     all_equal(&[&ann, &shop]).await;
     close(vec![ann, shop]).await;
     let mut starts = 0;
@@ -89,7 +88,7 @@ async fn a_hub_that_restarts_often_still_evicts_a_dead_member() {
     while is_member {
         starts += 1;
         assert!(starts < 10, "the shop is not evicted");
-        let ann = start(config.clone()).await;
+        let ann = TestNode::start(config.clone()).await;
         runs_for(&ann, Duration::from_secs(3)).await;
         is_member = names(&ann).len() == 2;
         ann.shutdown().await;
@@ -99,7 +98,7 @@ async fn a_hub_that_restarts_often_still_evicts_a_dead_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ephemeral_node_hands_over_its_writes_and_leaves_when_it_stops() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     for link in [LinkKind::Normal, LinkKind::Metered] {
         let name = format!("pod-{link:?}");
@@ -108,7 +107,7 @@ async fn an_ephemeral_node_hands_over_its_writes_and_leaves_when_it_stops() {
             ephemeral: true,
             ..site.config(&name, &[&ann])
         };
-        let pod = start(config).await;
+        let pod = TestNode::start(config).await;
         sees_alive(&ann, &["ann", &name]).await;
         all_equal(&[&ann, &pod]).await;
         let members = member_list(ann.store()).members;
@@ -128,9 +127,9 @@ async fn an_ephemeral_node_hands_over_its_writes_and_leaves_when_it_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
-    let site = Site::new();
-    let ann = start(impatient(site.config("ann", &[]))).await;
-    let bob = start(impatient(site.config("bob", &[&ann]))).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(impatient(site.config("ann", &[]))).await;
+    let bob = TestNode::start(impatient(site.config("bob", &[&ann]))).await;
     let ship = site.start("ship", &[&ann]).await;
     all_equal(&[&ann, &bob, &ship]).await;
     let by = ship.store().identity().store_id;
@@ -170,12 +169,12 @@ async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_hub_cannot_leave_its_data_to_leaves_and_ephemeral_nodes() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
-    let shop = start(leaf(site.config("shop", &[&ann]))).await;
+    let shop = TestNode::start(leaf(site.config("shop", &[&ann]))).await;
     let mut config = site.config("pod", &[&ann]);
     config.ephemeral = true;
-    let pod = start(config).await;
+    let pod = TestNode::start(config).await;
     all_equal(&[&ann, &shop, &pod]).await;
     let left = ann.cluster().leave(Duration::from_secs(30)).await;
     assert_eq!(left, Err(LeaveError::Alone));

@@ -19,7 +19,7 @@ use grapevine_model::FeatureSet;
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 
-use crate::support::nodes::{Site, put, put_many};
+use crate::support::nodes::{TestCluster, put, put_many};
 
 const VALUE: [u8; 100] = [7; 100];
 
@@ -28,7 +28,7 @@ fn number(name: &str, default: u64) -> u64 {
     set.map_or(default, |set| set.parse().expect("a number"))
 }
 
-async fn open(site: &Site, name: &str) -> Store {
+async fn open(site: &TestCluster, name: &str) -> Store {
     let options = StoreOptions::new(site.data(name), SCHEMA);
     let store =
         Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory");
@@ -114,7 +114,7 @@ impl Pair {
 #[ignore = "measures"]
 async fn few_differences_among_many_entities_are_exchanged() {
     let entities = number("ENTITIES", 1_000_000);
-    let site = Site::new();
+    let site = TestCluster::new();
     let pair = Pair {
         one: open(&site, "ann").await,
         other: open(&site, "bob").await,
@@ -146,7 +146,7 @@ async fn few_differences_among_many_entities_are_exchanged() {
 async fn two_nodes_agree_after_a_long_partition_under_load() {
     let seconds = number("CUT_SECONDS", 600);
     let rate = number("WRITES_PER_SECOND", 1_000);
-    let site = Site::new();
+    let site = TestCluster::new();
     let pair = Pair {
         one: open(&site, "ann").await,
         other: open(&site, "bob").await,

@@ -1,20 +1,18 @@
 //! A value that expires disappears on every node at the same time.
 
-use grapevine_node::Node;
-
 use crate::support::{
     client::http_client,
-    nodes::{Site, sees_alive},
+    nodes::{TestCluster, TestNode, sees_alive},
     wait::eventually,
 };
 
-fn url(node: &Node) -> String {
+fn url(node: &TestNode) -> String {
     format!("http://{}/v1/kv/lease", node.http_addr())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_expires_on_every_node() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;

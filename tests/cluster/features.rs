@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::support::{
     client::NodeClient,
-    nodes::{Site, all_equal, close, sees_alive, start, url},
+    nodes::{TestCluster, TestNode, all_equal, close, sees_alive, url},
     responses::{expect, send},
     shards,
     wait::eventually,
@@ -27,11 +27,11 @@ fn slim(mut config: NodeConfig) -> NodeConfig {
     config
 }
 
-fn client(node: &Node) -> NodeClient {
+fn client(node: &TestNode) -> NodeClient {
     NodeClient::new(url(node))
 }
 
-fn request(node: &Node, method: Method, path: &str) -> RequestBuilder {
+fn request(node: &TestNode, method: Method, path: &str) -> RequestBuilder {
     let client = Client::builder().no_proxy().build();
     let client = client.expect("the client can be built");
     client.request(method, url(node) + path)
@@ -44,14 +44,14 @@ async fn assert_refused(request: RequestBuilder, feature: &str) {
     assert!(detail.contains(&format!("`{feature}`")), "{detail}");
 }
 
-async fn put_contact(node: &Node, id: &str, name: &str) {
+async fn put_contact(node: &TestNode, id: &str, name: &str) {
     let put = request(node, Method::PUT, &format!("/v1/contacts/{id}"));
     let response = send(put.json(&json!({ "name": name }))).await;
     assert!(response.status().is_success(), "{response:?}");
 }
 
 /// Returns the ids of the contacts that a search finds.
-async fn search(node: &Node, text: &str) -> Vec<String> {
+async fn search(node: &TestNode, text: &str) -> Vec<String> {
     let page = node
         .handle()
         .contacts()
@@ -63,23 +63,23 @@ async fn search(node: &Node, text: &str) -> Vec<String> {
 }
 
 /// Returns true if the store has cells of a contact, also if they are tombstones.
-fn stores_contact(node: &Node, key: &str) -> bool {
+fn stores_contact(node: &TestNode, key: &str) -> bool {
     let id = EntityId::new(Collection::Contacts, key).expect("a valid key");
     let entity = node.store().snapshot().entity(&id);
     entity.expect("the store can be read").is_some()
 }
 
-fn set_voters(node: &Node, name: &str) -> RequestBuilder {
+fn set_voters(node: &TestNode, name: &str) -> RequestBuilder {
     request(node, Method::PUT, "/v1/cluster/voters").json(&json!({ "voters": [name] }))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_announce_their_features() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let full = site.start("full", &[]).await;
     let mut config = site.config("partial", &[&full]);
     config.features = FeatureSet::ALL.without(FeatureName::Contacts);
-    let partial = start(config).await;
+    let partial = TestNode::start(config).await;
     sees_alive(&full, &["full", "partial"]).await;
     all_equal(&[&full, &partial]).await;
     for node in [&full, &partial] {
@@ -96,8 +96,8 @@ async fn members_announce_their_features() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_refuses_the_requests_of_a_feature_that_it_lacks() {
-    let site = Site::new();
-    let node = start(slim(site.config("slim", &[]))).await;
+    let site = TestCluster::new();
+    let node = TestNode::start(slim(site.config("slim", &[]))).await;
     for (path, feature) in [
         ("/v1/contacts", "contacts"),
         ("/v1/contacts/ada", "contacts"),
@@ -140,7 +140,7 @@ async fn a_node_refuses_the_requests_of_a_feature_that_it_lacks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_contacts_checks_their_settings() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut region = site.config("ann", &[]);
     let mut locale = site.config("ann", &[]);
     region.default_region = Some("XX".to_owned());
@@ -153,13 +153,13 @@ async fn a_node_with_contacts_checks_their_settings() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_features_passes_on_all_data_and_collects_its_garbage() {
-    let site = Site::new();
-    let config = |name: &str, seeds: &[&Node]| NodeConfig {
+    let site = TestCluster::new();
+    let config = |name: &str, seeds: &[&TestNode]| NodeConfig {
         remember_deletions_s: 1,
         ..site.config(name, seeds)
     };
-    let relay = start(slim(config("relay", &[]))).await;
-    let ann = start(config("ann", &[&relay])).await;
+    let relay = TestNode::start(slim(config("relay", &[]))).await;
+    let ann = TestNode::start(config("ann", &[&relay])).await;
     put_contact(&ann, "ada", "Ada Lovelace").await;
     put_contact(&ann, "bo", "Bo").await;
     all_equal(&[&ann, &relay]).await;
@@ -178,7 +178,7 @@ async fn a_node_without_features_passes_on_all_data_and_collects_its_garbage() {
     .await;
     ann.shutdown().await;
 
-    let bob = start(config("bob", &[&relay])).await;
+    let bob = TestNode::start(config("bob", &[&relay])).await;
     all_equal(&[&relay, &bob]).await;
     assert_eq!(search(&bob, "love").await, ["ada"]);
     assert_eq!(relay.cluster().health().await.alarms.divergences, 0);
@@ -187,14 +187,14 @@ async fn a_node_without_features_passes_on_all_data_and_collects_its_garbage() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_can_be_opened_with_and_without_features() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let kiosk = site.start("kiosk", &[]).await;
     put_contact(&kiosk, "ada", "Ada Byron").await;
     put_contact(&kiosk, "cy", "Cy Young").await;
     kiosk.shutdown().await;
 
     // Without the address book, it merges an edit and a new contact of another node.
-    let kiosk = start(slim(site.config("kiosk", &[]))).await;
+    let kiosk = TestNode::start(slim(site.config("kiosk", &[]))).await;
     let office = site.start("office", &[&kiosk]).await;
     all_equal(&[&kiosk, &office]).await;
     put_contact(&office, "ada", "Ada Lovelace").await;
@@ -212,10 +212,10 @@ async fn a_directory_can_be_opened_with_and_without_features() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
-    let site = Site::new();
+    let site = TestCluster::new();
     // They are most of the members, and the only seed.
-    let seed = start(slim(site.config("seed", &[]))).await;
-    let other = start(slim(site.config("other", &[&seed]))).await;
+    let seed = TestNode::start(slim(site.config("seed", &[]))).await;
+    let other = TestNode::start(slim(site.config("other", &[&seed]))).await;
     let full = site.start("full", &[&seed]).await;
     sees_alive(&full, &["full", "other", "seed"]).await;
     all_equal(&[&full, &other, &seed]).await;
@@ -244,10 +244,10 @@ async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_gain_leases_do_not_found_a_second_group() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
-    let bob = start(slim(site.config("bob", &[&ann]))).await;
-    let cy = start(slim(site.config("cy", &[&ann]))).await;
+    let bob = TestNode::start(slim(site.config("bob", &[&ann]))).await;
+    let cy = TestNode::start(slim(site.config("cy", &[&ann]))).await;
     all_equal(&[&ann, &bob, &cy]).await;
     sees_alive(&ann, &["ann", "bob", "cy"]).await;
     expect(send(set_voters(&ann, "ann")).await, 200).await;
@@ -261,7 +261,7 @@ async fn members_that_gain_leases_do_not_found_a_second_group() {
     assert!(refused.to_string().contains("from ann."), "{refused}");
 
     // Without the feature, ann cannot report her group.
-    let ann = start(slim(site.config("ann", &[&bob]))).await;
+    let ann = TestNode::start(slim(site.config("ann", &[&bob]))).await;
     all_equal(&[&ann, &bob, &cy]).await;
     let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;
     assert!(
@@ -273,9 +273,9 @@ async fn members_that_gain_leases_do_not_found_a_second_group() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_cut_off_from_members_without_leases_names_no_voters() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
-    let bob = start(slim(site.config("bob", &[&ann]))).await;
+    let bob = TestNode::start(slim(site.config("bob", &[&ann]))).await;
     all_equal(&[&ann, &bob]).await;
     close(vec![ann, bob]).await;
     let ann = site.start("ann", &[]).await;
@@ -291,14 +291,14 @@ async fn a_node_that_is_cut_off_from_members_without_leases_names_no_voters() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_needs_the_features_of_the_other_members() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let body = RebalanceBody {
         replication_factor: Some(1),
         ..RebalanceBody::default()
     };
     let full = site.start("full", &[]).await;
     let mut config = slim(site.config("slim", &[&full]));
-    let gateway = start(config.clone()).await;
+    let gateway = TestNode::start(config.clone()).await;
     all_equal(&[&full, &gateway]).await;
     let error = full.handle().cluster().rebalance(&body).await;
     let error = error.expect_err("the layout is refused").to_string();
@@ -306,7 +306,7 @@ async fn an_owner_needs_the_features_of_the_other_members() {
     gateway.shutdown().await;
 
     config.weight = 0;
-    let gateway = start(config).await;
+    let gateway = TestNode::start(config).await;
     all_equal(&[&full, &gateway]).await;
     let plan = full.handle().cluster().rebalance(&body).await;
     assert!(plan.expect("the layout is stored").applied);
@@ -323,7 +323,7 @@ async fn an_owner_needs_the_features_of_the_other_members() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_cannot_restart_without_a_feature_that_other_members_have() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     shards::apply(&[&ann, &bob], &[], 1).await;
@@ -337,8 +337,8 @@ async fn an_owner_cannot_restart_without_a_feature_that_other_members_have() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_refuses_contacts_if_the_owners_lack_them() {
-    let site = Site::new();
-    let owner = start(slim(site.config("owner", &[]))).await;
+    let site = TestCluster::new();
+    let owner = TestNode::start(slim(site.config("owner", &[]))).await;
     let full = site.start("full", &[&owner]).await;
     shards::apply(&[&owner], &[&full], 1).await;
     assert_refused(
@@ -363,6 +363,6 @@ async fn a_node_refuses_contacts_if_the_owners_lack_them() {
     );
     // The owner has lost no feature, so it may start again.
     owner.shutdown().await;
-    let owner = start(slim(site.config("owner", &[&full]))).await;
+    let owner = TestNode::start(slim(site.config("owner", &[&full]))).await;
     close(vec![owner, full]).await;
 }

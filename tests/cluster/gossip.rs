@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, Serializable};
 use grapevine_cluster::{MAX_DATAGRAM_BYTES, driver::MAX_FALLBACK_BYTES};
-use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_sync::Message;
 
 use crate::support::{
-    nodes::{Site, cluster_of, sees_alive, start},
+    nodes::{TestCluster, TestNode, cluster_of, sees_alive},
     raw_peer::RawPeer,
     wait::eventually,
 };
@@ -36,15 +35,15 @@ fn crowd(cluster: &str) -> Vec<u8> {
 }
 
 async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
-    let site = Site::new();
-    let configured = |name: &str, seeds: &[&Node]| {
+    let site = TestCluster::new();
+    let configured = |name: &str, seeds: &[&TestNode]| {
         let mut config = site.config(name, seeds);
         config.cluster_secrets = secrets.clone();
         config.gossip_interval_ms = 200;
         config
     };
-    let ann = start(configured("ann", &[])).await;
-    let bob = start(configured("bob", &[&ann])).await;
+    let ann = TestNode::start(configured("ann", &[])).await;
+    let bob = TestNode::start(configured("bob", &[&ann])).await;
     for node in [&ann, &bob] {
         sees_alive(node, &["ann", "bob"]).await;
     }
@@ -55,7 +54,7 @@ async fn gossip_goes_on_beyond_a_datagram(secrets: Secrets) {
     eve.say(&Message::Gossip {
         message: crowd.into(),
     });
-    let sent_over_tcp = |node: &Node| {
+    let sent_over_tcp = |node: &TestNode| {
         (
             node.gossip_totals().sent_over_tcp,
             node.sync_totals().sent_over_tcp,

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Site, all_equal, cluster_of, get, put, root, sees_alive, start},
+    nodes::{TestCluster, TestNode, all_equal, cluster_of, get, put, root, sees_alive},
     raw_peer::{RawPeer, admitted, replica},
     wait::{DEADLINE, eventually},
 };
@@ -29,7 +29,7 @@ async fn is_closed(stream: &mut TcpStream) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_of_every_kind_does_no_harm() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let address = ann.peer_addr();
     let over = u32::try_from(MAX_FRAME_BYTES + 1)
@@ -74,8 +74,8 @@ async fn garbage_of_every_kind_does_no_harm() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_breaks_the_protocol_is_disconnected_and_changes_nothing() {
-    let site = Site::new();
-    let ann = site.start_founder("ann").await;
+    let site = TestCluster::new();
+    let ann = site.start("ann", &[]).founder().await;
     let before = root(&ann);
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
     // A write whose causal context contains the write itself.
@@ -103,7 +103,7 @@ async fn a_peer_that_breaks_the_protocol_is_disconnected_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_hello_ends_the_link() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
     let Some(Message::Probe { .. }) = eve.next().await else {
@@ -130,7 +130,7 @@ async fn a_second_hello_ends_the_link() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_whose_clock_is_far_off_is_refused() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let connection = admitted(&ann, &Keyring::without_secret()).await;
     let mut link = Link::open(
@@ -168,7 +168,7 @@ async fn a_peer_whose_clock_is_far_off_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_third_link_to_a_peer_is_closed_and_the_first_goes_on() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut first = RawPeer::connect(&ann, "eve", 7).await;
     let Some(Message::Probe { .. }) = first.next().await else {
@@ -199,7 +199,7 @@ async fn a_third_link_to_a_peer_is_closed_and_the_first_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_peers_has_converged() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let agreed = ann.cluster().converged(Duration::ZERO).await;
     assert_eq!(agreed, Ok(()));
@@ -208,7 +208,7 @@ async fn a_node_without_peers_has_converged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn convergence_means_that_every_earlier_write_has_arrived() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
@@ -232,7 +232,7 @@ async fn convergence_means_that_every_earlier_write_has_arrived() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_does_not_agree_in_time_is_named() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     put(ann.store(), "key", b"value").await;
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
@@ -279,10 +279,10 @@ async fn a_peer_that_does_not_agree_in_time_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shutdown_still_pushes_acknowledged_writes() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("ann", &[]);
     config.pull_interval_ms = 60_000;
-    let ann = start(config).await;
+    let ann = TestNode::start(config).await;
     let bob = site.start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
     all_equal(&[&ann, &bob]).await;

@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use grapevine_config::LinkKind;
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use serde_json::{Value, json};
 
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{Site, all_equal, close, secrets, sees_alive, start, url},
+    nodes::{TestCluster, TestNode, all_equal, close, secrets, sees_alive, url},
     proxy::{Shape, ShapedProxy},
     responses::{expect, send},
     wait::eventually,
 };
 
 /// A client with an access token, or without one.
-struct User<'a>(&'a Node, Option<String>);
+struct User<'a>(&'a TestNode, Option<String>);
 
 impl User<'_> {
     fn request(&self, method: reqwest::Method, path: &str) -> reqwest::RequestBuilder {
@@ -66,7 +65,7 @@ impl User<'_> {
 }
 
 /// Waits until keys with a lifetime of one second have expired.
-async fn wait_for_expiry(node: &Node) {
+async fn wait_for_expiry(node: &TestNode) {
     let expiry_ms = node.service().now_ms() + 1_000;
     eventually("the key is old", async || {
         (node.service().now_ms() > expiry_ms).then_some(())
@@ -76,11 +75,11 @@ async fn wait_for_expiry(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_returns() {
-    let site = Site::new();
-    let start = async |name, seeds: &[&Node]| {
+    let site = TestCluster::new();
+    let start = async |name, seeds: &[&TestNode]| {
         let mut config = site.config(name, seeds);
         config.idempotency_keys_s = 1;
-        start(config).await
+        TestNode::start(config).await
     };
     let ann = start("ann", &[]).await;
     let bob = start("bob", &[&ann]).await;
@@ -115,11 +114,11 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("ann", &[]);
     config.idempotency_keys_mib = 1;
     config.cluster_secrets = secrets();
-    let ann = start(config).await;
+    let ann = TestNode::start(config).await;
     let create = async |by: &User<'_>, grant: Value| {
         let request = by.request(reqwest::Method::POST, "/v1/tokens").json(&grant);
         User(
@@ -166,12 +165,12 @@ async fn a_public_token_neither_takes_the_key_of_another_nor_pushes_it_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_catch_up_with_expired_keys_takes_at_most_twice_the_bytes_of_one_without_keys() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("office", &[]);
     config.idempotency_keys_s = 1;
     // The ship cannot get around the proxy.
     config.advertise_peer = Some("127.0.0.1:1".parse().expect("an address"));
-    let office = start(config).await;
+    let office = TestNode::start(config).await;
     let shape = Shape {
         delay: Duration::ZERO,
         bytes_per_second: u64::MAX,
@@ -180,7 +179,7 @@ async fn a_catch_up_with_expired_keys_takes_at_most_twice_the_bytes_of_one_witho
     let mut config = site.config("ship", &[]);
     config.link = LinkKind::Metered;
     config.seeds = vec![link.address()];
-    let ship = start(config).await;
+    let ship = TestNode::start(config).await;
     sees_alive(&office, &["office", "ship"]).await;
     all_equal(&[&office, &ship]).await;
     let catch_up = async || {

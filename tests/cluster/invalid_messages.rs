@@ -11,7 +11,6 @@ use grapevine_model::{
     Collection, CommitRecord, CompactVector, EntityCells, EntityId, MAX_KEY_BYTES, PARTITIONS,
     PartitionSummary, Root,
 };
-use grapevine_node::Node;
 use grapevine_sync::{
     CompactDelta, CompactFrontier, DeltaRequest, EncodingHints, MAX_FRAME_BYTES, Message,
     PROTOCOL_VERSION, PageId, engine::MAX_CLOCK_AHEAD_MS,
@@ -23,7 +22,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Site, get, put, root, sees_alive},
+    nodes::{TestCluster, TestNode, get, put, root, sees_alive},
     raw_peer::{RawPeer, replica},
     wait::{DEADLINE, eventually},
 };
@@ -189,7 +188,7 @@ fn other_partition() -> grapevine_model::PartitionId {
     others.next().expect("there are 256")
 }
 
-async fn is_disconnected(node: &Node, times: u64, lie: &str) {
+async fn is_disconnected(node: &TestNode, times: u64, lie: &str) {
     eventually(lie, async || {
         (node.sync_totals().disconnects == times).then_some(())
     })
@@ -198,8 +197,8 @@ async fn is_disconnected(node: &Node, times: u64, lie: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn valid_frames_with_impossible_contents_change_nothing() {
-    let site = Site::new();
-    let ann = site.start_founder("ann").await;
+    let site = TestCluster::new();
+    let ann = site.start("ann", &[]).founder().await;
     put(ann.store(), "kept", b"value").await;
     let now = ann.store().snapshot().state().clock();
     let count = lies(replica(7), replica(1), now).len();
@@ -232,8 +231,8 @@ async fn valid_frames_with_impossible_contents_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
-    let site = Site::new();
-    let ann = site.start_founder("ann").await;
+    let site = TestCluster::new();
+    let ann = site.start("ann", &[]).founder().await;
     let before = root(&ann);
     // The test sends the node's own hello back to it, as another replica.
     let mut hello = TcpStream::connect(ann.peer_addr())
@@ -287,8 +286,8 @@ async fn a_frame_over_the_limit_ends_the_link_of_a_known_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frames_that_come_twice_late_or_out_of_order_change_nothing() {
-    let site = Site::new();
-    let ann = site.start_founder("ann").await;
+    let site = TestCluster::new();
+    let ann = site.start("ann", &[]).founder().await;
     let mut eve = RawPeer::connect(&ann, "eve", 7).await;
     let writer = replica(7);
     let now = ann.store().snapshot().state().clock();

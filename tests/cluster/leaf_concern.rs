@@ -2,17 +2,16 @@
 
 use grapevine_cluster::MemberList;
 use grapevine_config::LinkKind;
-use grapevine_node::Node;
 
 use crate::support::{
     client::http_client,
-    nodes::{Site, close, get, start, url},
+    nodes::{TestCluster, TestNode, close, get, url},
     responses::send,
     wait::eventually,
 };
 
 /// Writes a key that has the name of the concern. Returns the status.
-async fn write(node: &Node, concern: &str) -> u16 {
+async fn write(node: &TestNode, concern: &str) -> u16 {
     let request = http_client().put(format!("{}/v1/kv/{concern}", url(node)));
     let request = request.header("Content-Type", "text/plain").body("paid");
     let response = send(request.header("Grapevine-Write-Concern", concern)).await;
@@ -21,7 +20,7 @@ async fn write(node: &Node, concern: &str) -> u16 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_is_one_of_the_hubs_on_every_node() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     let cy = site.start("cy", &[&ann]).await;
@@ -29,7 +28,7 @@ async fn a_majority_is_one_of_the_hubs_on_every_node() {
         let mut config = site.config(name, &[&ann]);
         config.link = LinkKind::Metered;
         config.write_concern_timeout_ms = 60_000;
-        start(config)
+        TestNode::start(config)
     };
     let shop = leaf("shop").await;
     let absent = leaf("absent").await;

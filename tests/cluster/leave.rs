@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use grapevine_client::{Client, ClientError, ClientOptions};
 use grapevine_cluster::LeaveError;
-use grapevine_node::Node;
 use serde_json::Value;
 
 use crate::support::{
     client::http_client,
-    nodes::{Site, all_equal, sees_alive},
+    nodes::{TestCluster, TestNode, all_equal, sees_alive},
     wait::eventually,
 };
 
-fn client(node: &Node) -> Client {
+fn client(node: &TestNode) -> Client {
     let url = format!("http://{}", node.http_addr());
     let options = ClientOptions::default()
         .rounds(1)
@@ -24,7 +23,7 @@ fn client(node: &Node) -> Client {
 }
 
 /// Returns the status and the body of `/readyz`.
-async fn readiness(node: &Node) -> (u16, Value) {
+async fn readiness(node: &TestNode) -> (u16, Value) {
     let response = http_client()
         .get(format!("http://{}/readyz", node.http_addr()))
         .send()
@@ -36,7 +35,7 @@ async fn readiness(node: &Node) -> (u16, Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_writes_of_a_node_that_leaves_are_on_the_others() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     for node in [&ann, &bob] {
@@ -116,7 +115,7 @@ async fn the_last_writes_of_a_node_that_leaves_are_on_the_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_peers_refuses_to_leave() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let left = ann.cluster().leave(Duration::ZERO).await;
     assert_eq!(left, Err(LeaveError::Alone));

@@ -2,18 +2,17 @@
 
 use futures_util::future::join_all;
 use grapevine_cluster::{Route, driver::MAX_FULL_MESH};
-use grapevine_node::Node;
 use reqwest::Method;
 use serde_json::json;
 
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{Site, get, sees_alive, url},
+    nodes::{TestCluster, TestNode, get, sees_alive, url},
     wait::until,
 };
 
 /// Returns the names of the members to which `node` has no link.
-async fn relayed(node: &Node) -> Vec<String> {
+async fn relayed(node: &TestNode) -> Vec<String> {
     let members = node.cluster().members().await.into_iter();
     let relayed = members.filter(|member| matches!(member.route, Route::Relayed(_)));
     relayed.map(|member| member.name).collect()
@@ -21,14 +20,15 @@ async fn relayed(node: &Node) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hubs_without_a_direct_link_confirm_writes_give_out_leases_and_get_a_layout() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let names: Vec<_> = (0..=MAX_FULL_MESH)
         .map(|number| format!("hub-{number:02}"))
         .collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     let seed = site.start(names[0], &[]).await;
     let seeds = [&seed];
-    let mut nodes = join_all(names[1..].iter().map(|name| site.start(name, &seeds))).await;
+    let others = names[1..].iter().map(|name| site.start(name, &seeds));
+    let mut nodes = join_all(others.map(IntoFuture::into_future)).await;
     nodes.push(seed);
     for node in &nodes {
         sees_alive(node, &names).await;
@@ -76,5 +76,5 @@ async fn hubs_without_a_direct_link_confirm_writes_give_out_leases_and_get_a_lay
     for node in &nodes {
         assert_eq!(relayed(node).await, [""; 0]);
     }
-    join_all(nodes.into_iter().map(Node::shutdown)).await;
+    join_all(nodes.into_iter().map(TestNode::shutdown)).await;
 }

@@ -13,14 +13,14 @@ use grapevine_secret::{Secret, Secrets};
 use grapevine_store::Edit;
 
 use crate::support::{
-    nodes::{Site, all_equal, close, get, put, put_many, root, sees_alive, start},
+    nodes::{TestCluster, TestNode, all_equal, close, get, put, put_many, root, sees_alive},
     ports::unused_address,
     wait::{DEADLINE, eventually},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_join_through_one_seed_and_see_each_write() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let began = Instant::now();
     let bob = site.start("bob", &[&ann]).await;
@@ -42,13 +42,13 @@ async fn three_nodes_join_through_one_seed_and_see_each_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_push_is_visible_long_before_the_next_pull() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("ann", &[]);
     config.pull_interval_ms = 60_000;
-    let ann = start(config).await;
+    let ann = TestNode::start(config).await;
     let mut config = site.config("bob", &[&ann]);
     config.pull_interval_ms = 60_000;
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     sees_alive(&ann, &["ann", "bob"]).await;
     all_equal(&[&ann, &bob]).await;
     let mut took = Vec::new();
@@ -74,7 +74,7 @@ async fn a_push_is_visible_long_before_the_next_pull() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_catches_up_under_a_new_incarnation() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     put(bob.store(), "before", b"1").await;
@@ -102,7 +102,7 @@ async fn a_node_that_was_away_catches_up_under_a_new_incarnation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_clusters_with_different_data_become_one() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[]).await;
     for number in 0..50 {
@@ -125,16 +125,16 @@ async fn two_clusters_with_different_data_become_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_starts_alone_and_joins_when_its_seed_appears() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let seed = unused_address();
     let mut config = site.config("bob", &[]);
     config.seeds = vec![seed.to_string()];
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     put(bob.store(), "alone", b"1").await;
 
     let mut config = site.config("ann", &[]);
     config.peer = seed;
-    let ann = start(config).await;
+    let ann = TestNode::start(config).await;
     eventually("joined", async || get(ann.store(), "alone")).await;
     all_equal(&[&ann, &bob]).await;
     close(vec![ann, bob]).await;
@@ -142,14 +142,14 @@ async fn a_node_starts_alone_and_joins_when_its_seed_appears() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_seed_may_be_a_host_name_and_one_that_fails_to_resolve_causes_no_delay() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut config = site.config("bob", &[]);
     config.seeds = vec![
         "no-such-host.invalid:7901".to_owned(),
         format!("localhost:{}", ann.peer_addr().port()),
     ];
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     for node in [&ann, &bob] {
         sees_alive(node, &["ann", "bob"]).await;
     }
@@ -160,7 +160,7 @@ async fn a_seed_may_be_a_host_name_and_one_that_fails_to_resolve_causes_no_delay
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_catch_up_comes_in_pages() {
     const WRITES: usize = 10_000;
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let keys = (0..WRITES).map(|number| format!("key-{number}"));
     put_many(ann.store(), keys, &[7; 100]).await;
@@ -186,14 +186,14 @@ async fn a_large_catch_up_comes_in_pages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_of_another_cluster_are_refused() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     put(ann.store(), "secret", b"1").await;
     let mut config = site.config("eve", &[&ann]);
     config.cluster = "another".to_owned();
-    let eve = start(config).await;
+    let eve = TestNode::start(config).await;
     eventually("both sides refuse the link", async || {
-        let refused = |node: &Node| node.sync_totals().refusals > 0;
+        let refused = |node: &TestNode| node.sync_totals().refusals > 0;
         (refused(&ann) && refused(&eve)).then_some(())
     })
     .await;
@@ -206,7 +206,7 @@ async fn nodes_of_another_cluster_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_start_names_the_setting_and_leaves_no_port_open() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut config = site.config("bob", &[]);
     config.peer = ann.peer_addr();
@@ -229,14 +229,14 @@ async fn a_node_that_cannot_start_names_the_setting_and_leaves_no_port_open() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_reached_at_its_advertised_name_and_joins_if_the_name_is_unknown() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let named = |name, host: &str| NodeConfig {
         advertise_peer: Some(format!("{host}:0")),
         ..site.config(name, &[&ann])
     };
-    let bob = start(named("bob", "localhost")).await;
-    let cid = start(named("cid", "cid.invalid")).await;
+    let bob = TestNode::start(named("bob", "localhost")).await;
+    let cid = TestNode::start(named("cid", "cid.invalid")).await;
     let members = sees_alive(&cid, &["ann", "bob", "cid"]).await;
     let expected = format!("localhost:{}", bob.peer_addr().port());
     assert_eq!(members[1].peer, expected);
@@ -250,21 +250,21 @@ async fn a_node_is_reached_at_its_advertised_name_and_joins_if_the_name_is_unkno
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_listens_on_every_address_is_reached_at_its_advertised_one() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let secrets = Secrets::new(vec![Secret::random()]).expect("one");
-    let sealed = |name, seeds: &[&Node]| NodeConfig {
+    let sealed = |name, seeds: &[&TestNode]| NodeConfig {
         cluster_secrets: secrets.clone(),
         ..site.config(name, seeds)
     };
-    let ann = start(sealed("ann", &[])).await;
+    let ann = TestNode::start(sealed("ann", &[])).await;
     let mut config = sealed("bob", &[&ann]);
     config.http = "0.0.0.0:0".parse().expect("an address");
     config.peer = config.http;
     config.advertise_http = "127.0.0.2:0".parse().ok();
     config.advertise_peer = "127.0.0.3:0".parse().ok();
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     // Cid hears of Bob only from Ann.
-    let cid = start(sealed("cid", &[&ann])).await;
+    let cid = TestNode::start(sealed("cid", &[&ann])).await;
     for node in [&ann, &bob, &cid] {
         let members = sees_alive(node, &["ann", "bob", "cid"]).await;
         let http = format!("127.0.0.2:{}", bob.http_addr().port());
@@ -283,9 +283,9 @@ async fn a_node_that_listens_on_every_address_is_reached_at_its_advertised_one()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_removed() {
     const BYTES: usize = 6 * 1024 * 1024;
-    let site = Site::new();
+    let site = TestCluster::new();
     let id = EntityId::new(Collection::Contacts, "ada").expect("a valid key");
-    let write = async |node: &Node, name: String| {
+    let write = async |node: &TestNode, name: String| {
         let edit = move |edit: Edit<'_>| {
             let map = LwwMapView::new(edit.entity);
             let cells = map.set(&name, &vec![7; BYTES], edit.dot, edit.time);
@@ -295,17 +295,17 @@ async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_remove
     };
     let mut nodes = Vec::new();
     for name in ["ann", "bob", "cat"] {
-        let node = start(site.config(name, &[])).await;
+        let node = site.start(name, &[]).await;
         write(&node, name.to_owned())
             .await
             .expect("the contact is below the limit");
         nodes.push(node);
     }
-    let seeds: Vec<&Node> = nodes.iter().collect();
-    let dan = start(site.config("dan", &seeds)).await;
+    let seeds: Vec<&TestNode> = nodes.iter().collect();
+    let dan = site.start("dan", &seeds).await;
     all_equal(&[&nodes[0], &nodes[1], &nodes[2], &dan]).await;
     // A new member gets the contact at once, and every later write.
-    let eve = start(site.config("eve", &[&dan])).await;
+    let eve = site.start("eve", &[&dan]).await;
     all_equal(&[&dan, &eve]).await;
     let refused = write(&eve, "more".to_owned())
         .await

@@ -4,30 +4,26 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use grapevine_util::clock::WallClock as _;
 use serde_json::{Value, json};
 
 use crate::support::{
     client::http_client,
-    manual_cluster::pull,
-    nodes::{Site, close, url},
+    nodes::{ShiftedClock, TestCluster, TestNode, close, pull, url},
     redis::RedisClient,
-    server::ShiftedClock,
-    shards,
 };
 
 struct Pair {
     /// The two nodes. In a sharded run, they have no data, and three replicas of each follow.
-    nodes: Vec<Node>,
+    nodes: Vec<TestNode>,
     clock: Arc<ShiftedClock>,
     http: reqwest::Client,
-    _site: Site,
+    _site: TestCluster,
 }
 
 impl Pair {
     async fn start() -> Self {
-        let site = Site::new();
+        let site = TestCluster::new();
         let clock = Arc::new(ShiftedClock::default());
         let mut nodes = Vec::new();
         let mut replicas = Vec::new();
@@ -35,13 +31,11 @@ impl Pair {
             let mut config = site.config(name, &[]);
             config.redis = Some(([127, 0, 0, 1], 0).into());
             config.max_clock_skew_ms = 3_600_000;
-            let node = Node::start_with_clock(config.clone(), clock.clone()).await;
-            let node = node.expect("the node starts");
-            if shards::is_sharded_run() {
-                let directory = site.data(&format!("behind-{name}"));
-                replicas
-                    .extend(shards::start_behind(&node, &config, &directory, clock.clone()).await);
-            }
+            // The replicas of a node have their data beside its own.
+            config.data.push("gateway");
+            let node = TestNode::start(config).clock(clock.clone());
+            let mut node = node.shardable().await;
+            replicas.append(&mut node.replicas);
             nodes.push(node);
         }
         nodes.extend(replicas);

@@ -8,10 +8,9 @@ use std::{
 
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_lease::FencingToken;
-use grapevine_node::Node;
 
 use crate::support::{
-    nodes::{Site, all_equal, close, get, put, start},
+    nodes::{TestCluster, TestNode, all_equal, close, get, put},
     ports::unused_address,
     wait::eventually,
 };
@@ -32,7 +31,7 @@ fn talkative(config: NodeConfig) -> NodeConfig {
 }
 
 /// Returns the names of the members to which `node` has a connection.
-async fn connected(node: &Node) -> Vec<String> {
+async fn connected(node: &TestNode) -> Vec<String> {
     let members = node.cluster().members().await.into_iter();
     let others = members.filter(|member| member.name != node.name());
     let connected = others.filter(|member| member.clock_offset_ms.is_some());
@@ -40,7 +39,7 @@ async fn connected(node: &Node) -> Vec<String> {
 }
 
 /// Waits until `node` has sent `count` more gossip messages.
-async fn gossips(node: &Node, count: u64) {
+async fn gossips(node: &TestNode, count: u64) {
     let before = node.gossip_totals().sent;
     eventually("gossip", async || {
         (node.gossip_totals().sent > before + count).then_some(())
@@ -72,10 +71,10 @@ impl Trap {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_metered_node_keeps_one_connection_and_fails_over_to_a_member_that_is_no_seed() {
-    let site = Site::new();
-    let ann = start(talkative(site.config("ann", &[]))).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(talkative(site.config("ann", &[]))).await;
     let bob = site.start("bob", &[&ann]).await;
-    let ship = start(metered(site.config("ship", &[&ann]))).await;
+    let ship = TestNode::start(metered(site.config("ship", &[&ann]))).await;
     put(ship.store(), "from the ship", b"1").await;
     put(bob.store(), "from the shore", b"2").await;
     all_equal(&[&ann, &bob, &ship]).await;
@@ -93,17 +92,17 @@ async fn a_metered_node_keeps_one_connection_and_fails_over_to_a_member_that_is_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("ship", &[]);
     config.peer = unused_address();
-    let ship = start(talkative(config.clone())).await;
+    let ship = TestNode::start(talkative(config.clone())).await;
     // Ann has the ship as her seed, and Bob knows it from gossip.
-    let ann = start(talkative(site.config("ann", &[&ship]))).await;
-    let bob = start(talkative(site.config("bob", &[&ann]))).await;
+    let ann = TestNode::start(talkative(site.config("ann", &[&ship]))).await;
+    let bob = TestNode::start(talkative(site.config("bob", &[&ann]))).await;
     all_equal(&[&ann, &bob, &ship]).await;
     gossips(&bob, 20).await;
     ship.shutdown().await;
-    let ship = start(metered(config.clone())).await;
+    let ship = TestNode::start(metered(config.clone())).await;
     all_equal(&[&ann, &bob, &ship]).await;
     // Each reads its member list within a second.
     gossips(&bob, 100).await;
@@ -128,9 +127,9 @@ async fn nobody_dials_a_member_that_became_metered_or_gossips_to_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_metered_node_closes_its_connection_for_leases_after_use() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
-    let ship = start(metered(site.config("ship", &[&ann]))).await;
+    let ship = TestNode::start(metered(site.config("ship", &[&ann]))).await;
     all_equal(&[&ann, &ship]).await;
     let voters = ann
         .leasing()
@@ -168,16 +167,16 @@ async fn a_metered_node_closes_its_connection_for_leases_after_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ships_with_the_private_address_of_their_seed_and_one_name_stay_members() {
-    let site = Site::new();
-    let ann = start(talkative(site.config("ann", &[]))).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(talkative(site.config("ann", &[]))).await;
     let bob = site.start("bob", &[&ann]).await;
     let ship = |directory| NodeConfig {
         name: "ship".to_owned(),
         peer: ann.peer_addr(),
         ..metered(site.config(directory, &[&ann]))
     };
-    let one = start(ship("one")).await;
-    let other = start(ship("other")).await;
+    let one = TestNode::start(ship("one")).await;
+    let other = TestNode::start(ship("other")).await;
     all_equal(&[&ann, &bob, &one, &other]).await;
     other.shutdown().await;
     // A node that replaces another evicts it after 5 s.

@@ -13,7 +13,10 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
 
 use self::client::{Endpoint, Mirror, PageOutcome, Protocol};
-use crate::support::{manual_cluster::ManualCluster, responses::send};
+use crate::support::{
+    nodes::{Kind, TestCluster},
+    responses::send,
+};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) const PROTOCOLS: [Protocol; 2] = [Protocol::Changes, Protocol::CardDav];
@@ -32,12 +35,12 @@ pub(crate) fn contacts_in<const N: usize>(partition: usize) -> [String; N] {
 }
 
 /// Lets a TTL of one second end, and removes the value as the expiry task does.
-async fn expire(cluster: &ManualCluster, key: &str) {
+async fn expire(cluster: &TestCluster, key: &str) {
     cluster.sync().await;
-    cluster.clock.advance(Duration::from_secs(120));
-    let now_ms = cluster.clock.unix_ms();
+    cluster.advance_clock(Duration::from_secs(120));
+    let now_ms = cluster.nodes[0].clock.unix_ms();
     let removal = cluster.nodes[0]
-        .store
+        .store()
         .write(id(Collection::Kv, key), move |edit| {
             let cells = grapevine_crdt::raw::OrMapView::new(edit.entity)
                 .remove_expired(now_ms, edit.dot, edit.time);
@@ -92,7 +95,7 @@ pub(crate) async fn write_randomly(
 
 async fn run_history(seed: u64) {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-    let mut cluster = ManualCluster::start(3).await;
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1", "2"]).await;
     let contacts = [contacts_in::<4>(10), contacts_in(200)].concat();
     let mut mirrors = PROTOCOLS.map(Mirror::new);
     // Without long pauses and restarts, no client may be told to begin again.
@@ -142,7 +145,7 @@ async fn a_mirror_ends_with_the_data_of_the_nodes_in_random_histories() {
 
 async fn assert_restarts_after_a_collected_deletion(restarts_node: bool) {
     for protocol in PROTOCOLS {
-        let mut cluster = ManualCluster::start(1).await;
+        let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
         let mut mirror = Mirror::new(protocol);
         cluster.nodes[0].write("PUT", "/v1/contacts/ada", ADA).await;
         mirror.read_all(&cluster.nodes, 10).await;
@@ -161,7 +164,7 @@ async fn assert_restarts_after_a_collected_deletion(restarts_node: bool) {
 #[tokio::test]
 async fn a_position_is_valid_after_29_days() {
     for protocol in PROTOCOLS {
-        let cluster = ManualCluster::start(1).await;
+        let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
         let node = &cluster.nodes[0];
         let mut mirror = Mirror::new(protocol);
         node.write("PUT", "/v1/contacts/ada", ADA).await;
@@ -185,7 +188,7 @@ async fn a_position_before_a_collected_deletion_is_refused_after_a_restart() {
 
 #[tokio::test]
 async fn a_position_without_writes_in_a_partition_is_refused_after_a_collection_there() {
-    let cluster = ManualCluster::start(1).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let node = &cluster.nodes[0];
     let mut mirror = Mirror::new(Protocol::Changes);
     for path in contacts_in::<2>(10) {
@@ -202,7 +205,7 @@ async fn a_position_without_writes_in_a_partition_is_refused_after_a_collection_
 
 #[tokio::test]
 async fn pages_of_a_large_partition_end_when_nodes_take_turns() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let members: Vec<String> = (0..150).map(|number| number.to_string()).collect();
     let body = json!({ "members": members }).to_string();
     cluster.nodes[0].write("PUT", "/v1/sets/s", &body).await;
@@ -223,7 +226,7 @@ async fn pages_of_a_large_partition_end_when_nodes_take_turns() {
 async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
     // The first node wins, also if it has not seen the value of the second.
     for first_writer in [0, 1] {
-        let cluster = ManualCluster::start(2).await;
+        let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
         let node = &cluster.nodes[first_writer];
         let mut mirror = Mirror::new(Protocol::Changes);
         node.write("PUT", "/v1/kv/k?ttl=2592000", "long").await;
@@ -240,7 +243,7 @@ async fn a_value_that_a_short_lived_one_replaced_is_reported_as_deleted() {
 
 #[tokio::test]
 async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages() {
-    let cluster = ManualCluster::start(1).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0"]).await;
     let node = &cluster.nodes[0];
     let mut mirror = Mirror::new(Protocol::Changes);
     let [edited, other] = contacts_in(10);
@@ -252,7 +255,11 @@ async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages
     // A node remembers 2,048 moments.
     for _ in 0..2_048 {
         node.write("POST", "/v1/counters/n/increment", "").await;
-        node.checkpoints.now().await.expect("the store reads");
+        node.service()
+            .checkpoints()
+            .now()
+            .await
+            .expect("the store reads");
     }
     mirror.assert_converges(&cluster).await;
     assert_eq!(mirror.restarts, 0);
@@ -261,7 +268,7 @@ async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages
 #[tokio::test]
 async fn an_old_value_from_a_lagging_node_is_corrected() {
     for has_checkpoint in [false, true] {
-        let cluster = ManualCluster::start(3).await;
+        let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1", "2"]).await;
         let [ann, bob, cid] = [0, 1, 2].map(|index| &cluster.nodes[index]);
         let [first] = contacts_in(10);
         let [edited] = contacts_in(20);
@@ -274,7 +281,7 @@ async fn an_old_value_from_a_lagging_node_is_corrected() {
         cid.write("PATCH", &edited, r#"{"note": "new"}"#).await;
         // The cells arrive before the vector covers them, as in a delta of several pages.
         let partition = PartitionId::new(20);
-        let snapshot = cid.store.snapshot();
+        let snapshot = cid.store().snapshot();
         let nothing = VersionVector::default();
         let budget = DeltaBudget {
             entities: 10,
@@ -309,7 +316,7 @@ async fn an_old_value_from_a_lagging_node_is_corrected() {
 
 #[tokio::test]
 async fn a_client_begins_again_if_the_node_of_a_later_page_is_lost_with_its_writes() {
-    let mut cluster = ManualCluster::start(2).await;
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let mut mirror = Mirror::new(Protocol::Changes);
     for path in contacts_in::<2>(10) {
         cluster.nodes[0].write("PUT", &path, ADA).await;
@@ -322,14 +329,19 @@ async fn a_client_begins_again_if_the_node_of_a_later_page_is_lost_with_its_writ
     let lost = cluster.nodes.remove(1);
     lost.write("PUT", &contacts_in::<1>(200)[0], ADA).await;
     assert_eq!(mirror.read_page(&lost, 10).await, PageOutcome::End);
-    cluster.view.members.lock().expect("no holder panics").pop();
+    cluster.nodes[0]
+        .view
+        .members
+        .lock()
+        .expect("no holder panics")
+        .pop();
     mirror.assert_converges(&cluster).await;
     assert_eq!(mirror.restarts, 1);
 }
 
 #[tokio::test]
 async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collected_its_garbage() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let ann = &cluster.nodes[0];
     let bob = &cluster.nodes[1];
     // The hash tag puts both entities into one partition.
@@ -345,7 +357,7 @@ async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collecte
     ann.checkpoint().await;
     cluster.sync().await;
     let map = id(Collection::Maps, "{t}m");
-    let snapshot = ann.store.snapshot();
+    let snapshot = ann.store().snapshot();
     let partition = map.partition();
     let claim = Claim::Collect {
         stable: snapshot.state().partition(partition).vector.clone(),

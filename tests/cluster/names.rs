@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use crate::support::{
-    nodes::{Site, all_equal},
+    nodes::{TestCluster, TestNode, all_equal},
     wait::eventually,
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_with_one_name_both_stay_members_and_are_reported() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut config = site.config("bob", &[&ann]);
     config.name = "ann".to_owned();
-    let other = crate::support::nodes::start(config).await;
+    let other = TestNode::start(config).await;
     let both = [&ann, &other].map(|node| node.cluster().node().replica);
     let both: BTreeSet<_> = both.into_iter().flatten().collect();
     assert_eq!(both.len(), 2, "each node writes under its own incarnation");
@@ -29,7 +29,7 @@ async fn two_nodes_with_one_name_both_stay_members_and_are_reported() {
     // The node restarts under its own name, and was not removed in its absence.
     let mut config = site.config("bob", &[&ann]);
     config.name = "ann".to_owned();
-    let other = crate::support::nodes::start(config).await;
+    let other = TestNode::start(config).await;
     all_equal(&[&ann, &other]).await;
     for node in [&ann, &other] {
         eventually("the earlier incarnation is off the list", || async {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
-    islands::{Archipelago, Island},
+    nodes::{Kind, TestCluster, TestNode},
     responses::{expect, send},
     wait::DEADLINE,
 };
@@ -40,11 +40,11 @@ impl Client {
     }
 
     /// Fetches all changes since the last fetch.
-    async fn fetch(&mut self, island: &Island, limit: usize) {
+    async fn fetch(&mut self, node: &TestNode, limit: usize) {
         loop {
             let since = self.token.as_ref().map(|token| format!("&since={token}"));
             let path = format!("/v1/changes?limit={limit}{}", since.unwrap_or_default());
-            let page = expect(send(island.request("GET", &path)).await, 200).await;
+            let page = expect(send(node.request("GET", &path)).await, 200).await;
             for item in page["items"].as_array().expect("items") {
                 let text = |name: &str| item[name].as_str().expect("a text").to_owned();
                 let value = item.get("value").cloned().unwrap_or(Value::Null);
@@ -69,8 +69,8 @@ impl Client {
         cached.map_or(Value::Null, |value| value["version"].clone())
     }
 
-    async fn merge(&self, island: &Island, edits: &[Value]) -> Vec<Value> {
-        merge(island, &self.request(edits)).await
+    async fn merge(&self, node: &TestNode, edits: &[Value]) -> Vec<Value> {
+        merge(node, &self.request(edits)).await
     }
 
     fn patch(&self, key: &str, ago_ms: i64, patch: &Value) -> Value {
@@ -89,33 +89,33 @@ impl Client {
     }
 }
 
-async fn merge(island: &Island, request: &Value) -> Vec<Value> {
-    let response = send(island.request("POST", "/v1/merge").json(request)).await;
+async fn merge(node: &TestNode, request: &Value) -> Vec<Value> {
+    let response = send(node.request("POST", "/v1/merge").json(request)).await;
     let session = response.headers().contains_key("grapevine-token");
     let response = expect(response, 200).await;
     assert!(session, "an answer to writes has a session token");
     response["results"].as_array().expect("results").clone()
 }
 
-async fn contact(island: &Island, id: &str) -> Value {
-    let got = send(island.request("GET", &format!("/v1/contacts/{id}"))).await;
+async fn contact(node: &TestNode, id: &str) -> Value {
+    let got = send(node.request("GET", &format!("/v1/contacts/{id}"))).await;
     expect(got, 200).await
 }
 
-async fn write(island: &Island, method: &str, path: &str, body: &Value) {
-    let done = send(island.request(method, path).json(body)).await;
+async fn write(node: &TestNode, method: &str, path: &str, body: &Value) {
+    let done = send(node.request(method, path).json(body)).await;
     assert!(done.status().is_success(), "{method} {path}: {done:?}");
 }
 
-async fn text(island: &Island, key: &str) -> String {
-    let got = send(island.request("GET", &format!("/v1/kv/{key}"))).await;
+async fn text(node: &TestNode, key: &str) -> String {
+    let got = send(node.request("GET", &format!("/v1/kv/{key}"))).await;
     got.text().await.expect("text")
 }
 
 /// Waits until a key has this value.
-async fn reads(island: &Island, key: &str, value: &str) {
+async fn reads(node: &TestNode, key: &str, value: &str) {
     let began = std::time::Instant::now();
-    while text(island, key).await != value {
+    while text(node, key).await != value {
         assert!(began.elapsed() < DEADLINE, "{key} does not become {value}");
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
@@ -124,8 +124,8 @@ async fn reads(island: &Island, key: &str, value: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_made() {
     for clock_off_ms in [-YEAR_MS, 0, YEAR_MS] {
-        let archipelago = Archipelago::start(&["ann"]).await;
-        let ann = &archipelago.islands[0];
+        let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann"]).await;
+        let ann = &cluster.nodes[0];
         let ada = json!({ "name": "Ada", "title": "Countess", "note": "old" });
         write(ann, "PUT", "/v1/contacts/ada", &ada).await;
         write(ann, "PUT", "/v1/kv/seen", &json!("old")).await;
@@ -177,7 +177,7 @@ async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_mad
         assert_eq!(results[0]["later"][0]["value"], "Lady");
         assert_eq!(results[0]["later"][0]["field"], "title");
         let replica = ann
-            .store
+            .store()
             .replica()
             .expect("the node has written")
             .to_string();
@@ -206,12 +206,12 @@ async fn edits_from_a_clock_that_is_a_year_off_are_ordered_by_when_they_were_mad
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    let [ann, bob] = &archipelago.islands[..] else {
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    let [ann, bob] = &cluster.nodes[..] else {
         panic!("there are two");
     };
     write(ann, "PUT", "/v1/contacts/ada", &json!({ "name": "Ada" })).await;
-    archipelago.settle().await;
+    cluster.settle().await;
     let mut client = Client::default();
     client.fetch(bob, 100).await;
     let created = json!({ "name": "Grace", "phones": [{ "number": "1" }], "groups": ["navy"] });
@@ -240,7 +240,7 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
             "at": client.now(),
         }),
     ];
-    archipelago.cut(0, 1);
+    cluster.cut(0, 1);
     let first = client.merge(ann, &edits).await;
     assert!(
         first.iter().all(|result| result["status"] == "applied"),
@@ -272,8 +272,8 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
         &json!({ "title": "Lady" }),
     )
     .await;
-    archipelago.heal();
-    archipelago.settle().await;
+    cluster.heal();
+    cluster.settle().await;
     let listed = send(bob.request("GET", "/v1/contacts")).await;
     let listed = expect(listed, 200).await;
     assert_eq!(listed["items"].as_array().expect("items").len(), 2);
@@ -297,8 +297,8 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
     let cargo = send(bob.request("GET", "/v1/counters/cargo")).await;
     assert_eq!(expect(cargo, 200).await["value"], 2, "counted once");
     // Now every node knows the edits.
-    for island in [ann, bob] {
-        let third = client.merge(island, &edits).await;
+    for node in [ann, bob] {
+        let third = client.merge(node, &edits).await;
         assert_eq!(third[0]["status"], "already_there");
         assert_eq!(third[2]["status"], "already_there");
         assert_eq!(third[3]["status"], "already_there");
@@ -307,8 +307,8 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_contact_comes_back_only_by_an_edit_that_the_deletion_had_not_seen() {
-    let archipelago = Archipelago::start(&["ann"]).await;
-    let ann = &archipelago.islands[0];
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann"]).await;
+    let ann = &cluster.nodes[0];
     for id in ["ada", "bea", "cay"] {
         write(
             ann,
@@ -386,8 +386,8 @@ async fn a_deleted_contact_comes_back_only_by_an_edit_that_the_deletion_had_not_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    let [ann, bob] = &archipelago.islands[..] else {
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    let [ann, bob] = &cluster.nodes[..] else {
         panic!("there are two");
     };
     for number in 0..30 {
@@ -400,7 +400,7 @@ async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
         &json!({ "by": 1 }),
     )
     .await;
-    archipelago.settle().await;
+    cluster.settle().await;
     let mut client = Client::default();
     client.fetch(ann, 7).await;
     assert_eq!(client.cached.len(), 31);
@@ -411,7 +411,7 @@ async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
     assert!(client.cached[&("kv".to_owned(), "3".to_owned())].is_null());
     // A node that lacks writes which the client has seen cannot serve it, and no member is known
     // that could send them. An edit based on those writes is accepted, and wins on every node.
-    archipelago.cut(0, 1);
+    cluster.cut(0, 1);
     write(bob, "PUT", "/v1/kv/3", &json!("again")).await;
     client.fetch(bob, 7).await;
     let since = client.token.as_ref().expect("it has fetched");
@@ -421,16 +421,16 @@ async fn a_client_can_go_on_at_any_node_that_holds_what_it_has_seen() {
     let edits = client.request(&[client.put("3", 0, "mine")]);
     let results = merge(ann, &edits).await;
     assert_eq!(results[0]["status"], "applied");
-    archipelago.heal();
-    archipelago.settle().await;
+    cluster.heal();
+    cluster.settle().await;
     reads(ann, "3", "mine").await;
     reads(bob, "3", "mine").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_offline_edit_is_rejected_alone_and_the_others_are_applied() {
-    let archipelago = Archipelago::start(&["ann"]).await;
-    let ann = &archipelago.islands[0];
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann"]).await;
+    let ann = &cluster.nodes[0];
     let client = Client::default();
     let good = client.put("good", 0, "1");
     let with = |member: &str, value: Value| {

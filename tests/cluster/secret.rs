@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Site, all_equal, close, cluster_of, get, put, sees_alive, start},
+    nodes::{TestCluster, TestNode, all_equal, close, cluster_of, get, put, sees_alive},
     ports::unused_address,
     raw_peer::admitted,
     wait::{DEADLINE, eventually},
@@ -42,11 +42,11 @@ fn secrets(bytes: &[u8]) -> Secrets {
 }
 
 /// The keys of a peer in the cluster of `node`.
-fn keyring(bytes: &[u8], node: &Node) -> Keyring {
+fn keyring(bytes: &[u8], node: &TestNode) -> Keyring {
     Keyring::new(&secrets(bytes), &cluster_of(node)).0
 }
 
-fn sealed(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
+fn sealed(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> NodeConfig {
     NodeConfig {
         gossip_interval_ms: 200,
         cluster_secrets: secrets(&[7]),
@@ -55,7 +55,7 @@ fn sealed(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
 }
 
 /// Waits until `node` reports that it refused a peer for a reason that contains `words`.
-async fn refuses(node: &Node, words: &str) -> RefusedStatus {
+async fn refuses(node: &TestNode, words: &str) -> RefusedStatus {
     eventually(words, async || {
         let refused = node.cluster().refused().into_iter();
         refused.into_iter().find(|of| of.reason.contains(words))
@@ -73,14 +73,14 @@ async fn read_until_closed(stream: &mut TcpStream) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_a_secret_find_each_other_and_send_nothing_readable() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     // The test relays everything between Ann and Bob.
     let between = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let mut config = sealed(&site, "bob", &[]);
     let address = between.local_addr().expect("the socket is bound");
     config.seeds = vec![address.to_string()];
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     let (mut bobs, _) = between.accept().await.expect("bob dials its seed");
     let mut anns = TcpStream::connect(ann.peer_addr())
         .await
@@ -119,19 +119,19 @@ async fn nodes_with_a_secret_find_each_other_and_send_nothing_readable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_with_a_secret_become_one_cluster() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
-    let bob = start(sealed(&site, "bob", &[&ann])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
+    let bob = TestNode::start(sealed(&site, "bob", &[&ann])).await;
     let mut config = sealed(&site, "cat", &[&ann]);
     config.peer = unused_address();
-    let cat = start(config.clone()).await;
+    let cat = TestNode::start(config.clone()).await;
     for node in [&ann, &bob, &cat] {
         sees_alive(node, &["ann", "bob", "cat"]).await;
         put(node.store(), "key", b"value").await;
     }
     all_equal(&[&ann, &bob, &cat]).await;
     eventually("gossip in both directions", async || {
-        let heard = |node: &Node| node.gossip_totals().received > 5;
+        let heard = |node: &TestNode| node.gossip_totals().received > 5;
         (heard(&ann) && heard(&bob) && heard(&cat)).then_some(())
     })
     .await;
@@ -142,7 +142,7 @@ async fn three_nodes_with_a_secret_become_one_cluster() {
     // A restarted node has new keys, and its gossip is accepted again.
     let before = cat.store().replica();
     cat.shutdown().await;
-    let cat = start(config).await;
+    let cat = TestNode::start(config).await;
     assert_eq!(before, cat.store().replica());
     eventually("gossip of the new process", async || {
         (cat.gossip_totals().received > 5).then_some(())
@@ -154,7 +154,7 @@ async fn three_nodes_with_a_secret_become_one_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_secret_refuses_to_listen_on_a_network() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = site.config("ann", &[]);
     config.peer = "0.0.0.0:0".parse().expect("an address");
     let error = Node::start(config.clone())
@@ -176,16 +176,16 @@ async fn a_node_without_a_secret_refuses_to_listen_on_a_network() {
     }
     assert!(!site.data("ann").exists());
     config.insecure = true;
-    start(config.clone()).await.shutdown().await;
+    TestNode::start(config.clone()).await.shutdown().await;
     config.insecure = false;
     config.cluster_secrets = secrets(&[7]);
-    start(config).await.shutdown().await;
+    TestNode::start(config).await.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     put(ann.store(), "private", b"1").await;
     let mut other_secret = sealed(&site, "eve", &[&ann]);
     other_secret.cluster_secrets = secrets(&[8]);
@@ -203,7 +203,7 @@ async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
         .zip(reasons)
     {
         let before = ann.gossip_totals().strangers;
-        let refused_node = start(config).await;
+        let refused_node = TestNode::start(config).await;
         let seen = refuses(&ann, reason).await;
         assert_eq!((seen.name.as_str(), seen.replica), ("", None));
         assert_eq!(seen.address, "127.0.0.1");
@@ -224,7 +224,7 @@ async fn a_node_with_another_secret_or_none_or_of_another_cluster_is_refused() {
 }
 
 /// A connection after the handshake, on which the test writes the bytes below the encryption.
-async fn raw_member(node: &Node) -> io::Result<TcpStream> {
+async fn raw_member(node: &TestNode) -> io::Result<TcpStream> {
     let ours = TcpListener::bind("127.0.0.1:0").await?;
     let address = ours.local_addr()?.to_string();
     let connection = TcpConnector.connect(&address).await?;
@@ -259,10 +259,10 @@ fn preface(version: u8, sealed: u8, reply: u8) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_of_another_version_is_refused_with_a_reason() {
-    let site = Site::new();
+    let site = TestCluster::new();
     for config in [site.config("ann", &[]), sealed(&site, "bob", &[])] {
         let sealed = u8::from(!config.cluster_secrets.is_empty());
-        let node = start(config).await;
+        let node = TestNode::start(config).await;
         let mut stream = TcpStream::connect(node.peer_addr())
             .await
             .expect("the node listens");
@@ -283,8 +283,8 @@ async fn a_peer_of_another_version_is_refused_with_a_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secret() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     let mut stream = TcpStream::connect(ann.peer_addr())
         .await
         .expect("the node listens");
@@ -347,8 +347,8 @@ async fn garbage_and_frames_that_are_too_large_do_no_harm_to_a_node_with_a_secre
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_connections_do_not_keep_members_out() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     let began = Instant::now();
     let mut silent = Vec::new();
     for _ in 0..MAX_HANDSHAKES_OF_ONE + 4 {

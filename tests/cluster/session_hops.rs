@@ -4,9 +4,8 @@
 use serde_json::json;
 
 use crate::support::{
-    islands::{Archipelago, Island},
+    nodes::{Kind, TOKEN_WAIT, TestCluster, TestNode, root},
     responses::{expect, send, token},
-    server::TOKEN_WAIT,
 };
 
 /// A client that sends its session token.
@@ -16,8 +15,8 @@ struct Client {
 }
 
 impl Client {
-    async fn write(&mut self, island: &Island, method: &str, path: &str, body: &str) {
-        let mut request = island.request(method, path).body(body.to_owned());
+    async fn write(&mut self, node: &TestNode, method: &str, path: &str, body: &str) {
+        let mut request = node.request(method, path).body(body.to_owned());
         if let Some(token) = &self.token {
             request = request.header("grapevine-token", token);
         }
@@ -28,8 +27,8 @@ impl Client {
 
     /// Returns what it reads, or `None` if the node refuses because it lacks writes that the token
     /// names.
-    async fn read(&self, island: &Island, path: &str) -> Option<String> {
-        let mut request = island.request("GET", path);
+    async fn read(&self, node: &TestNode, path: &str) -> Option<String> {
+        let mut request = node.request("GET", path);
         if let Some(token) = &self.token {
             request = request.header("grapevine-token", token);
         }
@@ -49,8 +48,8 @@ impl Client {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
     const ROUNDS: usize = 24;
-    let archipelago = Archipelago::start(&["ann", "bob", "cid"]).await;
-    let islands = &archipelago.islands;
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob", "cid"]).await;
+    let nodes = &cluster.nodes;
     let mut client = Client::default();
     let mut read = 0;
     let mut refused = 0;
@@ -59,22 +58,22 @@ async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
         let there = (round + 1) % 3;
         let third = (round + 2) % 3;
         match round % 4 {
-            0 => archipelago.isolate(here),
-            1 => archipelago.cut(here, there),
-            2 => archipelago.isolate(third),
+            0 => cluster.isolate(here),
+            1 => cluster.cut(here, there),
+            2 => cluster.isolate(third),
             _ => {}
         }
         client
-            .write(&islands[here], "PUT", "/v1/kv/log", &format!("{round:04}"))
+            .write(&nodes[here], "PUT", "/v1/kv/log", &format!("{round:04}"))
             .await;
         client
-            .write(&islands[here], "POST", "/v1/counters/rounds/increment", "")
+            .write(&nodes[here], "POST", "/v1/counters/rounds/increment", "")
             .await;
-        for island in [&islands[there], &islands[third], &islands[here]] {
-            match client.read(island, "/v1/kv/log").await {
+        for node in [&nodes[there], &nodes[third], &nodes[here]] {
+            match client.read(node, "/v1/kv/log").await {
                 Some(value) => {
-                    assert_eq!(value, format!("{round:04}"), "on {}", island.name);
-                    let counter = client.read(island, "/v1/counters/rounds").await;
+                    assert_eq!(value, format!("{round:04}"), "on {}", node.name());
+                    let counter = client.read(node, "/v1/counters/rounds").await;
                     let counter: serde_json::Value =
                         serde_json::from_str(&counter.expect("the token covers the increment"))
                             .expect("JSON");
@@ -84,8 +83,8 @@ async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
                 None => refused += 1,
             }
         }
-        archipelago.heal();
-        archipelago.settle().await;
+        cluster.heal();
+        cluster.settle().await;
     }
     // Both kinds of answer must occur, or the test would prove nothing.
     assert!(read > ROUNDS, "{read} reads were answered");
@@ -94,17 +93,17 @@ async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_waits_for_a_write_that_is_on_its_way() {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    let islands = &archipelago.islands;
-    archipelago.settle().await;
-    archipelago.isolate(0);
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    let nodes = &cluster.nodes;
+    cluster.settle().await;
+    cluster.isolate(0);
     let mut client = Client::default();
-    client.write(&islands[0], "PUT", "/v1/kv/a", "1").await;
-    assert_eq!(client.read(&islands[1], "/v1/kv/a").await, None);
-    archipelago.heal();
+    client.write(&nodes[0], "PUT", "/v1/kv/a", "1").await;
+    assert_eq!(client.read(&nodes[1], "/v1/kv/a").await, None);
+    cluster.heal();
     let began = std::time::Instant::now();
     loop {
-        if let Some(value) = client.read(&islands[1], "/v1/kv/a").await {
+        if let Some(value) = client.read(&nodes[1], "/v1/kv/a").await {
             assert_eq!(value, "1");
             break;
         }
@@ -114,46 +113,46 @@ async fn a_read_waits_for_a_write_that_is_on_its_way() {
         );
     }
     // Once the nodes are linked again, a write reaches the other node within one wait.
-    client.write(&islands[0], "PUT", "/v1/kv/a", "2").await;
+    client.write(&nodes[0], "PUT", "/v1/kv/a", "2").await;
     let began = std::time::Instant::now();
-    let value = client.read(&islands[1], "/v1/kv/a").await;
+    let value = client.read(&nodes[1], "/v1/kv/a").await;
     assert_eq!(value.as_deref(), Some("2"));
     assert!(began.elapsed() < TOKEN_WAIT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_is_deleted_before_it_arrives_stays_deleted() {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    let islands = &archipelago.islands;
-    archipelago.settle().await;
-    archipelago.isolate(0);
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    let nodes = &cluster.nodes;
+    cluster.settle().await;
+    cluster.isolate(0);
     let mut client = Client::default();
-    client.write(&islands[0], "PUT", "/v1/kv/a", "1").await;
-    refused_then_done(&archipelago, &mut client, ("DELETE", "/v1/kv/a", "")).await;
-    archipelago.settle().await;
-    for island in islands {
-        expect(send(island.request("GET", "/v1/kv/a")).await, 404).await;
+    client.write(&nodes[0], "PUT", "/v1/kv/a", "1").await;
+    refused_then_done(&cluster, &mut client, ("DELETE", "/v1/kv/a", "")).await;
+    cluster.settle().await;
+    for node in nodes {
+        expect(send(node.request("GET", "/v1/kv/a")).await, 404).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
-    let archipelago = Archipelago::start(&["ann", "bob", "cid"]).await;
-    let islands = &archipelago.islands;
-    archipelago.settle().await;
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob", "cid"]).await;
+    let nodes = &cluster.nodes;
+    cluster.settle().await;
     // Bob's writes reach Cid only when Cid pulls from Ann. Ann pushes her own writes to Cid at
     // once.
-    archipelago.cut(1, 2);
+    cluster.cut(1, 2);
     for round in 0..10 {
         let path = format!("/v1/contacts/ada{round}");
         let contact = json!({ "name": "Ada", "title": "Countess" });
         expect(
-            send(islands[1].request("PUT", &path).json(&contact)).await,
+            send(nodes[1].request("PUT", &path).json(&contact)).await,
             201,
         )
         .await;
         let began = std::time::Instant::now();
-        while !send(islands[0].request("GET", &path))
+        while !send(nodes[0].request("GET", &path))
             .await
             .status()
             .is_success()
@@ -165,13 +164,13 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
         }
         // Ann puts the current title and a new note, so she writes only the note.
         let contact = json!({ "name": "Ada", "title": "Countess", "note": "x" });
-        let put = send(islands[0].request("PUT", &path).json(&contact)).await;
+        let put = send(nodes[0].request("PUT", &path).json(&contact)).await;
         let client = Client {
             token: Some(token(&put)),
         };
         let began = std::time::Instant::now();
         loop {
-            if let Some(text) = client.read(&islands[2], &path).await {
+            if let Some(text) = client.read(&nodes[2], &path).await {
                 assert!(text.contains("Countess") && text.contains("\"note\":\"x\""));
                 break;
             }
@@ -184,28 +183,26 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
 }
 
 /// Returns two nodes: Ann has the client's writes, and Bob is cut off from her.
-async fn partitioned_cluster(writes: &[(&str, &str, &str)]) -> (Archipelago, Client) {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    archipelago.settle().await;
-    archipelago.isolate(0);
+async fn partitioned_cluster(writes: &[(&str, &str, &str)]) -> (TestCluster, Client) {
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    cluster.settle().await;
+    cluster.isolate(0);
     let mut client = Client::default();
     for (method, path, body) in writes {
-        client
-            .write(&archipelago.islands[0], method, path, body)
-            .await;
+        client.write(&cluster.nodes[0], method, path, body).await;
     }
-    (archipelago, client)
+    (cluster, client)
 }
 
 /// Sends a request to the node that lacks the client's writes, and checks that the node refuses it.
 /// Sends it again when the nodes are linked.
 async fn refused_then_done(
-    archipelago: &Archipelago,
+    cluster: &TestCluster,
     client: &mut Client,
     (method, path, body): (&str, &str, &str),
 ) {
-    let bob = &archipelago.islands[1];
-    let before = bob.root();
+    let bob = &cluster.nodes[1];
+    let before = root(bob);
     let write = |client: &Client| {
         let request = bob.request(method, path).body(body.to_owned());
         let token = client.token.as_ref().expect("the node has written");
@@ -213,8 +210,8 @@ async fn refused_then_done(
     };
     let problem = expect(write(client).await, 503).await;
     assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
-    assert_eq!(bob.root(), before, "the refused request writes nothing");
-    archipelago.heal();
+    assert_eq!(root(bob), before, "the refused request writes nothing");
+    cluster.heal();
     let began = std::time::Instant::now();
     loop {
         let done = write(client).await;
@@ -232,54 +229,54 @@ async fn refused_then_done(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_contact_that_is_deleted_before_it_arrives_stays_deleted() {
-    let (archipelago, mut client) = partitioned_cluster(&[
+    let (cluster, mut client) = partitioned_cluster(&[
         ("PUT", "/v1/contacts/ada", r#"{"name": "Ada"}"#),
         ("PATCH", "/v1/contacts/ada", r#"{"note": "x"}"#),
     ])
     .await;
     let delete = ("DELETE", "/v1/contacts/ada", "");
-    refused_then_done(&archipelago, &mut client, delete).await;
-    archipelago.settle().await;
-    for island in &archipelago.islands {
-        expect(send(island.request("GET", "/v1/contacts/ada")).await, 404).await;
+    refused_then_done(&cluster, &mut client, delete).await;
+    cluster.settle().await;
+    for node in &cluster.nodes {
+        expect(send(node.request("GET", "/v1/contacts/ada")).await, 404).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edit_back_to_the_value_on_a_lagging_node_is_kept() {
-    let archipelago = Archipelago::start(&["ann", "bob"]).await;
-    let islands = &archipelago.islands;
+    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
+    let nodes = &cluster.nodes;
     let mut client = Client::default();
     let old = r#"{"name": "Ada", "note": "old"}"#;
     client
-        .write(&islands[0], "PUT", "/v1/contacts/ada", old)
+        .write(&nodes[0], "PUT", "/v1/contacts/ada", old)
         .await;
-    archipelago.settle().await;
-    archipelago.isolate(0);
+    cluster.settle().await;
+    cluster.isolate(0);
     let new = r#"{"note": "new"}"#;
     client
-        .write(&islands[0], "PATCH", "/v1/contacts/ada", new)
+        .write(&nodes[0], "PATCH", "/v1/contacts/ada", new)
         .await;
-    refused_then_done(&archipelago, &mut client, ("PUT", "/v1/contacts/ada", old)).await;
-    archipelago.settle().await;
-    for island in islands {
-        let ada = send(island.request("GET", "/v1/contacts/ada")).await;
+    refused_then_done(&cluster, &mut client, ("PUT", "/v1/contacts/ada", old)).await;
+    cluster.settle().await;
+    for node in nodes {
+        let ada = send(node.request("GET", "/v1/contacts/ada")).await;
         assert_eq!(expect(ada, 200).await["note"], "old");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_includes_what_its_session_counted_on_another_node() {
-    let (archipelago, mut client) = partitioned_cluster(&[
+    let (cluster, mut client) = partitioned_cluster(&[
         ("POST", "/v1/counters/visits/increment", r#"{"by": 7}"#),
         ("POST", "/v1/counters/visits/increment", ""),
     ])
     .await;
     let reset = ("POST", "/v1/counters/visits/reset", "");
-    refused_then_done(&archipelago, &mut client, reset).await;
-    archipelago.settle().await;
-    for island in &archipelago.islands {
-        let visits = send(island.request("GET", "/v1/counters/visits")).await;
+    refused_then_done(&cluster, &mut client, reset).await;
+    cluster.settle().await;
+    for node in &cluster.nodes {
+        let visits = send(node.request("GET", "/v1/counters/visits")).await;
         assert_eq!(expect(visits, 200).await["value"], 0);
     }
 }

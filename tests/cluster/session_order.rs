@@ -7,7 +7,7 @@ use grapevine_client::{ClientOptions, ProblemKind};
 use serde_json::{Value, json};
 
 use crate::support::{
-    manual_cluster::ManualCluster,
+    nodes::{Kind, TestCluster},
     responses::{expect, send},
     wait::{DEADLINE, eventually},
 };
@@ -17,7 +17,13 @@ type Request<'a> = (&'a str, &'a str, &'a str);
 
 /// Sends `earlier` to one node and `last` to the other. Returns what both show at `path`.
 async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value {
-    let cluster = ManualCluster::with_token_wait(2, DEADLINE).await;
+    let mut cluster = TestCluster::with_kind(Kind::Manual);
+    for name in ["0", "1"] {
+        let node = cluster.start(name, &[]);
+        let node = node.service(|options| options.token_wait = DEADLINE);
+        cluster.nodes.push(node.await);
+    }
+    cluster.sync().await;
     let ann = &cluster.nodes[0];
     let bob = &cluster.nodes[1];
     let mut token = String::new();
@@ -25,10 +31,10 @@ async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value
         cluster.sync().await;
         token = ann.write(method, path, body).await;
     }
-    let request = bob.http.request(last.0, last.1).body(last.2.to_owned());
+    let request = bob.request(last.0, last.1).body(last.2.to_owned());
     let response = tokio::spawn(send(request.header("grapevine-token", token)));
     eventually("the write waits or ends", async || {
-        let waits = cluster.view.peer_requests.load(Ordering::SeqCst) > 0;
+        let waits = cluster.nodes[0].view.peer_requests.load(Ordering::SeqCst) > 0;
         (waits || response.is_finished()).then_some(())
     })
     .await;
@@ -36,9 +42,9 @@ async fn result(earlier: &[Request<'_>], last: Request<'_>, path: &str) -> Value
     let response = response.await.expect("the request ends");
     assert!(response.status().is_success(), "{response:?}");
     cluster.sync().await;
-    let value = expect(send(ann.http.request("GET", path)).await, 200).await;
+    let value = expect(send(ann.request("GET", path)).await, 200).await;
     assert_eq!(
-        expect(send(bob.http.request("GET", path)).await, 200).await,
+        expect(send(bob.request("GET", path)).await, 200).await,
         value
     );
     value
@@ -86,9 +92,9 @@ async fn messages_are_listed_in_the_order_of_their_session() {
 
 #[tokio::test]
 async fn a_client_writes_in_a_new_session_when_its_last_write_is_lost() {
-    let cluster = ManualCluster::start(2).await;
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
     let token = cluster.nodes[0].write("PUT", KEY, "1").await;
-    let url = format!("http://{}", cluster.nodes[1].http.address);
+    let url = format!("http://{}", cluster.nodes[1].http_addr());
     let options = ClientOptions::default().node(&url).expect("a valid URL");
     let client = options.rounds(1).connect().expect("valid options");
     let client = client.new_session(Some(&token));

@@ -6,12 +6,14 @@ use std::time::Duration;
 use grapevine_cluster::{MemberStatus, Route};
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use tokio::task::JoinSet;
 
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{Site, all_equal, close, get, invented_session, put, secrets, sees_alive, start, url},
+    nodes::{
+        TestCluster, TestNode, all_equal, close, get, invented_session, put, secrets, sees_alive,
+        url,
+    },
     proxy::{Shape, ShapedProxy},
     responses::send,
     wait::eventually,
@@ -27,7 +29,7 @@ const CABLE: Shape = Shape {
     bytes_per_second: u64::MAX,
 };
 
-fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
+fn config(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> NodeConfig {
     let mut config = site.config(name, seeds);
     config.cluster_secrets = secrets();
     // No node can dial this one at its own address, so none gets around a proxy.
@@ -38,19 +40,28 @@ fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
 }
 
 /// Starts a metered node that reaches `shore` through a proxy.
-async fn ship(site: &Site, name: &str, shore: &Node, shape: Shape) -> (Node, ShapedProxy) {
+async fn ship(
+    site: &TestCluster,
+    name: &str,
+    shore: &TestNode,
+    shape: Shape,
+) -> (TestNode, ShapedProxy) {
     ship_with(config(site, name, &[]), shore, shape).await
 }
 
-async fn ship_with(mut config: NodeConfig, shore: &Node, shape: Shape) -> (Node, ShapedProxy) {
+async fn ship_with(
+    mut config: NodeConfig,
+    shore: &TestNode,
+    shape: Shape,
+) -> (TestNode, ShapedProxy) {
     let link = ShapedProxy::start(shore.peer_addr().to_string(), shape).await;
     config.link = LinkKind::Metered;
     config.seeds = vec![link.address()];
-    (start(config).await, link)
+    (TestNode::start(config).await, link)
 }
 
 /// Writes values that cannot be compressed.
-async fn fill(node: &Node, prefix: &str, keys: usize, bytes: usize) {
+async fn fill(node: &TestNode, prefix: &str, keys: usize, bytes: usize) {
     let mut writers = JoinSet::new();
     for number in 0..keys {
         let store = node.store().clone();
@@ -62,12 +73,12 @@ async fn fill(node: &Node, prefix: &str, keys: usize, bytes: usize) {
     writers.join_all().await;
 }
 
-async fn member(node: &Node, name: &str) -> Option<MemberStatus> {
+async fn member(node: &TestNode, name: &str) -> Option<MemberStatus> {
     let mut members = node.cluster().members().await.into_iter();
     members.find(|member| member.name == name)
 }
 
-async fn agrees(node: &Node) {
+async fn agrees(node: &TestNode) {
     let agreed = node.cluster().converged(Duration::from_secs(30)).await;
     assert_eq!(agreed, Ok(()));
 }
@@ -75,8 +86,8 @@ async fn agrees(node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
     const BYTES: u64 = 1_500_000;
-    let site = Site::new();
-    let home = start(config(&site, "home", &[])).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(config(&site, "home", &[])).await;
     fill(&home, "old", 1_500, 1_000).await;
     let (ship, link) = ship(&site, "ship", &home, SATELLITE).await;
     eventually("the catch-up runs, and has an estimate", async || {
@@ -100,8 +111,8 @@ async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_that_no_single_connection_can_carry_arrives() {
     const BYTES: usize = 600_000;
-    let site = Site::new();
-    let home = start(config(&site, "home", &[])).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(config(&site, "home", &[])).await;
     fill(&home, "large", 1, BYTES).await;
     let shape = Shape {
         delay: Duration::from_millis(10),
@@ -129,8 +140,8 @@ async fn a_value_that_no_single_connection_can_carry_arrives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_all_members_reach_a_ship_by_pushes_alone() {
     const WRITES: u64 = 20;
-    let site = Site::new();
-    let home = start(config(&site, "home", &[])).await;
+    let site = TestCluster::new();
+    let home = TestNode::start(config(&site, "home", &[])).await;
     let (office, _cable) = ship(&site, "office", &home, CABLE).await;
     let (ship, link) = ship(&site, "ship", &home, CABLE).await;
     let nodes = [&home, &office, &ship];
@@ -153,13 +164,13 @@ async fn writes_of_all_members_reach_a_ship_by_pushes_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let impatient = |name| {
         let mut config = config(&site, name, &[]);
         config.remember_deletions_s = 1;
         config
     };
-    let home = start(impatient("home")).await;
+    let home = TestNode::start(impatient("home")).await;
     let (ann, _ann_link) = ship_with(impatient("ann"), &home, CABLE).await;
     let (bob, bob_link) = ship_with(impatient("bob"), &home, CABLE).await;
     sees_alive(&ann, &["ann", "bob", "home"]).await;
@@ -199,12 +210,12 @@ async fn two_ships_see_each_other_collect_garbage_and_can_leave() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_and_a_leave_end_while_writes_go_on() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let shape = Shape {
         delay: Duration::from_millis(50),
         ..CABLE
     };
-    let home = start(config(&site, "home", &[])).await;
+    let home = TestNode::start(config(&site, "home", &[])).await;
     let (ann, _ann_link) = ship(&site, "ann", &home, shape).await;
     let (bob, _bob_link) = ship(&site, "bob", &home, shape).await;
     sees_alive(&ann, &["ann", "bob", "home"]).await;
@@ -233,15 +244,15 @@ async fn a_wait_and_a_leave_end_while_writes_go_on() {
 }
 
 /// Returns the bytes that `node` has sent to its peers.
-async fn sent_bytes(node: &Node) -> u64 {
+async fn sent_bytes(node: &TestNode) -> u64 {
     let members = node.cluster().members().await;
     members.iter().map(|member| member.transfer.bytes_out).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invented_session_soon_costs_a_metered_link_nothing() {
-    let site = Site::new();
-    let shore = start(config(&site, "shore", &[])).await;
+    let site = TestCluster::new();
+    let shore = TestNode::start(config(&site, "shore", &[])).await;
     let config = NodeConfig {
         token_wait_ms: 1_000,
         ..config(&site, "ship", &[])
@@ -261,8 +272,8 @@ async fn an_invented_session_soon_costs_a_metered_link_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_compression_sends_every_byte_and_its_peer_needs_no_setting() {
-    let site = Site::new();
-    let shore = start(config(&site, "shore", &[])).await;
+    let site = TestCluster::new();
+    let shore = TestNode::start(config(&site, "shore", &[])).await;
     let config = NodeConfig {
         peer_compression: false,
         ..config(&site, "ship", &[])

@@ -12,8 +12,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Site, get, put, put_many},
-    peers::{Peer, all_equal},
+    nodes::{Kind, TestCluster, TestNode, all_equal, get, put, put_many},
     wait::eventually,
 };
 
@@ -85,27 +84,23 @@ fn patient(config: &mut DriverConfig) {
 }
 
 /// The number of bytes that wait for the peer with the longest queue.
-async fn waiting_bytes(peer: &Peer) -> usize {
-    let reports = peer.driver.peers().await;
+async fn waiting_bytes(peer: &TestNode) -> usize {
+    let reports = peer.driver().peers().await;
     let waiting = reports.iter().map(|report| report.waiting_bytes);
     waiting.max().unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() {
-    let site = Site::new();
-    let network = MemoryNetwork::default();
+    let site = TestCluster::with_kind(Kind::InMemory);
     let (flow, flows) = watch::channel(true);
     let holding = StallingConnector {
-        inner: network.clone(),
+        inner: site.network(),
         slow: "eve".to_owned(),
         flows,
     };
-    let ann = Peer::start(site.data("ann"), &network, "ann", holding, patient).await;
-    let start = |name| {
-        let connector = network.clone();
-        Peer::start(site.data(name), &network, name, connector, patient)
-    };
+    let start = |name| site.start(name, &[]).driver(patient);
+    let ann = start("ann").connector(holding).await;
     let bob = start("bob").await;
     let eve = start("eve").await;
     ann.knows(&["bob", "eve"]);
@@ -113,7 +108,7 @@ async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() 
     all_equal(&[&ann, &eve]).await;
 
     flow.send_replace(false);
-    let store = ann.store.clone();
+    let store = ann.store().clone();
     let writing = tokio::spawn(async move {
         let keys = (0..WRITES).map(|number| format!("key-{number}"));
         put_many(&store, keys, &[7; VALUE_BYTES]).await;
@@ -127,8 +122,8 @@ async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() 
     // Bob reads, and gets everything while nothing reaches Eve.
     all_equal(&[&ann, &bob]).await;
     max = max.max(waiting_bytes(&ann).await);
-    assert!(get(&eve.store, &format!("key-{}", WRITES - 1)).is_none());
-    let totals = ann.driver.totals().traffic;
+    assert!(get(eve.store(), &format!("key-{}", WRITES - 1)).is_none());
+    let totals = ann.driver().totals().traffic;
     assert!(totals.fell_behind >= 1, "{totals:?}");
     assert!(totals.pushes_dropped > 0, "{totals:?}");
     let bound = MAX_PUSH_BYTES + MAX_REPLY_BYTES;
@@ -139,13 +134,13 @@ async fn a_peer_that_stops_reading_takes_bounded_memory_and_slows_nobody_down() 
     all_equal(&[&ann, &eve]).await;
     // Eve gets pushes again, from the first write after she has pulled.
     eventually("a push", async || {
-        let before = ann.driver.totals().traffic.pushes_dropped;
-        put(&ann.store, "again", b"value").await;
+        let before = ann.driver().totals().traffic.pushes_dropped;
+        put(ann.store(), "again", b"value").await;
         all_equal(&[&ann, &eve]).await;
-        (ann.driver.totals().traffic.pushes_dropped == before).then_some(())
+        (ann.driver().totals().traffic.pushes_dropped == before).then_some(())
     })
     .await;
     for peer in [ann, bob, eve] {
-        peer.stop().await;
+        peer.shutdown().await;
     }
 }

@@ -2,21 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use grapevine_node::Node;
 use serde_json::{Value, json};
 
 use crate::support::{
     client::http_client,
     events::Events,
-    nodes::{Site, all_equal, sees_alive},
+    nodes::{TestCluster, TestNode, all_equal, sees_alive},
     wait::eventually,
 };
 
-fn url(node: &Node, path: &str) -> String {
+fn url(node: &TestNode, path: &str) -> String {
     format!("http://{}{path}", node.http_addr())
 }
 
-async fn post(client: &reqwest::Client, node: &Node, text: &str) -> Value {
+async fn post(client: &reqwest::Client, node: &TestNode, text: &str) -> Value {
     let message = json!({"author": node.name(), "body": text});
     let url = url(node, "/v1/topics/news/messages");
     let posted = client
@@ -29,7 +28,7 @@ async fn post(client: &reqwest::Client, node: &Node, text: &str) -> Value {
     posted.json().await.expect("JSON")
 }
 
-async fn list(client: &reqwest::Client, node: &Node) -> Vec<Value> {
+async fn list(client: &reqwest::Client, node: &TestNode) -> Vec<Value> {
     let url = url(node, "/v1/topics/news/messages?limit=1000");
     let list: Value = client
         .get(url)
@@ -44,7 +43,7 @@ async fn list(client: &reqwest::Client, node: &Node) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_reaches_listeners_on_every_node_in_one_order() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     let cat = site.start("cat", &[&ann]).await;

@@ -3,10 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{SinkExt as _, StreamExt as _, future::select_all};
-use grapevine_cluster::{driver::MAX_HANDSHAKES_OF_ONE, transport::MemoryNetwork};
+use grapevine_cluster::driver::MAX_HANDSHAKES_OF_ONE;
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_lease::FencingToken;
-use grapevine_node::Node;
 use tokio::{net::TcpStream, time::timeout};
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream, connect_async,
@@ -14,8 +13,7 @@ use tokio_tungstenite::{
 };
 
 use crate::support::{
-    nodes::{Site, all_equal, close, get, node, put, secrets, start, url},
-    peers::Peer,
+    nodes::{Kind, TestCluster, TestNode, all_equal, close, get, put, secrets, url},
     wait::eventually,
 };
 
@@ -24,7 +22,7 @@ type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 /// Shorter than the timeout of a handshake, which would close a socket too.
 const CLOSED_WITHIN: Duration = Duration::from_secs(20);
 
-fn hub(site: &Site) -> NodeConfig {
+fn hub(site: &TestCluster) -> NodeConfig {
     NodeConfig {
         websocket_peers: true,
         cluster_secrets: secrets(),
@@ -33,7 +31,7 @@ fn hub(site: &Site) -> NodeConfig {
     }
 }
 
-fn leaf(site: &Site, seeds: Vec<String>) -> NodeConfig {
+fn leaf(site: &TestCluster, seeds: Vec<String>) -> NodeConfig {
     NodeConfig {
         link: LinkKind::Metered,
         cluster_secrets: secrets(),
@@ -43,7 +41,7 @@ fn leaf(site: &Site, seeds: Vec<String>) -> NodeConfig {
 }
 
 /// Opens the WebSocket for peers with one more header, or returns the status of the refusal.
-async fn open(hub: &Node, header: &'static str, value: &str) -> Result<Socket, u16> {
+async fn open(hub: &TestNode, header: &'static str, value: &str) -> Result<Socket, u16> {
     let url = format!("ws://{}/v1/peer", hub.http_addr());
     let mut request = url.into_client_request().expect("a URL");
     request
@@ -56,7 +54,7 @@ async fn open(hub: &Node, header: &'static str, value: &str) -> Result<Socket, u
     }
 }
 
-async fn open_from(hub: &Node, client: &str) -> Socket {
+async fn open_from(hub: &TestNode, client: &str) -> Socket {
     open(hub, "x-forwarded-for", client)
         .await
         .expect("an upgrade")
@@ -64,13 +62,13 @@ async fn open_from(hub: &Node, client: &str) -> Socket {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaf_syncs_and_calls_a_hub_whose_peer_port_it_cannot_reach() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut config = hub(&site);
     config.advertise_peer = Some("127.0.0.1:1".to_owned());
-    let office = start(config).await;
+    let office = TestNode::start(config).await;
     let large: Vec<u8> = (0..300_000).map(|_| rand::random()).collect();
     put(office.store(), "down", &large).await;
-    let shop = start(leaf(&site, vec![url(&office)])).await;
+    let shop = TestNode::start(leaf(&site, vec![url(&office)])).await;
     put(shop.store(), "up", &large).await;
     all_equal(&[&office, &shop]).await;
     assert_eq!(shop.sync_totals().handshakes, 1);
@@ -95,12 +93,12 @@ async fn a_leaf_syncs_and_calls_a_hub_whose_peer_port_it_cannot_reach() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hub_accepts_websockets_only_if_it_is_told_to_and_never_from_a_browser() {
-    let site = Site::new();
-    let plain = node(&site.data("other"), "plain", &[]).await;
+    let site = TestCluster::new();
+    let plain = TestCluster::new().start("plain", &[]).secret().await;
     assert_eq!(open(&plain, "accept", "*/*").await.err(), Some(404));
     let mut config = hub(&site);
     config.cors_origins = vec!["*".to_owned()];
-    let office = start(config).await;
+    let office = TestNode::start(config).await;
     for origin in ["https://example.org", "null", &url(&office)] {
         assert_eq!(open(&office, "origin", origin).await.err(), Some(403));
     }
@@ -109,8 +107,8 @@ async fn a_hub_accepts_websockets_only_if_it_is_told_to_and_never_from_a_browser
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_behind_a_proxy_displaces_only_its_own_handshakes() {
-    let site = Site::new();
-    let office = start(hub(&site)).await;
+    let site = TestCluster::new();
+    let office = TestNode::start(hub(&site)).await;
     let mut shop = open_from(&office, "192.0.2.1").await;
     let mut flood = Vec::new();
     for forged in 0..=MAX_HANDSHAKES_OF_ONE {
@@ -128,8 +126,8 @@ async fn a_stranger_behind_a_proxy_displaces_only_its_own_handshakes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_that_sends_frames_without_content_is_disconnected() {
-    let site = Site::new();
-    let office = start(hub(&site)).await;
+    let site = TestCluster::new();
+    let office = TestNode::start(hub(&site)).await;
     let mut socket = open_from(&office, "192.0.2.1").await;
     let flood = async {
         while socket
@@ -144,7 +142,7 @@ async fn a_stranger_that_sends_frames_without_content_is_disconnected() {
 
 #[test]
 fn websockets_need_a_secret_a_leaf_that_dials_and_a_hub_that_accepts() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let error = |config: NodeConfig| config.validate().expect_err("it is invalid").to_string();
     let with_seed = |seed: &str| leaf(&site, vec![seed.to_owned()]);
     for seed in ["https://a.example", "https://[::1]/", "http://a:8080/gv/"] {
@@ -182,52 +180,48 @@ fn websockets_need_a_secret_a_leaf_that_dials_and_a_hub_that_accepts() {
 }
 
 /// Waits until the only link of `leaf` leads to one of `hubs`, and returns its index.
-async fn hub_of(leaf: &Peer, hubs: &[Peer]) -> usize {
+async fn hub_of(leaf: &TestNode, hubs: &[TestNode]) -> usize {
     eventually("a link to a hub", async || {
-        let peers = leaf.driver.peers().await;
+        let peers = leaf.driver().peers().await;
         let up = peers.iter().find(|peer| peer.status.up)?;
         hubs.iter()
-            .position(|hub| hub.store.replica() == Some(up.status.replica))
+            .position(|hub| hub.store().replica() == Some(up.status.replica))
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaf_returns_to_the_hub_that_it_prefers_after_a_failover() {
-    let site = Site::new();
-    let network = MemoryNetwork::default();
+    let site = TestCluster::with_kind(Kind::InMemory);
     let names = ["one", "two"];
     let start_hub = async |name: &str| {
-        let hub = Peer::start(site.data(name), &network, name, network.clone(), |_| {}).await;
+        let hub = site.start(name, &[]).connector(site.network()).await;
         hub.knows(&names);
         hub
     };
     let mut hubs = vec![start_hub(names[0]).await, start_hub(names[1]).await];
-    let shop = Peer::start(
-        site.data("shop"),
-        &network,
-        "shop",
-        network.clone(),
-        |config| {
+    let shop = site
+        .start("shop", &[])
+        .connector(site.network())
+        .driver(|config| {
             config.local.metered = true;
             config.engine.metered = true;
             config.failback_period = Duration::from_millis(100);
-        },
-    )
-    .await;
-    shop.driver
+        })
+        .await;
+    shop.driver()
         .set_addresses(names.map(String::from).into(), BTreeSet::new());
     let preferred = hub_of(&shop, &hubs).await;
-    crate::support::peers::all_equal(&[&hubs[0], &hubs[1], &shop]).await;
+    all_equal(&[&hubs[0], &hubs[1], &shop]).await;
 
-    hubs.remove(preferred).stop().await;
+    hubs.remove(preferred).shutdown().await;
     hub_of(&shop, &hubs).await;
     hubs.push(start_hub(names[preferred]).await);
     hub_of(&shop, &hubs[1..]).await;
     assert_eq!(shop.up().await, 1);
-    assert_eq!(shop.driver.totals().handshakes, 3);
-    shop.stop().await;
+    assert_eq!(shop.driver().totals().handshakes, 3);
+    shop.shutdown().await;
     for hub in hubs {
-        hub.stop().await;
+        hub.shutdown().await;
     }
 }

@@ -1,15 +1,14 @@
 //! Two nodes use the newest protocol version that both speak.
 
 use grapevine_cluster::transport::{
-    AdmissionError, Connection, HANDSHAKE_MESSAGE_BYTES, MemoryNetwork, PREFACE_BYTES, Role, admit,
+    AdmissionError, Connection, HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES, Role, admit,
 };
 use grapevine_secret::Keyring;
 use grapevine_sync::VersionRange;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex, split};
 
 use crate::support::{
-    nodes::{Site, put, secrets},
-    peers::{Peer, all_equal},
+    nodes::{Kind, TestCluster, TestNode, all_equal, put, secrets},
     wait::eventually,
 };
 
@@ -18,15 +17,13 @@ fn sealed() -> Keyring {
 }
 
 /// Starts ann and bob with these ranges of versions. Ann dials bob.
-async fn pair(site: &Site, keyring: &Keyring, ranges: [(u8, u8); 2]) -> [Peer; 2] {
-    let network = MemoryNetwork::default();
-    let start = async |name: &str, (min, max)| {
-        let connector = network.clone();
-        let peer = Peer::start(site.data(name), &network, name, connector, |config| {
+async fn pair(site: &TestCluster, keyring: &Keyring, ranges: [(u8, u8); 2]) -> [TestNode; 2] {
+    let start = |name: &str, (min, max)| {
+        let peer = site.start(name, &[]).connector(site.network());
+        peer.driver(|config| {
             config.versions = VersionRange { min, max };
             config.keyring = keyring.clone();
-        });
-        peer.await
+        })
     };
     let peers = [start("ann", ranges[0]).await, start("bob", ranges[1]).await];
     peers[0].knows(&["bob"]);
@@ -40,63 +37,62 @@ async fn peers_exchange_data_with_the_newest_common_version() {
         (sealed(), [(9, 10), (9, 9)], 9),
         (Keyring::without_secret(), [(10, 12), (9, 10)], 10),
     ] {
-        let site = Site::new();
+        let site = TestCluster::with_kind(Kind::InMemory);
         let [ann, bob] = pair(&site, &keyring, ranges).await;
-        put(&ann.store, "key", b"value").await;
+        put(ann.store(), "key", b"value").await;
         all_equal(&[&ann, &bob]).await;
         for peer in [&ann, &bob] {
-            let reports = peer.driver.peers().await;
+            let reports = peer.driver().peers().await;
             let info = reports.iter().find_map(|report| report.info.as_ref());
             assert_eq!(info.map(|info| info.version), Some(agreed));
         }
-        ann.stop().await;
-        bob.stop().await;
+        ann.shutdown().await;
+        bob.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_common_version_both_peers_name_both_ranges() {
-    let site = Site::new();
+    let site = TestCluster::with_kind(Kind::InMemory);
     let [ann, bob] = pair(&site, &sealed(), [(9, 10), (11, 12)]).await;
     for (peer, ranges) in [
         (&ann, "versions 11 to 12, this node 9 to 10"),
         (&bob, "versions 9 to 10, this node 11 to 12"),
     ] {
         eventually(ranges, async || {
-            let mut refused = peer.driver.refused().into_iter();
+            let mut refused = peer.driver().refused().into_iter();
             refused.find(|peer| peer.reason.contains(ranges))
         })
         .await;
         assert_eq!(peer.up().await, 0);
     }
-    ann.stop().await;
-    bob.stop().await;
+    ann.shutdown().await;
+    bob.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_above_the_limit_of_links_is_told_so_until_a_link_is_free() {
-    let site = Site::new();
-    let network = MemoryNetwork::default();
-    let start = async |name: &str| {
-        let peer = Peer::start(site.data(name), &network, name, network.clone(), |config| {
+    let site = TestCluster::with_kind(Kind::InMemory);
+    let start = |name: &str| {
+        let peer = site.start(name, &[]).connector(site.network());
+        peer.driver(|config| {
             config.max_links = 1;
-        });
-        peer.await
+        })
     };
     let [hub, ann, bob] = [start("hub").await, start("ann").await, start("bob").await];
     ann.knows(&["hub"]);
     all_equal(&[&hub, &ann]).await;
     bob.knows(&["hub"]);
     for (peer, other) in [(&hub, "bob"), (&bob, "hub")] {
-        let refused = eventually("a refusal", async || peer.driver.refused().pop()).await;
+        let refused = eventually("a refusal", async || peer.driver().refused().pop()).await;
         assert_eq!(refused.name, other);
         assert!(refused.reason.contains("limit of 1 "), "{refused:?}");
     }
-    ann.stop().await;
+    ann.shutdown().await;
     all_equal(&[&hub, &bob]).await;
     for peer in [hub, bob] {
-        assert_eq!(peer.driver.refused(), []);
-        peer.stop().await;
+        assert_eq!(peer.driver().refused(), []);
+        peer.shutdown().await;
     }
 }
 

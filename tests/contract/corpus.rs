@@ -20,7 +20,6 @@ use grapevine_model::{
     Claim, Collection, CommitRecord, CompactVector, EntityCells, EntityId, Frontier, HashedVector,
     Op, PARTITIONS, PartitionSummary, Root, Table,
 };
-use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_store::CommitGroup;
 use grapevine_sync::{
@@ -32,6 +31,8 @@ use tokio::{
     io::AsyncReadExt as _,
     net::{TcpListener, UdpSocket},
 };
+
+use crate::support::nodes::TestNode;
 
 fn seeds() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds")
@@ -94,7 +95,7 @@ async fn gossip() -> (Vec<u8>, Vec<u8>) {
     let start = async |name: &str, seeds| {
         let mut config = NodeConfig::new(name, directory.path().join(name), free, free);
         config.seeds = seeds;
-        Node::start(config).await.expect("the node starts")
+        TestNode::start(config).await
     };
     let address = between
         .local_addr()
@@ -136,7 +137,7 @@ async fn sealed() -> (Vec<u8>, Vec<u8>) {
     let mut config = NodeConfig::new("ann", directory.path().join("ann"), free, free);
     config.seeds = vec![address.to_string()];
     config.cluster_secrets = secrets();
-    let ann = Node::start(config).await.expect("the node starts");
+    let ann = TestNode::start(config).await;
     let mut datagram = vec![0; MAX_DATAGRAM_BYTES];
     let bytes = udp.recv(&mut datagram).await.expect("a datagram arrives");
     datagram.truncate(bytes);

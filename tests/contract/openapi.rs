@@ -6,14 +6,13 @@ mod operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_config::{LogConfig, logging};
-use grapevine_node::Node;
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
 use self::operation::{METHODS, check, check_response, operations};
 use crate::support::{
     client::http_client,
-    nodes::{node, url},
+    nodes::{TestCluster, TestNode, url},
     wait::until,
 };
 
@@ -145,8 +144,8 @@ async fn become_voter(client: &Client, http: &str) {
 }
 
 /// Returns the replica id of a member that is gone.
-async fn lost_member(client: &Client, at: &Node, parent: &std::path::Path) -> String {
-    let lost = node(parent, "lost", &[at]).await;
+async fn lost_member(client: &Client, at: &TestNode, site: &TestCluster) -> String {
+    let lost = site.start("lost", &[at]).secret().await;
     let http = url(&lost);
     let put = client.put(format!("{http}/v1/kv/mine")).body("mine").send();
     assert!(put.await.expect("the node answers").status().is_success());
@@ -193,8 +192,8 @@ fn bearing(token: &str) -> Client {
 }
 
 /// Returns a live member that both nodes see, and that holds the same data as `at`.
-async fn joined(client: &Client, at: &Node, parent: &std::path::Path) -> Node {
-    let leaver = node(parent, "leaver", &[at]).await;
+async fn joined(client: &Client, at: &TestNode, site: &TestCluster) -> TestNode {
+    let leaver = site.start("leaver", &[at]).secret().await;
     for (node, other) in [(at, &leaver), (&leaver, at)] {
         until("two live members that agree", async || {
             let seen = client.get(format!("{}/v1/cluster", url(node))).send().await;
@@ -217,13 +216,13 @@ async fn joined(client: &Client, at: &Node, parent: &std::path::Path) -> Node {
 async fn every_example_in_the_api_description_works() {
     // One of the examples changes the log level.
     logging::start(&LogConfig::default(), "error");
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let client = http_client();
     let http = url(&here);
     let description = described(&client, &http).await;
     become_voter(&client, &http).await;
-    let lost = lost_member(&client, &here, directory.path()).await;
+    let lost = lost_member(&client, &here, &site).await;
     let first = operations(&description);
     let first = first.first().expect("there are operations");
     assert_eq!(first.name(), "createFirstToken");
@@ -272,7 +271,7 @@ async fn every_example_in_the_api_description_works() {
                 let mut target = http.clone();
                 let mut leaver = None;
                 if operation.name() == "leaveCluster" {
-                    let node = joined(&client, &here, directory.path()).await;
+                    let node = joined(&client, &here, &site).await;
                     target = url(&node);
                     leaver = Some(node);
                 }
@@ -316,8 +315,8 @@ async fn every_example_in_the_api_description_works() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exactly_the_documented_operations_exist() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let client = http_client();
     let http = url(&here);
     let description = described(&client, &http).await;
@@ -358,8 +357,8 @@ async fn exactly_the_documented_operations_exist() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_example_of_a_response_matches_its_schema() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let client = http_client();
     let description = described(&client, &url(&here)).await;
     let mut checked = 0;
@@ -384,8 +383,8 @@ async fn every_example_of_a_response_matches_its_schema() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documentation_page_works_without_a_network() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let client = http_client();
     let http = url(&here);
     let page = get(&client, &http, "/docs").await;
@@ -412,8 +411,8 @@ async fn the_documentation_page_works_without_a_network() {
 }
 
 async fn description_of_new_node() -> Value {
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let description = described(&http_client(), &url(&here)).await;
     here.shutdown().await;
     description
@@ -462,8 +461,8 @@ async fn every_operation_has_its_own_name_a_summary_and_tags() {
 async fn every_wrong_json_body_gets_a_valid_example() {
     const JSON: &str = "application/json";
     const FORM: &str = "application/x-www-form-urlencoded";
-    let directory = tempfile::tempdir().expect("a directory");
-    let here = node(directory.path(), "here", &[]).await;
+    let site = TestCluster::new();
+    let here = site.start("here", &[]).secret().await;
     let client = http_client();
     let http = url(&here);
     let description = described(&client, &http).await;

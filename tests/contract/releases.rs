@@ -18,7 +18,6 @@ use std::{
 
 use flate2::read::GzDecoder;
 use grapevine_contacts::SCHEMA;
-use grapevine_node::Node;
 use grapevine_secret::Secrets;
 use grapevine_store::{
     bundle::{FileKeys, restore},
@@ -33,7 +32,7 @@ use tokio::task::spawn_blocking;
 
 use crate::support::{
     client::NodeClient,
-    nodes::{Site, close, url},
+    nodes::{TestCluster, TestNode, close, url},
     wait::until,
 };
 
@@ -81,7 +80,7 @@ struct Fixture {
     recording: Recording,
     secrets: Secrets,
     clock: Arc<RecordedClock>,
-    site: Site,
+    site: TestCluster,
 }
 
 pub(crate) fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
@@ -143,7 +142,7 @@ impl Fixture {
             Self {
                 secrets: Secrets::parse(&secret).expect("the secret is valid"),
                 clock: Arc::new(RecordedClock(recording.unix_ms, Instant::now())),
-                site: Site::new(),
+                site: TestCluster::new(),
                 folder,
                 recording,
             }
@@ -158,16 +157,15 @@ impl Fixture {
         record_inode(&data.join("lease.redb"));
     }
 
-    async fn start(&self, name: &str, seeds: &[&Node]) -> Node {
+    async fn start(&self, name: &str, seeds: &[&TestNode]) -> TestNode {
         let mut config = self.site.config(name, seeds);
         config.cluster.clone_from(&self.recording.cluster);
         config.cluster_secrets = self.secrets.clone();
-        let started = Node::start_with_clock(config, self.clock.clone()).await;
-        started.unwrap_or_else(|error| panic!("{}: {error}", self.folder.display()))
+        TestNode::start(config).clock(self.clock.clone()).await
     }
 
     /// Runs the checks in their order. Each waits, because leases and replicas need a moment.
-    async fn check(&self, node: &Node, has_directory: bool) {
+    async fn check(&self, node: &TestNode, has_directory: bool) {
         let client = Client::builder().no_proxy().build().expect("a client");
         let base = url(node);
         let token = &self.recording.admin_token;

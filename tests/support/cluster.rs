@@ -1,4 +1,4 @@
-//! Several nodes: the first is the seed of the others. Functions wait until they agree.
+//! Several real processes: the first is the seed of the others. Functions wait until they agree.
 
 use std::path::Path;
 

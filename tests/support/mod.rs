@@ -10,10 +10,7 @@
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod events;
-pub(crate) mod islands;
-pub(crate) mod manual_cluster;
 pub(crate) mod nodes;
-pub(crate) mod peers;
 pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod program;
@@ -22,6 +19,5 @@ pub(crate) mod raw_peer;
 pub(crate) mod redis;
 pub(crate) mod reference;
 pub(crate) mod responses;
-pub(crate) mod server;
 pub(crate) mod shards;
 pub(crate) mod wait;

@@ -7,12 +7,14 @@ use grapevine_cluster::transport::{
     Traffic, admit,
 };
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_node::Node;
 use grapevine_secret::Keyring;
 use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, VersionRange};
 use tokio::time::timeout;
 
-use super::{nodes::cluster_of, wait::DEADLINE};
+use super::{
+    nodes::{TestNode, cluster_of},
+    wait::DEADLINE,
+};
 
 /// A handmade peer, after the handshake.
 pub(crate) struct RawPeer {
@@ -22,13 +24,13 @@ pub(crate) struct RawPeer {
 }
 
 impl RawPeer {
-    pub(crate) async fn connect(node: &Node, name: &str, number: u8) -> Self {
+    pub(crate) async fn connect(node: &TestNode, name: &str, number: u8) -> Self {
         Self::connect_with(node, name, number, &Keyring::without_secret()).await
     }
 
     /// Connects with the keys of `keyring`.
     pub(crate) async fn connect_with(
-        node: &Node,
+        node: &TestNode,
         name: &str,
         number: u8,
         keyring: &Keyring,
@@ -76,7 +78,7 @@ impl RawPeer {
 }
 
 /// Returns a connection to `node` after a successful handshake.
-pub(crate) async fn admitted(node: &Node, keyring: &Keyring) -> Connection {
+pub(crate) async fn admitted(node: &TestNode, keyring: &Keyring) -> Connection {
     let address = node.peer_addr().to_string();
     let connection = TcpConnector
         .connect(&address)

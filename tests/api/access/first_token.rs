@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::world::{World, token_of};
 use crate::support::{
-    nodes,
+    nodes::{self, TestNode},
     program::{error_message, grapevine, run},
     responses::{expect, send},
     wait::until,
@@ -179,9 +179,7 @@ async fn the_first_token_is_refused_while_peers_need_no_secret() {
         "{error}"
     );
     config.cluster_secrets = nodes::secrets();
-    let node = Node::start(config)
-        .await
-        .expect("the node has a cluster secret");
+    let node = TestNode::start(config).await;
     node.shutdown().await;
 }
 

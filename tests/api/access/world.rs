@@ -1,60 +1,52 @@
 //! One or several nodes, and requests with tokens.
 
-use std::sync::Arc;
-
 use grapevine_config::NodeConfig;
-use grapevine_node::Node;
-use grapevine_util::clock::SystemClock;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::support::{
-    nodes,
+    nodes::{self, TestCluster, TestNode},
     responses::{expect, send},
-    shards,
 };
 
 /// The nodes of one cluster.
 pub(crate) struct World {
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<TestNode>,
     pub(crate) http: Client,
-    _directory: TempDir,
+    _site: TestCluster,
 }
 
 impl World {
     /// Starts `count` nodes and joins them.
     pub(crate) async fn with_nodes(count: usize) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let mut nodes: Vec<Node> = Vec::new();
+        let site = TestCluster::new();
+        let mut nodes: Vec<TestNode> = Vec::new();
         for number in 0..count {
-            let seeds: Vec<&Node> = nodes.first().into_iter().collect();
+            let seeds: Vec<&TestNode> = nodes.first().into_iter().collect();
             let name = format!("node-{number}");
-            nodes.push(nodes::node(directory.path(), &name, &seeds).await);
+            nodes.push(site.start(&name, &seeds).secret().await);
         }
-        Self::with(nodes, directory)
+        Self::with(nodes, site)
     }
 
     /// Starts one node; `set` changes its configuration.
     pub(crate) async fn set(set: impl FnOnce(&mut NodeConfig)) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let mut config = nodes::config(directory.path(), "alone", &[]);
+        let site = TestCluster::new();
+        let mut config = site.config("alone", &[]);
         config.cluster_secrets = nodes::secrets();
         set(&mut config);
-        let mut nodes = vec![nodes::start(config.clone()).await];
-        if shards::is_sharded_run() {
-            let clock = Arc::new(SystemClock);
-            nodes.extend(shards::start_behind(&nodes[0], &config, directory.path(), clock).await);
-        }
-        Self::with(nodes, directory)
+        let mut node = TestNode::start(config).shardable().await;
+        let mut nodes = std::mem::take(&mut node.replicas);
+        nodes.insert(0, node);
+        Self::with(nodes, site)
     }
 
-    fn with(nodes: Vec<Node>, directory: TempDir) -> Self {
+    fn with(nodes: Vec<TestNode>, site: TestCluster) -> Self {
         let http = Client::builder().no_proxy().build();
         Self {
             nodes,
             http: http.expect("the client can be built"),
-            _directory: directory,
+            _site: site,
         }
     }
 

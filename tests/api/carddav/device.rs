@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{BOOK, between};
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, send},
-    server::TestServer,
 };
 
 pub(super) const THUNDERBIRD: &str = "Mozilla/5.0 Gecko/20100101 Thunderbird/128.3.0";
@@ -59,7 +59,7 @@ pub(super) struct Device {
 }
 
 impl Device {
-    pub(super) fn new(server: &TestServer, agent: &'static str) -> Self {
+    pub(super) fn new(server: &TestNode, agent: &'static str) -> Self {
         let request = server.request("GET", "/").build().expect("a valid request");
         Self::at(request.url().as_str().trim_end_matches('/'), agent)
     }

@@ -6,8 +6,8 @@ use super::{BOOK, Program, between, card, status};
 use crate::{
     access::world::World,
     support::{
+        nodes::TestNode,
         responses::{body, expect, send},
-        server::TestServer,
         wait::until,
     },
 };
@@ -15,7 +15,7 @@ use crate::{
 #[tokio::test]
 async fn an_edit_of_an_older_card_is_merged_or_refused_as_the_setting_says() {
     for merges in [true, false] {
-        let server = TestServer::start_merging(merges, |_| {}, |_| {}, |_| {}).await;
+        let server = TestNode::start_api().merges_cards(merges).await;
         let program = Program(&server);
         let sent = card("m1", "Max", "TITLE:Cook\r\n");
         assert_eq!(
@@ -40,7 +40,7 @@ async fn an_edit_of_an_older_card_is_merged_or_refused_as_the_setting_says() {
         assert_eq!(again, if merges { 204 } else { 412 });
         let renamed = program.put("m2.vcf", ("If-None-Match", "*"), &sent).await;
         assert_eq!(renamed, if merges { 204 } else { 409 });
-        server.stop().await;
+        server.shutdown().await;
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn group(name: &str, members: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_group_of_a_mac_is_a_group_of_contacts() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Program(&server);
     let none = ("If-None-Match", "*");
     for (uid, name) in [("a1", "Ada"), ("b1", "Bob"), ("c1", "Cleo")] {
@@ -136,7 +136,7 @@ async fn a_group_of_a_mac_is_a_group_of_contacts() {
     assert_eq!(status(server.delete("/dav/contacts/g1.vcf")).await, 204);
     assert!(crew("Sailors").await.is_empty());
     assert_eq!(status(server.get("/dav/contacts/g1.vcf")).await, 404);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]

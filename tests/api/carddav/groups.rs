@@ -11,9 +11,8 @@ use super::{
 };
 use crate::access::world::World;
 use crate::support::{
-    nodes,
+    nodes::{self, TestCluster, TestNode},
     responses::{etag, send},
-    server::TestServer,
     wait::until,
 };
 
@@ -40,7 +39,7 @@ async fn an_addition_to_an_older_card_keeps_a_removal_and_a_rename() {
     for (is_from_page, is_addition_first) in
         [(false, false), (false, true), (true, false), (true, true)]
     {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let mac = Device::new(&server, MAC);
         let old = crew(&mac, is_from_page).await;
         let mut edits = [
@@ -65,7 +64,7 @@ async fn an_addition_to_an_older_card_keeps_a_removal_and_a_rename() {
 
 #[tokio::test]
 async fn a_program_can_undo_its_own_edits_of_a_group_without_fetching_it() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     let first = crew(&mac, false).await;
     let before = mac.groups().await;
@@ -78,7 +77,7 @@ async fn a_program_can_undo_its_own_edits_of_a_group_without_fetching_it() {
 
 #[tokio::test]
 async fn a_group_of_the_page_is_a_card_while_it_has_members() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     let program = Program(&server);
     let (_, token) = program.changes("", "").await;
@@ -108,7 +107,7 @@ async fn a_group_of_the_page_is_a_card_while_it_has_members() {
 
 #[tokio::test]
 async fn a_new_card_takes_over_the_group_with_its_name() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     crew(&mac, true).await;
     mac.create("g1", group("Crew", &["cy"])).await;
@@ -124,7 +123,7 @@ async fn a_new_card_takes_over_the_group_with_its_name() {
 #[tokio::test]
 async fn older_edits_of_contacts_follow_a_rename_and_a_new_group_can_have_the_old_name() {
     for is_from_page in [false, true] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let mac = Device::new(&server, MAC);
         let thunderbird = Device::new(&server, THUNDERBIRD);
         let old = crew(&mac, is_from_page).await;
@@ -182,7 +181,7 @@ async fn each_conflicts(device: &Device) -> Value {
 #[tokio::test]
 async fn a_deleted_group_stays_apart_from_a_new_one_and_an_edit_brings_it_back() {
     for is_from_page in [false, true] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let mac = Device::new(&server, MAC);
         let old = crew(&mac, is_from_page).await;
         let ada = mac.fetch("ada.vcf").await;
@@ -207,7 +206,9 @@ async fn a_deleted_group_stays_apart_from_a_new_one_and_an_edit_brings_it_back()
 
 #[tokio::test]
 async fn edits_of_a_group_with_many_members_merge() {
-    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = 8 << 20)
+        .await;
     let mac = Device::new(&server, MAC);
     let cards = (0..1_003).map(|number| card(&format!("u{number}x"), "A", "CATEGORIES:All\r\n"));
     let import = mac
@@ -242,9 +243,9 @@ async fn edits_of_a_group_with_many_members_merge() {
 #[tokio::test]
 async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
     for is_from_page in [false, true] {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let one = nodes::node(directory.path(), "one", &[]).await;
-        let two = nodes::node(directory.path(), "two", &[&one]).await;
+        let site = TestCluster::new();
+        let one = site.start("one", &[]).secret().await;
+        let two = site.start("two", &[&one]).secret().await;
         let mac = Device::at(&nodes::url(&one), MAC);
         let old = crew(&mac, is_from_page).await;
         let ada = mac.fetch("ada.vcf").await.adding("TEL:1");
@@ -256,12 +257,12 @@ async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
         mac.save(old.with("Crew", "Sailors")).await;
         nodes::close(vec![one]).await;
 
-        let two = nodes::node(directory.path(), "two", &[]).await;
+        let two = site.start("two", &[]).secret().await;
         let phone = Device::at(&nodes::url(&two), IPHONE);
         phone.patch("Cy", json!({"groups": ["Crew"]})).await;
         phone.patch("Bo", json!({"groups": []})).await;
         phone.save(ada.with("TEL:1", "TEL:3")).await;
-        let one = nodes::node(directory.path(), "one", &[&two]).await;
+        let one = site.start("one", &[&two]).secret().await;
         for node in [&one, &two] {
             let device = Device::at(&nodes::url(node), MAC);
             until("one group and one conflict", async || {
@@ -280,9 +281,9 @@ async fn a_rename_merges_with_edits_on_a_node_that_was_cut_off() {
 
 #[tokio::test]
 async fn a_wiped_group_comes_back_from_the_trash_with_its_members() {
-    let directory = tempfile::tempdir().expect("a temporary directory");
+    let site = TestCluster::new();
     for (number, is_from_page) in [false, false, true, true].into_iter().enumerate() {
-        let node = nodes::node(directory.path(), &format!("node-{number}"), &[]).await;
+        let node = site.start(&format!("node-{number}"), &[]).secret().await;
         let mac = Device::at(&nodes::url(&node), MAC);
         let mut cards = vec![crew(&mac, is_from_page).await];
         let before = mac.groups().await;

@@ -9,7 +9,7 @@ use super::{
     device::{Device, IPHONE, THUNDERBIRD, each},
     status,
 };
-use crate::support::{responses::send, server::TestServer};
+use crate::support::{nodes::TestNode, responses::send};
 
 fn photo(byte: u8, bytes: usize) -> String {
     // Equal bytes have a base64 form that repeats.
@@ -19,7 +19,9 @@ fn photo(byte: u8, bytes: usize) -> String {
 
 #[tokio::test]
 async fn a_large_photo_is_stored_and_one_without_room_does_not_stop_the_other_edits() {
-    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = 8 << 20)
+        .await;
     let phone = Device::new(&server, IPHONE);
     let plain = phone.create("a", card("a", "Ada", "")).await;
     let state = async || {
@@ -50,7 +52,7 @@ async fn a_large_photo_is_stored_and_one_without_room_does_not_stop_the_other_ed
 
 #[tokio::test]
 async fn a_card_with_invalid_lines_or_without_a_name_is_stored_with_all_its_text() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let device = Device::new(&server, THUNDERBIRD);
     let sent = b"BEGIN:VCARD\r\nVERSION:3.0\r\nUID:a\r\nFN:\r\nNOTE:Caf\xe9\r\nsecond line\r\nEND:VCARD\r\n";
     let put = device
@@ -79,7 +81,7 @@ async fn a_card_with_invalid_lines_or_without_a_name_is_stored_with_all_its_text
 
 #[tokio::test]
 async fn a_uid_that_does_not_fit_its_card_mixes_no_people() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let people = async || each(&phone.contacts().await.into(), "name");
     phone.create("a", card("a", "Ada", "TEL:5550101\r\n")).await;
@@ -117,7 +119,7 @@ async fn a_uid_that_does_not_fit_its_card_mixes_no_people() {
 
 #[tokio::test]
 async fn a_card_that_changes_between_person_and_group_loses_neither() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let ada = phone.create("a", card("a", "Ada", "")).await;
     phone
@@ -133,7 +135,7 @@ async fn a_card_that_changes_between_person_and_group_loses_neither() {
 
 #[tokio::test]
 async fn a_repeated_deletion_and_a_list_without_a_depth_succeed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let ada = phone.create("a", card("a", "Ada", "")).await;
     let list = send(phone.request("PROPFIND", BOOK)).await.text().await;
@@ -146,7 +148,9 @@ async fn a_repeated_deletion_and_a_list_without_a_depth_succeed() {
 
 #[tokio::test]
 async fn the_notice_of_an_omitted_photo_goes_when_a_smaller_one_is_stored() {
-    let server = TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = 8 << 20).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = 8 << 20)
+        .await;
     let phone = Device::new(&server, IPHONE);
     let huge = format!("{}\r\n", photo(1, MAX_RAW_PROPERTY_BYTES));
     phone.create("a", card("a", "Ada", &huge)).await;

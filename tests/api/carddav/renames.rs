@@ -8,9 +8,9 @@ use super::{
     edits::group,
     groups::{crew, member},
 };
-use crate::support::server::TestServer;
+use crate::support::nodes::TestNode;
 
-async fn rename(server: &TestServer, from: &str, to: &str) -> u16 {
+async fn rename(server: &TestNode, from: &str, to: &str) -> u16 {
     let body = json!({"from": from, "to": to});
     server
         .json("POST", "/v1/groups/rename", &body)
@@ -22,7 +22,7 @@ async fn rename(server: &TestServer, from: &str, to: &str) -> u16 {
 #[tokio::test]
 async fn a_renamed_group_keeps_its_card_and_takes_older_edits() {
     for is_from_page in [false, true] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let mac = Device::new(&server, MAC);
         let old = crew(&mac, is_from_page).await;
         let (_, token) = Program(&server).changes("", "").await;
@@ -63,7 +63,7 @@ async fn a_renamed_group_keeps_its_card_and_takes_older_edits() {
 
 #[tokio::test]
 async fn a_rename_takes_the_name_of_another_group_only_if_that_is_empty() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     crew(&mac, true).await;
     mac.create("g1", group("Cooks", &["cy"])).await;

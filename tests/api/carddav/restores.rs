@@ -7,7 +7,7 @@ use super::{
     device::{Device, IPHONE, MAC, each},
     edits::group,
 };
-use crate::support::{responses::send, server::TestServer};
+use crate::support::{nodes::TestNode, responses::send};
 
 async fn post(device: &Device, path: &str) -> Value {
     device.api("POST", path, Value::Null).await
@@ -22,7 +22,7 @@ async fn add(device: &Device, uid: &str, name: &str, more: &str) -> String {
 
 #[tokio::test]
 async fn a_contact_that_came_back_after_a_merge_has_its_own_card_again() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let anna = add(&phone, "a", "Anna", "").await;
     let bert = add(&phone, "b", "Bert", "").await;
@@ -38,7 +38,7 @@ async fn a_contact_that_came_back_after_a_merge_has_its_own_card_again() {
 
 #[tokio::test]
 async fn an_awaited_member_joins_its_group_however_it_arrives() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     let ada = add(&mac, "ada", "Ada", "").await;
     let bo = add(&mac, "bo", "Bo", "").await;
@@ -65,7 +65,7 @@ async fn an_awaited_member_joins_its_group_however_it_arrives() {
 
 #[tokio::test]
 async fn a_repeated_creation_of_a_deleted_contact_keeps_the_edits_of_others() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, "DAVx5/4.4");
     let mac = Device::new(&server, MAC);
     let path = format!("contacts/{}", add(&phone, "a", "Ada", "").await);
@@ -79,7 +79,7 @@ async fn a_repeated_creation_of_a_deleted_contact_keeps_the_edits_of_others() {
 
 #[tokio::test]
 async fn a_program_that_got_no_new_tag_does_not_conflict_with_itself() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let state = async |name| {
         let (contact, _) = phone.contact(name).await;
@@ -110,7 +110,7 @@ async fn a_program_that_got_no_new_tag_does_not_conflict_with_itself() {
 
 #[tokio::test]
 async fn an_undo_after_a_rename_of_a_group_reverts_the_last_edit_of_the_contact() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     let ada = add(&mac, "ada", "Ada", "TITLE:Cook\r\n").await;
     let crew = mac.create("g1", group("Crew", &["ada"])).await;
@@ -124,7 +124,7 @@ async fn an_undo_after_a_rename_of_a_group_reverts_the_last_edit_of_the_contact(
 #[tokio::test]
 async fn a_group_stays_in_the_trash_when_a_member_comes_back() {
     for way in ["restore", "undo", "trash", "card"] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let mac = Device::new(&server, MAC);
         let id = add(&mac, "ada", "Ada", "").await;
         let crew = mac.create("g1", group("Crew", &["ada"])).await;
@@ -145,7 +145,7 @@ async fn a_group_stays_in_the_trash_when_a_member_comes_back() {
 
 #[tokio::test]
 async fn a_group_that_was_emptied_before_its_members_were_deleted_gets_them_back() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let mac = Device::new(&server, MAC);
     add(&mac, "ada", "Ada", "").await;
     let crew = mac.create("g1", group("Crew", &["ada"])).await;

@@ -6,13 +6,13 @@ use super::{
     card,
     device::{Device, IPHONE, LocalCard, MAC, THUNDERBIRD, VDIRSYNCER, each},
 };
-use crate::support::server::TestServer;
+use crate::support::nodes::TestNode;
 
 const TAG: &str = "X-GRAPEVINE-VERSION";
 
 #[tokio::test]
 async fn a_program_that_never_fetches_its_own_writes_has_no_conflicts() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (agent, is_fetched) in [
         (VDIRSYNCER, false),
         (VDIRSYNCER, true),
@@ -49,7 +49,7 @@ async fn a_program_that_never_fetches_its_own_writes_has_no_conflicts() {
 
 #[tokio::test]
 async fn a_program_that_sends_the_newest_tag_with_its_own_text_loses_no_other_edit() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let device = Device::new(&server, VDIRSYNCER);
     let phone = Device::new(&server, IPHONE);
     let mut own = device.create("a", card("a", "Ada", "TITLE:One\r\n")).await;
@@ -68,7 +68,7 @@ async fn a_program_that_sends_the_newest_tag_with_its_own_text_loses_no_other_ed
 #[tokio::test]
 async fn an_edit_of_a_merged_contact_changes_the_contact_that_it_was_merged_into() {
     for agent in [THUNDERBIRD, IPHONE, VDIRSYNCER] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let device = Device::new(&server, agent);
         device
             .create("a", card("a", "Ann", "TEL:1\r\nNOTE:tall\r\n"))
@@ -113,7 +113,7 @@ async fn an_edit_of_a_merged_contact_changes_the_contact_that_it_was_merged_into
 #[tokio::test]
 async fn an_edit_of_a_deleted_contact_brings_it_back_with_the_later_edits_of_others() {
     for agent in [THUNDERBIRD, IPHONE, VDIRSYNCER] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         let device = Device::new(&server, agent);
         let mut old = device
             .create("a", card("a", "Ada", "TITLE:Cook\r\nTEL:1\r\n"))
@@ -143,7 +143,7 @@ async fn an_edit_of_a_deleted_contact_brings_it_back_with_the_later_edits_of_oth
 
 #[tokio::test]
 async fn two_edits_of_one_entry_are_one_conflict() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let mac = Device::new(&server, MAC);
     let more = "TEL;type=WORK;type=pref:11\r\nTEL;type=WORK:22\r\nEMAIL:a@example.org\r\n\
@@ -179,7 +179,7 @@ async fn two_edits_of_one_entry_are_one_conflict() {
 
 #[tokio::test]
 async fn edits_of_different_numbers_both_stay_in_their_order() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let more = "TEL;TYPE=work:1\r\nTEL;TYPE=work:2\r\n";
     phone.create("a", card("a", "Ada", more)).await;
@@ -212,7 +212,7 @@ async fn edits_of_different_numbers_both_stay_in_their_order() {
 
 #[tokio::test]
 async fn photo_birthday_and_url_go_only_if_the_program_had_them_and_can_come_back() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let simple = Device::new(&server, "simple");
     let mac = Device::new(&server, MAC);
     mac.create("a", card("a", "Ada", "")).await;
@@ -263,7 +263,7 @@ async fn photo_birthday_and_url_go_only_if_the_program_had_them_and_can_come_bac
 
 #[tokio::test]
 async fn a_rich_card_has_a_short_tag_and_its_stale_edits_lose_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = Device::new(&server, IPHONE);
     let rich = include_str!("../../data/reports/rich-contact-long-etag.vcf");
     phone.create("rich", rich.to_owned()).await;

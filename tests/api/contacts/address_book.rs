@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn put(server: &TestServer, id: &str, contact: &Value) {
+async fn put(server: &TestNode, id: &str, contact: &Value) {
     let response = server
         .json("PUT", &format!("/v1/contacts/{id}"), contact)
         .await;
@@ -15,7 +15,7 @@ async fn put(server: &TestServer, id: &str, contact: &Value) {
 }
 
 /// Returns the ids on all pages.
-async fn ids(server: &TestServer, parameters: &[(&str, &str)], limit: usize) -> Vec<String> {
+async fn ids(server: &TestNode, parameters: &[(&str, &str)], limit: usize) -> Vec<String> {
     let (mut ids, mut cursor): (Vec<String>, Option<String>) = (Vec::new(), None);
     loop {
         let mut query: Vec<(&str, String)> = parameters
@@ -40,7 +40,7 @@ async fn ids(server: &TestServer, parameters: &[(&str, &str)], limit: usize) -> 
     }
 }
 
-async fn found(server: &TestServer, query: &str) -> Vec<String> {
+async fn found(server: &TestNode, query: &str) -> Vec<String> {
     let one_by_one = ids(server, &[("q", query)], 1).await;
     assert_eq!(
         ids(server, &[("q", query)], 100).await,
@@ -50,8 +50,8 @@ async fn found(server: &TestServer, query: &str) -> Vec<String> {
     one_by_one
 }
 
-async fn book() -> TestServer {
-    let server = TestServer::start().await;
+async fn book() -> TestNode {
+    let server = TestNode::start_api().await;
     for (id, contact) in [
         (
             "nguyen",
@@ -260,7 +260,7 @@ async fn duplicates_are_listed_with_their_reason() {
 
 #[tokio::test]
 async fn a_merged_contact_has_everything_that_both_had() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(
         &server,
         "a",
@@ -353,7 +353,7 @@ async fn a_merged_contact_has_everything_that_both_had() {
 
 #[tokio::test]
 async fn a_merge_that_is_too_large_writes_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (id, first) in [("a", 0), ("b", 60)] {
         let groups: Vec<String> = (first..first + 60).map(|n| format!("g{n}")).collect();
         put(&server, id, &json!({"name": id, "groups": groups})).await;
@@ -371,7 +371,7 @@ async fn a_merge_that_is_too_large_writes_nothing() {
 #[tokio::test]
 async fn of_two_contacts_that_are_merged_into_each_other_one_stays() {
     for _ in 0..8 {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         put(&server, "a", &json!({"name": "A"})).await;
         put(&server, "b", &json!({"name": "B", "title": "Countess"})).await;
         let (one, other) = tokio::join!(
@@ -388,7 +388,7 @@ async fn of_two_contacts_that_are_merged_into_each_other_one_stays() {
 
 #[tokio::test]
 async fn names_are_sorted_by_the_rules_of_the_requested_locale() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (number, (given, family)) in [
         ("Åsa", "Zorn"),
         ("Adam", "Öberg"),

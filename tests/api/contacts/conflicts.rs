@@ -5,8 +5,8 @@ use grapevine_model::{Collection, EntityId, FeatureSet};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 const NOW_MS: u64 = 1_700_000_000_000;
@@ -31,13 +31,13 @@ fn edit(stored: &Entity, number: u8, contact: &Value) -> Vec<FieldCell> {
     edits::put(stored, &draft, stamp).0
 }
 
-async fn arrives(server: &TestServer, id: &str, cells: Vec<FieldCell>) {
+async fn arrives(server: &TestNode, id: &str, cells: Vec<FieldCell>) {
     let announced = Timestamp::from_unix_ms(NOW_MS + 1_000);
     server.arrives(contact_id(id), cells, announced).await;
 }
 
 /// Makes a contact that three peers edited without knowing of each other's edits.
-async fn torn(server: &TestServer, id: &str) {
+async fn torn(server: &TestNode, id: &str) {
     let base = json!({"name": "Ada", "note": "n", "phones": [{"id": "home", "number": "1"}]});
     let path = format!("/v1/contacts/{id}");
     expect(server.json("PUT", &path, &base).await, 201).await;
@@ -65,7 +65,7 @@ async fn torn(server: &TestServer, id: &str) {
     }
 }
 
-async fn listed(server: &TestServer, path: &str) -> Vec<Value> {
+async fn listed(server: &TestNode, path: &str) -> Vec<Value> {
     let page = expect(server.get(path).await, 200).await;
     assert_eq!(page["next"], Value::Null, "{page}");
     page["items"].as_array().expect("items").clone()
@@ -73,10 +73,10 @@ async fn listed(server: &TestServer, path: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     torn(&server, "ada").await;
     server
-        .cluster
+        .view
         .members
         .lock()
         .expect("no holder of the lock panics")
@@ -145,7 +145,7 @@ async fn a_lost_value_is_listed_with_its_writer_its_time_and_the_shown_value() {
 
 #[tokio::test]
 async fn one_call_chooses_or_dismisses_a_conflict() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     torn(&server, "ada").await;
     let items = listed(&server, "/v1/contacts/ada/conflicts").await;
     let path = |item: &Value, act: &str| {
@@ -187,7 +187,7 @@ async fn one_call_chooses_or_dismisses_a_conflict() {
 
 #[tokio::test]
 async fn conflicts_are_listed_in_pages() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     torn(&server, "ada").await;
     let all = listed(&server, "/v1/contacts/ada/conflicts").await;
     let first = expect(server.get("/v1/contacts/ada/conflicts?limit=2").await, 200).await;
@@ -206,7 +206,7 @@ async fn conflicts_are_listed_in_pages() {
 
 #[tokio::test]
 async fn a_missing_contact_has_no_conflicts() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     expect_problem(server.get("/v1/contacts/ada/conflicts").await, 404, None).await;
     torn(&server, "ada").await;
     let unknown = send(server.request("POST", "/v1/contacts/ada/conflicts/00/choose")).await;
@@ -217,7 +217,7 @@ async fn a_missing_contact_has_no_conflicts() {
 
 #[tokio::test]
 async fn the_conflicts_of_all_contacts_are_in_one_list() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     assert!(listed(&server, "/v1/conflicts").await.is_empty());
     let calm = json!({"name": "Calm"});
     let mut all = Vec::new();
@@ -265,7 +265,7 @@ async fn the_conflicts_of_all_contacts_are_in_one_list() {
 
 #[tokio::test]
 async fn the_parts_of_an_entry_merge_and_a_number_that_both_added_shows_once() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let path = "/v1/contacts/ada";
     let base = json!({"name": "Ada", "phones": [{"id": "p", "number": "555 0100"}]});
     expect(server.json("PUT", path, &base).await, 201).await;

@@ -3,22 +3,22 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn post(server: &TestServer, query: &str, file: &[u8]) -> reqwest::Response {
+async fn post(server: &TestNode, query: &str, file: &[u8]) -> reqwest::Response {
     let request = server
         .request("POST", &format!("/v1/contacts/import{query}"))
         .header("content-type", "text/csv");
     send(request.body(file.to_vec())).await
 }
 
-async fn import(server: &TestServer, file: &str) -> Value {
+async fn import(server: &TestNode, file: &str) -> Value {
     expect(post(server, "?group=", file.as_bytes()).await, 200).await
 }
 
-async fn names(server: &TestServer) -> Vec<String> {
+async fn names(server: &TestNode) -> Vec<String> {
     let listed = expect(server.get("/v1/contacts").await, 200).await;
     let items = listed["items"].as_array().expect("items").iter();
     items
@@ -29,8 +29,8 @@ async fn names(server: &TestServer) -> Vec<String> {
 #[tokio::test]
 async fn the_same_rows_make_the_same_contacts_again_and_on_another_node() {
     let file = "First Name,Last Name,Mobile Phone,Shoe Size\nAda,Lovelace,1,36\nEve,,2,\n";
-    let server = TestServer::start().await;
-    let other = TestServer::start().await;
+    let server = TestNode::start_api().await;
+    let other = TestNode::start_api().await;
     let first = import(&server, file).await;
     assert_eq!(first["created"], 2, "{first}");
     assert_eq!(first["ignored_columns"], json!(["Shoe Size"]));
@@ -55,7 +55,7 @@ async fn the_same_rows_make_the_same_contacts_again_and_on_another_node() {
 
 #[tokio::test]
 async fn a_broken_file_is_refused_and_a_bad_row_is_rejected_alone() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (file, line, column) in [("Notes\nx\n", 1, 1), ("", 1, 1)] {
         let response = post(&server, "", file.as_bytes()).await;
         let problem = expect_problem(response, 422, Some("body")).await;
@@ -81,7 +81,7 @@ async fn a_broken_file_is_refused_and_a_bad_row_is_rejected_alone() {
 
 #[tokio::test]
 async fn a_request_can_name_the_charset_and_the_columns() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let request = server
         .request(
             "POST",
@@ -101,7 +101,7 @@ async fn a_request_can_name_the_charset_and_the_columns() {
 
 #[tokio::test]
 async fn columns_can_be_mapped_by_position_with_and_without_a_header() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let query = "?map=%231=name;%232=phone:work;%233=ignore";
     for (file, header, ignored, stray_lines) in [
         ("Liste\nWer;Ruf;Notes\nAda;5550101;x", "Ruf", "Notes", 1),
@@ -118,7 +118,7 @@ async fn columns_can_be_mapped_by_position_with_and_without_a_header() {
 
 #[tokio::test]
 async fn a_csv_export_can_be_imported_without_a_loss() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phones =
         [1, 2, 3, 4, 5, 6, 7].map(|number| json!({"label": "home", "number": number.to_string()}));
     let ada = json!({
@@ -137,7 +137,7 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
         file.starts_with("\u{feff}Id,Name,Last Name,First Name,"),
         "{file}"
     );
-    let other = TestServer::start().await;
+    let other = TestNode::start_api().await;
     assert_eq!(import(&other, &file).await["created"], 1);
     let after = expect(other.get("/v1/contacts/ada").await, 200).await;
     for field in [
@@ -153,7 +153,7 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
         assert_eq!(after[field], before[field], "{field}");
     }
     // The export of an empty address book still has a header.
-    let empty = TestServer::start().await;
+    let empty = TestNode::start_api().await;
     let response = empty.get("/v1/contacts/export?format=csv").await;
     let header = response.text().await.expect("the response is UTF-8");
     assert_eq!(header.lines().count(), 1);
@@ -162,7 +162,7 @@ async fn a_csv_export_can_be_imported_without_a_loss() {
 
 #[tokio::test]
 async fn a_csv_row_keeps_what_a_card_left_for_export() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let card = "BEGIN:VCARD\nVERSION:3.0\nUID:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84\nFN:Ada\nX-SPOUSE:William\nEND:VCARD\n";
     let request = server.request("POST", "/v1/contacts/import");
     expect(send(request.body(card)).await, 200).await;

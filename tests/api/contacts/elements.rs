@@ -3,29 +3,29 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn with_ada() -> TestServer {
-    let server = TestServer::start().await;
+async fn with_ada() -> TestNode {
+    let server = TestNode::start_api().await;
     let ada = json!({"name": "Ada", "phones": [{"id": "home", "label": "home", "number": "1"}]});
     expect(server.json("PUT", "/v1/contacts/ada", &ada).await, 201).await;
     server
 }
 
-async fn ada(server: &TestServer) -> Value {
+async fn ada(server: &TestNode) -> Value {
     expect(server.get("/v1/contacts/ada").await, 200).await
 }
 
-async fn patch(server: &TestServer, patch: Value) -> Value {
+async fn patch(server: &TestNode, patch: Value) -> Value {
     let response = server.json("PATCH", "/v1/contacts/ada", &patch).await;
     let contact = expect(response, 200).await;
     assert_eq!(ada(server).await, contact);
     contact
 }
 
-async fn expect_invalid(server: &TestServer, patch: Value, field: &str) {
+async fn expect_invalid(server: &TestNode, patch: Value, field: &str) {
     let before = ada(server).await;
     let response = server.json("PATCH", "/v1/contacts/ada", &patch).await;
     expect_problem(response, 422, Some(field)).await;

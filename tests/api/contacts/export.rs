@@ -9,24 +9,24 @@ use tokio::{
 };
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn export(server: &TestServer, query: &str) -> String {
+async fn export(server: &TestNode, query: &str) -> String {
     let response = server.get(&format!("/v1/contacts/export{query}")).await;
     assert_eq!(response.status(), 200);
     response.text().await.expect("the response is UTF-8")
 }
 
-async fn import(server: &TestServer, content_type: &str, file: impl Into<Vec<u8>>) -> Value {
+async fn import(server: &TestNode, content_type: &str, file: impl Into<Vec<u8>>) -> Value {
     let request = server.request("POST", "/v1/contacts/import?group=");
     let request = request.header("content-type", content_type);
     expect(send(request.body(file.into())).await, 200).await
 }
 
 /// Returns all contacts without their times, their version and the names of their kept lines.
-async fn contacts(server: &TestServer) -> Vec<Value> {
+async fn contacts(server: &TestNode) -> Vec<Value> {
     let listed = expect(server.get("/v1/contacts?limit=1000").await, 200).await;
     let mut items = listed["items"].as_array().expect("items").clone();
     for item in &mut items {
@@ -37,8 +37,8 @@ async fn contacts(server: &TestServer) -> Vec<Value> {
     items
 }
 
-async fn filled() -> TestServer {
-    let server = TestServer::start().await;
+async fn filled() -> TestNode {
+    let server = TestNode::start_api().await;
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/vcards");
     for entry in fs::read_dir(directory).expect("the test data is there") {
         let path = entry.expect("the directory can be read").path();
@@ -59,7 +59,7 @@ async fn an_exported_address_book_is_the_same_on_another_node() {
     assert_eq!(before.len(), 17);
     for format in ["vcard3", "vcard4"] {
         let file = export(&server, &format!("?format={format}")).await;
-        let other = TestServer::start().await;
+        let other = TestNode::start_api().await;
         let report = import(&other, "text/vcard", file.clone()).await;
         assert_eq!(report["created"], 17, "{report}");
         assert_eq!(contacts(&other).await, before, "{format}");
@@ -71,7 +71,7 @@ async fn an_exported_address_book_is_the_same_on_another_node() {
 
 #[tokio::test]
 async fn a_long_export_is_complete_and_in_order() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let note = "x".repeat(10_000);
     for number in 0..60 {
         let json = json!({"name": format!("Person {number}"), "note": note});
@@ -89,7 +89,7 @@ async fn a_long_export_is_complete_and_in_order() {
 
 #[tokio::test]
 async fn an_export_has_the_requested_contacts_in_the_requested_format() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (id, json) in [
         ("ada", json!({"name": "Ada", "groups": ["friends"]})),
         ("eve", json!({"name": "Eve"})),
@@ -130,13 +130,13 @@ async fn an_export_has_the_requested_contacts_in_the_requested_format() {
 }
 
 /// Sends a request and reads only the beginning of the response.
-async fn unread(server: &TestServer, method: &str, path: &str) -> TcpStream {
+async fn unread(server: &TestNode, method: &str, path: &str) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket
         .set_recv_buffer_size(4_096)
         .expect("the buffer can be small");
     let mut stream = socket
-        .connect(server.http.address)
+        .connect(server.http_addr())
         .await
         .expect("the node listens");
     let request = format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
@@ -162,7 +162,7 @@ fn exports_that_no_client_reads_do_not_hold_up_other_requests() {
         .enable_all()
         .build();
     let test = async {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         // More data than the buffers of a connection take.
         for number in 0..200 {
             let contact = json!({"name": "Ada", "note": "x".repeat(60_000)});
@@ -181,7 +181,7 @@ fn exports_that_no_client_reads_do_not_hold_up_other_requests() {
         let listed = expect(server.get("/v1/contacts?limit=1").await, 200).await;
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(1));
         drop(slow);
-        server.stop().await;
+        server.shutdown().await;
     };
     runtime.expect("a runtime").block_on(test);
 }

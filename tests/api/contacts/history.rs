@@ -4,15 +4,15 @@ use grapevine_model::{Claim, Collection, EntityId, Op};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 fn ada() -> EntityId {
     EntityId::new(Collection::Contacts, "ada").expect("a valid key")
 }
 
-fn stored(server: &TestServer) -> Entity {
+fn stored(server: &TestNode) -> Entity {
     let stored = server
         .store_of(&ada())
         .snapshot()
@@ -33,21 +33,21 @@ fn edit_elsewhere(seen: &Entity, at_ms: u64, contact: &Value) -> Vec<FieldCell> 
     edits::put(seen, &draft, stamp).0
 }
 
-async fn arrives(server: &TestServer, cells: Vec<FieldCell>) {
+async fn arrives(server: &TestNode, cells: Vec<FieldCell>) {
     server.arrives(ada(), cells, Timestamp::ZERO).await;
 }
 
-async fn post(server: &TestServer, what: &str, status: u16) -> Value {
+async fn post(server: &TestNode, what: &str, status: u16) -> Value {
     let request = server.request("POST", &format!("/v1/contacts/ada/{what}"));
     expect(send(request).await, status).await
 }
 
-async fn put(server: &TestServer, contact: Value) {
+async fn put(server: &TestNode, contact: Value) {
     let response = server.json("PUT", "/v1/contacts/ada", &contact).await;
     assert!(response.status().is_success(), "{response:?}");
 }
 
-async fn history(server: &TestServer) -> Vec<Value> {
+async fn history(server: &TestNode) -> Vec<Value> {
     let page = expect(server.get("/v1/contacts/ada/history").await, 200).await;
     assert_eq!(page["next"], Value::Null);
     page["items"].as_array().expect("a list").clone()
@@ -55,7 +55,7 @@ async fn history(server: &TestServer) -> Vec<Value> {
 
 #[tokio::test]
 async fn the_history_shows_what_changed_and_which_node_changed_it() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(
         &server,
         json!({"name": "Ada", "phones": [{"id": "a", "number": "1"}]}),
@@ -91,12 +91,12 @@ async fn the_history_shows_what_changed_and_which_node_changed_it() {
         ])
     );
     expect_problem(server.get("/v1/contacts/nobody/history").await, 404, None).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_undo_restores_the_state_before_and_can_itself_be_undone() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(
         &server,
         json!({"name": "Ada", "note": "before", "groups": ["x"]}),
@@ -128,12 +128,12 @@ async fn an_undo_restores_the_state_before_and_can_itself_be_undone() {
         "the undone removal takes effect again"
     );
     expect_problem(server.get("/v1/contacts/ada").await, 404, None).await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_undo_with_an_old_tag_is_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(&server, json!({"name": "Ada", "note": "1"})).await;
     expect_problem(
         send(server.request("POST", "/v1/contacts/ada/undo")).await,
@@ -149,14 +149,14 @@ async fn an_undo_with_an_old_tag_is_refused() {
     expect_problem(refused, 412, Some("If-Match")).await;
     let contact = expect(server.get("/v1/contacts/ada").await, 200).await;
     assert_eq!(contact["note"], "3");
-    server.stop().await;
+    server.shutdown().await;
 }
 
 /// A peer that has seen neither the change nor the undo edits the contact.
 #[tokio::test]
 async fn an_edit_that_an_undo_had_not_seen_is_kept() {
     for at_ms in [1_000, 4_000_000_000_000] {
-        let server = TestServer::start().await;
+        let server = TestNode::start_api().await;
         put(&server, json!({"name": "Ada", "note": "1", "title": "t"})).await;
         let seen = stored(&server);
         put(&server, json!({"name": "Ada", "note": "2", "title": "t"})).await;
@@ -182,13 +182,13 @@ async fn an_edit_that_an_undo_had_not_seen_is_kept() {
             (&undone["note"], &undone["title"]),
             (&json!("1"), &json!("t"))
         );
-        server.stop().await;
+        server.shutdown().await;
     }
 }
 
 #[tokio::test]
 async fn a_restore_keeps_an_edit_that_another_node_made_in_the_meantime() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(
         &server,
         json!({"name": "Ada", "note": "1", "phones": [{"id": "a", "number": "1"}]}),
@@ -219,14 +219,14 @@ async fn a_restore_keeps_an_edit_that_another_node_made_in_the_meantime() {
         None,
     )
     .await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 /// After a removal is garbage-collected no cell of the contact is left, but the node still
 /// remembers its contents.
 #[tokio::test]
 async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(
         &server,
         json!({"name": "Ada", "note": "1", "groups": ["x"]}),
@@ -271,5 +271,5 @@ async fn a_contact_can_be_restored_after_its_removal_was_garbage_collected() {
         None,
     )
     .await;
-    server.stop().await;
+    server.shutdown().await;
 }

@@ -5,8 +5,8 @@ use std::{fs, path::PathBuf};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 const FILES: [(&str, usize); 8] = [
@@ -25,7 +25,7 @@ fn file(name: &str) -> Vec<u8> {
     fs::read(directory.join(name)).expect("the test data is there")
 }
 
-pub(crate) async fn import(server: &TestServer, bytes: impl Into<Vec<u8>>) -> Value {
+pub(crate) async fn import(server: &TestNode, bytes: impl Into<Vec<u8>>) -> Value {
     let request = server
         .request("POST", "/v1/contacts/import?group=")
         .header("content-type", "text/vcard");
@@ -34,7 +34,7 @@ pub(crate) async fn import(server: &TestServer, bytes: impl Into<Vec<u8>>) -> Va
 
 /// Returns the contacts that the file `name` makes.
 async fn contacts(name: &str) -> Vec<Value> {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let report = import(&server, file(name)).await;
     let mut contacts = Vec::new();
     for card in report["cards"].as_array().expect("cards") {
@@ -72,8 +72,8 @@ fn retained(contact: &Value) -> Vec<&str> {
 
 #[tokio::test]
 async fn every_sample_file_is_imported_and_a_second_import_changes_nothing() {
-    let server = TestServer::start().await;
-    let other = TestServer::start().await;
+    let server = TestNode::start_api().await;
+    let other = TestNode::start_api().await;
     for (name, cards) in FILES {
         let first = import(&server, file(name)).await;
         assert_eq!(first["created"], cards, "{name}: {first}");
@@ -360,7 +360,7 @@ pub(crate) fn card(lines: &str) -> String {
 
 #[tokio::test]
 async fn cards_that_cannot_be_imported_are_reported_and_the_others_are_imported() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let photo = format!("FN:Photo\r\nPHOTO;ENCODING=b:{}", "A".repeat(100));
     let file = [
         card("FN:Good\r\nnot a property"),
@@ -392,7 +392,7 @@ async fn cards_that_cannot_be_imported_are_reported_and_the_others_are_imported(
 
 #[tokio::test]
 async fn files_that_are_not_vcards_are_refused() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let post = |body: Vec<u8>, content_type: &'static str| {
         let request = server
             .request("POST", "/v1/contacts/import")
@@ -427,7 +427,7 @@ async fn files_that_are_not_vcards_are_refused() {
 
 #[tokio::test]
 async fn a_declared_charset_is_used_and_an_undeclared_one_is_guessed() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let latin = b"BEGIN:VCARD\r\nVERSION:3.0\r\nFN:Andr\xe9\r\nEND:VCARD\r\n".to_vec();
     let silent = import(&server, latin.clone()).await;
     assert_eq!(silent["cards"][0]["name"], "André");
@@ -441,7 +441,7 @@ async fn a_declared_charset_is_used_and_an_undeclared_one_is_guessed() {
 
 #[tokio::test]
 async fn a_changed_card_updates_its_contact_and_the_same_card_keeps_an_edit() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let uid = "UID:not-a-uuid\r\n";
     let first = card(&format!("{uid}FN:Ada\r\nTEL;TYPE=home:1\r\nREV:1"));
     let report = import(&server, first.clone()).await;
@@ -471,7 +471,7 @@ async fn a_changed_card_updates_its_contact_and_the_same_card_keeps_an_edit() {
 
 #[tokio::test]
 async fn two_cards_of_one_contact_in_one_file_are_imported_in_order() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file =
         card("UID:u\r\nFN:Ada\r\nTEL:1") + &card("UID:u\r\nFN:Ada Lovelace\r\nTEL:1\r\nTEL:2");
     let report = import(&server, file.clone()).await;
@@ -490,7 +490,7 @@ async fn two_cards_of_one_contact_in_one_file_are_imported_in_order() {
 
 #[tokio::test]
 async fn a_put_keeps_the_lines_of_a_card_that_are_left_for_export() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let report = import(&server, card("UID:u\r\nFN:Ada\r\nX-SPOUSE:William")).await;
     let at = format!(
         "/v1/contacts/{}",
@@ -509,7 +509,7 @@ async fn a_put_keeps_the_lines_of_a_card_that_are_left_for_export() {
 
 #[tokio::test]
 async fn several_cards_of_one_contact_change_it_on_each_import() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let first = card("UID:u\r\nFN:Ada\r\nREV:1");
     let file = [first.clone(), card("UID:u\r\nFN:Ada\r\nREV:2")].concat();
     import(&server, file.clone()).await;

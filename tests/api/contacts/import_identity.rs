@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::import::card;
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
-async fn post(server: &TestServer, query: &str, file: &str) -> Value {
+async fn post(server: &TestNode, query: &str, file: &str) -> Value {
     let media_type = if file.starts_with("BEGIN") {
         "text/vcard"
     } else {
@@ -20,7 +20,7 @@ async fn post(server: &TestServer, query: &str, file: &str) -> Value {
 }
 
 /// Returns how many cards were created, updated and unchanged.
-async fn import(server: &TestServer, file: &str) -> [Value; 3] {
+async fn import(server: &TestNode, file: &str) -> [Value; 3] {
     let report = post(server, "", file).await;
     ["created", "updated", "unchanged"].map(|count| report[count].clone())
 }
@@ -34,7 +34,7 @@ fn path(report: &Value, index: usize) -> String {
 }
 
 /// Returns name, title and numbers of each contact.
-async fn book(server: &TestServer) -> Vec<String> {
+async fn book(server: &TestNode) -> Vec<String> {
     let page = expect(server.get("/v1/contacts").await, 200).await;
     let mut lines = Vec::new();
     for contact in page["items"].as_array().expect("items") {
@@ -48,12 +48,12 @@ async fn book(server: &TestServer) -> Vec<String> {
     lines
 }
 
-async fn patch(server: &TestServer, path: &str, body: Value) {
+async fn patch(server: &TestNode, path: &str, body: Value) {
     expect(server.json("PATCH", path, &body).await, 200).await;
 }
 
 /// Creates the contact `7`, and returns the export as a spreadsheet saves it.
-async fn saved_export(server: &TestServer, name: &str) -> String {
+async fn saved_export(server: &TestNode, name: &str) -> String {
     let phones =
         ["+442079460001", "01614960002", "5550003"].map(|number| json!({"number": number}));
     let contact =
@@ -69,8 +69,8 @@ async fn saved_export(server: &TestServer, name: &str) -> String {
 
 #[tokio::test]
 async fn people_with_the_same_serial_number_get_different_ids_on_any_node() {
-    let office = TestServer::start().await;
-    let ship = TestServer::start().await;
+    let office = TestNode::start_api().await;
+    let ship = TestNode::start_api().await;
     let forms: [fn(&str, &str) -> String; 6] = [
         |name, phone| format!("ID,Name,Home Phone\nN/A,{name},{phone}\n"),
         |name, phone| format!("ID,Name,Work Phone\nanna,{name},{phone}\n"),
@@ -97,7 +97,7 @@ async fn people_with_the_same_serial_number_get_different_ids_on_any_node() {
 
 #[tokio::test]
 async fn relatives_and_colleagues_with_a_copied_uuid_are_other_people() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for name in ["Jan Berg", "Jana Berg", "Jan Berg Jr.", "Jan Kowalski"] {
         let uid = "UID:9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
         let file = card(&format!("{uid}\r\nFN:{name}\r\nTEL;TYPE=work:5550100"));
@@ -108,7 +108,7 @@ async fn relatives_and_colleagues_with_a_copied_uuid_are_other_people() {
 
 #[tokio::test]
 async fn a_file_takes_back_edits_and_deletions_only_with_restore() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = "ID,Name,Title,Phone\n1,Ada,Cook,5550100\n2,Bob,,5550101\n3,Eve,,5550102\n";
     let first = post(&server, "", file).await;
     let imported = book(&server).await;
@@ -139,7 +139,7 @@ async fn a_file_takes_back_edits_and_deletions_only_with_restore() {
 
 #[tokio::test]
 async fn a_merge_keeps_both_notes_and_its_cards_stay_deleted_with_it() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = "Name,Notes\nAda,one\nAda L.,two\n";
     let report = post(&server, "", file).await;
     let ada = path(&report, 0);
@@ -159,7 +159,7 @@ async fn a_merge_keeps_both_notes_and_its_cards_stay_deleted_with_it() {
 
 #[tokio::test]
 async fn corrections_in_an_export_merge_with_the_edits_since() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = saved_export(&server, "Ana Berg").await;
     let edit = json!({"title": "Chef", "phones": {"new": {"number": "5550004"}}});
     patch(&server, "/v1/contacts/7", edit).await;
@@ -190,7 +190,7 @@ async fn corrections_in_an_export_merge_with_the_edits_since() {
 
 #[tokio::test]
 async fn damage_by_a_spreadsheet_and_missing_columns_change_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = saved_export(&server, "Nguyễn An").await;
     for (cell, saved) in [
         ("ễ", "?"),
@@ -211,7 +211,7 @@ async fn damage_by_a_spreadsheet_and_missing_columns_change_nothing() {
 
 #[tokio::test]
 async fn a_copied_row_of_an_export_with_another_person_makes_a_contact() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = saved_export(&server, "Anna Berg").await;
     let before = book(&server).await;
     let (header, row) = file.split_once('\n').expect("two lines");
@@ -226,7 +226,7 @@ async fn a_copied_row_of_an_export_with_another_person_makes_a_contact() {
 
 #[tokio::test]
 async fn the_charset_of_a_saved_export_follows_from_its_hashes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     // In Windows-1251, these bytes are a common Russian name.
     let file = saved_export(&server, "Èâàí Ïåòðîâ").await;
     let bytes = file
@@ -240,7 +240,7 @@ async fn the_charset_of_a_saved_export_follows_from_its_hashes() {
 
 #[tokio::test]
 async fn similar_names_with_one_random_id_are_two_people() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let pairs = [
         ["Mr Smith,5550100", "Mrs Smith,5550100"],
         ["Lê Hùng,5550100", "Lê Hưng,5550101"],
@@ -257,7 +257,7 @@ async fn similar_names_with_one_random_id_are_two_people() {
 
 #[tokio::test]
 async fn namesakes_in_one_list_stay_apart() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = "ID,Name,Title\n1,Wei,Cook\n2,Wei,Cook\n3,Wei,Cook\nNULL,Li,Cook\nNULL,Li,Mate";
     assert_eq!(import(&server, file).await, [5, 0, 0]);
     assert_eq!(import(&server, &file.replace('\n', "\n9")).await, [0, 0, 5]);
@@ -267,7 +267,7 @@ async fn namesakes_in_one_list_stay_apart() {
 
 #[tokio::test]
 async fn a_contact_of_several_rows_keeps_all_notes() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file = "ID,Name,Phone,Note\n1,Ada,5550100,one\n1,Ada,5550100,two\n2,Ada L.,,three\n";
     let report = post(&server, "", file).await;
     let ada = path(&report, 0);
@@ -285,7 +285,7 @@ async fn a_contact_of_several_rows_keeps_all_notes() {
 
 #[tokio::test]
 async fn an_edit_that_a_changed_file_replaces_stays_as_a_conflict() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ada = path(
         &post(&server, "", "ID,Name,Title,Note\n1,Ada,Cook,a\n").await,
         0,
@@ -303,7 +303,7 @@ async fn an_edit_that_a_changed_file_replaces_stays_as_a_conflict() {
 
 #[tokio::test]
 async fn a_changed_last_name_in_an_export_changes_the_name_until_a_restore() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "First Name,Last Name,Phone\nAnna,Berg,5550100\n").await;
     let response = server.get("/v1/contacts/export?format=csv").await;
     let file = response.text().await.expect("a body");
@@ -316,7 +316,7 @@ async fn a_changed_last_name_in_an_export_changes_the_name_until_a_restore() {
 
 #[tokio::test]
 async fn a_card_without_uid_keeps_the_properties_of_another() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let lines = ["X-SKYPE:one", "X-SKYPE:two"];
     for line in lines {
         import(&server, &card(&format!("FN:Anna\r\n{line}"))).await;

@@ -9,13 +9,13 @@ use tokio::{
 
 use super::import::{card, import};
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 #[tokio::test]
 async fn many_cards_are_imported_and_reported_in_order() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let file: String = (0..1_500)
         .map(|n| card(&format!("FN:Person {n}")))
         .collect();
@@ -31,10 +31,10 @@ async fn many_cards_are_imported_and_reported_in_order() {
 #[tokio::test]
 async fn a_large_file_is_imported_and_one_above_the_limit_is_refused() {
     let limited = |limits: &mut grapevine_http::HttpLimits| limits.max_import_bytes = 1_024 * 1_024;
-    let server = TestServer::start_limited(|_| {}, limited).await;
+    let server = TestNode::start_api().limits(limited).await;
     let note = format!("FN:Ada\r\nNOTE:{}", "x".repeat(60_000));
     let file: String = (0..10).map(|n| card(&format!("{note}{n}"))).collect();
-    assert!(file.len() > 2 * crate::support::server::MAX_BODY_BYTES);
+    assert!(file.len() > 2 * crate::support::nodes::MAX_BODY_BYTES);
     assert_eq!(import(&server, file.clone()).await["created"], 10);
     let request = server.request("POST", "/v1/contacts/import");
     let response = send(request.body(file.repeat(2))).await;
@@ -43,7 +43,7 @@ async fn a_large_file_is_imported_and_one_above_the_limit_is_refused() {
 
 #[tokio::test]
 async fn a_property_of_fifty_megabytes_is_rejected_and_the_next_card_is_imported() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let huge = format!("FN:Huge\r\nNOTE:{}", "x".repeat(50 * 1_024 * 1_024));
     let report = import(&server, [card("FN:A"), card(&huge), card("FN:B")].concat()).await;
     assert_eq!(report["created"], 2, "{report}");
@@ -54,8 +54,8 @@ async fn a_property_of_fifty_megabytes_is_rejected_and_the_next_card_is_imported
 
 #[tokio::test]
 async fn a_body_that_is_cut_off_changes_nothing() {
-    let server = TestServer::start().await;
-    let mut stream = TcpStream::connect(server.http.address)
+    let server = TestNode::start_api().await;
+    let mut stream = TcpStream::connect(server.http_addr())
         .await
         .expect("the node listens");
     let head =
@@ -78,7 +78,7 @@ async fn a_body_that_is_cut_off_changes_nothing() {
 
 #[tokio::test]
 async fn an_import_can_report_each_card_as_soon_as_it_is_decided() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let post = |body: String| {
         let request = server.request("POST", "/v1/contacts/import");
         send(request.header("accept", "application/x-ndjson").body(body))

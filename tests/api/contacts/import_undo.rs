@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
 fn card(name: &str, lines: &str) -> String {
@@ -13,12 +13,12 @@ fn card(name: &str, lines: &str) -> String {
     )
 }
 
-async fn import(server: &TestServer, query: &str, cards: &[String]) -> Value {
+async fn import(server: &TestNode, query: &str, cards: &[String]) -> Value {
     let request = server.request("POST", &format!("/v1/contacts/import?{query}"));
     expect(send(request.body(cards.concat())).await, 200).await
 }
 
-async fn undo(server: &TestServer, report: &Value) -> Value {
+async fn undo(server: &TestNode, report: &Value) -> Value {
     let id = report["import_id"]
         .as_str()
         .expect("the import has written");
@@ -26,12 +26,12 @@ async fn undo(server: &TestServer, report: &Value) -> Value {
     expect(send(request).await, 200).await
 }
 
-async fn items(server: &TestServer, path: &str) -> Vec<Value> {
+async fn items(server: &TestNode, path: &str) -> Vec<Value> {
     let page = expect(server.get(path).await, 200).await;
     page["items"].as_array().expect("a list").clone()
 }
 
-async fn book(server: &TestServer) -> Vec<Value> {
+async fn book(server: &TestNode) -> Vec<Value> {
     items(
         server,
         "/v1/contacts?fields=name,title,note,phones,groups,photo",
@@ -39,12 +39,12 @@ async fn book(server: &TestServer) -> Vec<Value> {
     .await
 }
 
-async fn names(server: &TestServer, query: &str) -> Vec<Value> {
+async fn names(server: &TestNode, query: &str) -> Vec<Value> {
     let contacts = items(server, &format!("/v1/contacts?{query}")).await;
     contacts.iter().map(|item| item["name"].clone()).collect()
 }
 
-async fn edit(server: &TestServer, method: &str, path: &str, body: Value) {
+async fn edit(server: &TestNode, method: &str, path: &str, body: Value) {
     let response = server.json(method, path, &body).await;
     assert!(response.status().is_success(), "{response:?}");
 }
@@ -70,7 +70,7 @@ fn second_file() -> Vec<String> {
     ]
 }
 
-async fn import_ada(server: &TestServer) -> Value {
+async fn import_ada(server: &TestNode) -> Value {
     let ada = card(
         "Ada",
         "TITLE:Cook\nTEL:1001\nPHOTO:data:image/png;base64,b2xk\n",
@@ -80,7 +80,7 @@ async fn import_ada(server: &TestServer) -> Value {
 
 #[tokio::test]
 async fn a_dry_run_writes_nothing_and_reports_the_same_as_the_import() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import_ada(&server).await;
     let before = book(&server).await;
     let mut cards = second_file();
@@ -108,7 +108,7 @@ async fn a_dry_run_writes_nothing_and_reports_the_same_as_the_import() {
 
 #[tokio::test]
 async fn each_import_puts_its_new_contacts_into_a_group_of_its_own() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let first = import_ada(&server).await;
     let second = import(&server, "name=crew.vcf", &second_file()).await;
     for (report, name) in [(&first, "Ada"), (&second, "Bob")] {
@@ -134,7 +134,7 @@ async fn each_import_puts_its_new_contacts_into_a_group_of_its_own() {
 
 #[tokio::test]
 async fn an_undone_file_imports_again_and_a_repeated_undo_changes_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import_ada(&server).await;
     let report = import(&server, "group=Deck", &second_file()).await;
     let imported = book(&server).await;
@@ -155,7 +155,7 @@ async fn an_undone_file_imports_again_and_a_repeated_undo_changes_nothing() {
 
 #[tokio::test]
 async fn an_undo_keeps_and_lists_each_contact_that_was_changed_since() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let people = ["A", "B", "C", "D", "E", "F", "G", "Merged", "Unchanged"];
     let report = import(&server, "", &people.map(|name| card(name, "TEL:1\n"))).await;
     let path = |index| path(&report, index);
@@ -182,7 +182,7 @@ async fn an_undo_keeps_and_lists_each_contact_that_was_changed_since() {
 
 #[tokio::test]
 async fn an_undo_leaves_the_other_members_of_a_chosen_group_also_after_a_rename() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let add = async |name: &str, group: &str| {
         let contact = json!({"name": name, "groups": [group]});
         edit(&server, "POST", "/v1/contacts", contact).await;
@@ -206,7 +206,7 @@ async fn an_undo_leaves_the_other_members_of_a_chosen_group_also_after_a_rename(
 
 #[tokio::test]
 async fn a_contact_without_room_for_the_group_is_imported_and_can_be_undone() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let groups: Vec<String> = (100..200).map(|number| number.to_string()).collect();
     let ada = card("Ada", &format!("CATEGORIES:{}\n", groups.join(",")));
     let report = import(&server, "", &[ada]).await;
@@ -216,7 +216,7 @@ async fn a_contact_without_room_for_the_group_is_imported_and_can_be_undone() {
 
 #[tokio::test]
 async fn the_undo_of_a_restore_brings_back_a_deletion() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let cards = [card("Ada", ""), card("Bob", "")];
     let first = import(&server, "", &cards).await;
     expect(server.delete(&path(&first, 1)).await, 204).await;

@@ -12,7 +12,7 @@ use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 use tempfile::TempDir;
 
-use crate::support::{nodes, server::FakeCluster};
+use crate::support::nodes::{self, FakeCluster};
 
 /// More cards than one batch has.
 const CARDS: usize = 1_500;
@@ -31,7 +31,7 @@ impl World {
         let cluster = Arc::new(FakeCluster::default());
         let options = ServiceOptions {
             peers: Some(Keyring::new(&nodes::secrets(), "grapevine").0),
-            ..crate::support::server::service_options()
+            ..crate::support::nodes::service_options()
         };
         Self {
             service: Contacts::new(

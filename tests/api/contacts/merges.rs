@@ -3,16 +3,16 @@
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
-async fn call(server: &TestServer, method: &str, path: &str) -> Value {
+async fn call(server: &TestNode, method: &str, path: &str) -> Value {
     let request = server.request(method, &format!("/v1/contacts/{path}"));
     expect(send(request).await, 200).await
 }
 
-async fn put(server: &TestServer, id: &str, contact: Value) -> Value {
+async fn put(server: &TestNode, id: &str, contact: Value) -> Value {
     let path = format!("/v1/contacts/{id}");
     content(expect(server.json("PUT", &path, &contact).await, 201).await)
 }
@@ -26,7 +26,7 @@ fn content(mut contact: Value) -> Value {
 
 #[tokio::test]
 async fn people_who_share_a_number_or_an_address_are_duplicates_only_if_they_may_be_one() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phone = |label: &str, number: &str| json!({"phones": [{"label": label, "number": number}]});
     let email = |address: &str| json!({"emails": [{"address": address}]});
     let colleagues = ["Anna Berg", "Bo Berg", "Dr. Berg, A.", "Anna Lind", "Bo"];
@@ -72,12 +72,12 @@ async fn people_who_share_a_number_or_an_address_are_duplicates_only_if_they_may
         ["Liz Ray", "Elizabeth Ray", null],
     ]);
     assert_eq!(json!(groups), expected);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_merge_gives_what_its_preview_showed_and_its_undo_keeps_later_edits() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let phones = |number: &str| json!([{"number": number}]);
     let mut a = put(&server, "a", json!({"name": "Ada", "phones": phones("1")})).await;
     let b = json!({"name": "B", "title": "Lady", "note": "b", "phones": phones("2")});
@@ -118,12 +118,12 @@ async fn a_merge_gives_what_its_preview_showed_and_its_undo_keeps_later_edits() 
         Some("with"),
     )
     .await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_undo_of_the_last_change_undoes_a_whole_merge_even_if_it_added_nothing() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     put(&server, "a", json!({"name": "Ada"})).await;
     put(&server, "b", json!({"name": "Ada L."})).await;
     let patch = json!({"note": "earlier"});
@@ -137,12 +137,12 @@ async fn the_undo_of_the_last_change_undoes_a_whole_merge_even_if_it_added_nothi
         assert_eq!(call(&server, "POST", "a/undo").await["note"], "earlier");
         assert_eq!(server.get("/v1/contacts/b").await.status(), status);
     }
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_undo_of_a_merge_leaves_a_group_that_a_program_made() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let card = "BEGIN:VCARD\r\nVERSION:4.0\r\nKIND:group\r\nUID:crew\r\nFN:Crew\r\nEND:VCARD\r\n";
     let request = server.request("PUT", "/dav/contacts/crew.vcf");
     let response = send(request.header("Content-Type", "text/vcard").body(card)).await;
@@ -161,5 +161,5 @@ async fn the_undo_of_a_merge_leaves_a_group_that_a_program_made() {
         json!(["Own"])
     );
     assert_eq!(call(&server, "GET", "b").await["groups"], merged["groups"]);
-    server.stop().await;
+    server.shutdown().await;
 }

@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem, send},
-    server::TestServer,
 };
 
 const READ: &str = "+33123456789";
 
-async fn put(server: &TestServer, id: &str, phones: Value) -> Value {
+async fn put(server: &TestNode, id: &str, phones: Value) -> Value {
     let contact = json!({"name": "Ada", "phones": phones});
     let path = format!("/v1/contacts/{id}");
     let response = server.json("PUT", &path, &contact).await;
@@ -20,13 +20,15 @@ async fn put(server: &TestServer, id: &str, phones: Value) -> Value {
     expect(response, status).await
 }
 
-async fn read(server: &TestServer, id: &str) -> Value {
+async fn read(server: &TestNode, id: &str) -> Value {
     expect(server.get(&format!("/v1/contacts/{id}")).await, 200).await
 }
 
 #[tokio::test]
 async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
-    let server = TestServer::start_in("FR").await;
+    let server = TestNode::start_api()
+        .service(|options| options.region = Some("FR".into()))
+        .await;
     let number = json!([{"number": "01 23 45 67 89"}]);
     assert_eq!(
         put(&server, "put", number.clone()).await["phones"][0]["e164"],
@@ -99,7 +101,7 @@ async fn a_number_gets_its_e164_form_from_every_kind_of_write() {
 
 #[tokio::test]
 async fn a_number_that_cannot_be_parsed_stays_as_it_was_written() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for number in ["01 23 45 67 89", "ask Bob", "+33 1", "1234"] {
         let created = put(&server, "a", json!([{"number": number}])).await;
         assert_eq!(created["phones"][0]["number"], number);
@@ -111,7 +113,9 @@ async fn a_number_that_cannot_be_parsed_stays_as_it_was_written() {
 
 #[tokio::test]
 async fn an_e164_form_that_a_client_sends_is_ignored() {
-    let server = TestServer::start_in("FR").await;
+    let server = TestNode::start_api()
+        .service(|options| options.region = Some("FR".into()))
+        .await;
     let created = put(&server, "a", json!([{"number": "ask Bob", "e164": READ}])).await;
     assert_eq!(created["phones"][0]["e164"], Value::Null);
     let created = put(
@@ -142,7 +146,9 @@ async fn an_e164_form_that_a_client_sends_is_ignored() {
 
 #[tokio::test]
 async fn a_number_written_in_two_ways_is_one_number() {
-    let server = TestServer::start_in("FR").await;
+    let server = TestNode::start_api()
+        .service(|options| options.region = Some("FR".into()))
+        .await;
     put(&server, "abroad", json!([{"number": "+33 1 23 45 67 89"}])).await;
     put(&server, "home", json!([{"number": "01 23 45 67 89"}])).await;
     put(&server, "other", json!([{"number": "01 23 45 67 80"}])).await;

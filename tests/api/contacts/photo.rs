@@ -9,8 +9,8 @@ use reqwest::Response;
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{NO_CONTENT, etag, expect, expect_problem, send},
-    server::TestServer,
 };
 
 const PHOTO: &str = "/v1/contacts/ada/photo";
@@ -18,22 +18,23 @@ const PNG: &[u8] = b"\x89PNG\r\n\x1a\nand then some";
 /// `PNG` in base64.
 const PNG_BASE64: &str = "iVBORw0KGgphbmQgdGhlbiBzb21l";
 
-async fn with_ada() -> TestServer {
+async fn with_ada() -> TestNode {
     let body_bytes = HttpLimits::default().max_body_bytes;
-    let server =
-        TestServer::start_limited(|_| {}, |limits| limits.max_body_bytes = body_bytes).await;
+    let server = TestNode::start_api()
+        .limits(|limits| limits.max_body_bytes = body_bytes)
+        .await;
     let ada = json!({"name": "Ada"});
     expect(server.json("PUT", "/v1/contacts/ada", &ada).await, 201).await;
     server
 }
 
-async fn put(server: &TestServer, media_type: &str, bytes: &[u8]) -> Response {
+async fn put(server: &TestNode, media_type: &str, bytes: &[u8]) -> Response {
     let request = server.request("PUT", PHOTO);
     let request = request.header("content-type", media_type);
     send(request.body(bytes.to_vec())).await
 }
 
-async fn ada(server: &TestServer) -> Value {
+async fn ada(server: &TestNode) -> Value {
     expect(server.get("/v1/contacts/ada").await, 200).await
 }
 
@@ -47,7 +48,7 @@ async fn bytes(response: Response) -> Vec<u8> {
 }
 
 /// Imports a card of Ada that has these lines.
-async fn import(server: &TestServer, lines: &str) {
+async fn import(server: &TestNode, lines: &str) {
     let card =
         format!("BEGIN:VCARD\nVERSION:3.0\nFN:Ada\nX-GRAPEVINE-ID:ada\n{lines}\nEND:VCARD\n");
     let request = server.request("POST", "/v1/contacts/import");
@@ -56,7 +57,7 @@ async fn import(server: &TestServer, lines: &str) {
     assert_eq!(report["rejected"], 0, "{report}");
 }
 
-async fn exported(server: &TestServer, format: &str) -> Vec<String> {
+async fn exported(server: &TestNode, format: &str) -> Vec<String> {
     let path = format!("/v1/contacts/export?format={format}");
     let text = bytes(server.get(&path).await).await;
     let text = String::from_utf8(text).expect("the response is UTF-8");

@@ -6,8 +6,8 @@ use std::{fs, path::Path};
 use serde_json::{Value, json};
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
 mod forms;
@@ -18,13 +18,13 @@ fn file(name: &str) -> Vec<u8> {
     fs::read(data.join(name)).expect("the test data is there")
 }
 
-async fn import_as(server: &TestServer, content_type: &str, bytes: impl Into<Vec<u8>>) -> Value {
+async fn import_as(server: &TestNode, content_type: &str, bytes: impl Into<Vec<u8>>) -> Value {
     let request = server.request("POST", "/v1/contacts/import?group=");
     let request = request.header("content-type", content_type);
     expect(send(request.body(bytes.into())).await, 200).await
 }
 
-async fn import(server: &TestServer, name: &str) -> Value {
+async fn import(server: &TestNode, name: &str) -> Value {
     let is_csv = Path::new(name)
         .extension()
         .is_some_and(|extension| extension == "csv");
@@ -38,7 +38,7 @@ fn counts(report: &Value) -> [u64; 4] {
         .map(|count| report[count].as_u64().unwrap_or_else(|| panic!("{report}")))
 }
 
-async fn list(server: &TestServer, query: &str) -> Vec<Value> {
+async fn list(server: &TestNode, query: &str) -> Vec<Value> {
     let page = expect(server.get(&format!("/v1/contacts{query}")).await, 200).await;
     page["items"].as_array().expect("items").clone()
 }
@@ -55,7 +55,7 @@ fn card(lines: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_card_that_another_program_wrote_later_belongs_to_the_same_person() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let report = import(&server, "ios-update-duplicates-whole-book.vcf").await;
     assert_eq!(counts(&report), [1, 0, 1, 0], "{report}");
     assert_eq!(names(&list(&server, "").await), ["Mia Sand"]);
@@ -91,7 +91,7 @@ async fn a_card_that_another_program_wrote_later_belongs_to_the_same_person() {
 
 #[tokio::test]
 async fn two_people_with_one_uid_are_two_people() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let name = "two-people-one-uid-mixed.vcf";
     assert_eq!(counts(&import(&server, name).await), [2, 0, 0, 0]);
     let people = list(&server, "").await;
@@ -134,7 +134,7 @@ async fn two_people_with_one_uid_are_two_people() {
 
 #[tokio::test]
 async fn contacts_stay_merged_when_their_file_is_imported_again() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let name = "merged-duplicate-comes-back.vcf";
     assert_eq!(counts(&import(&server, name).await), [2, 0, 0, 0]);
     let third = card(&["UID:third", "FN:Noor Haddad", "TITLE:Baker"]);
@@ -189,7 +189,7 @@ fn filled_fields(contact: &Value) -> Value {
 
 #[tokio::test]
 async fn a_group_card_makes_no_contact_and_its_members_get_the_group() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let name = "apple-group-becomes-a-person.vcf";
     let report = import(&server, name).await;
     assert_eq!(counts(&report), [1, 0, 0, 0], "{report}");
@@ -227,7 +227,7 @@ async fn a_group_card_makes_no_contact_and_its_members_get_the_group() {
 
 #[tokio::test]
 async fn people_are_found_by_nickname_and_by_any_part_of_a_name_without_spaces() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "nickname-not-found.vcf").await;
     import(&server, "given-name-without-space-not-found.vcf").await;
     import_as(
@@ -277,7 +277,7 @@ fn all_files() -> Vec<(&'static str, String, Vec<u8>)> {
 
 #[tokio::test]
 async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
-    let one = TestServer::start().await;
+    let one = TestNode::start_api().await;
     for (content_type, name, bytes) in all_files() {
         import_as(&one, content_type, bytes.clone()).await;
         let root = one.vectors();
@@ -318,7 +318,7 @@ async fn importing_a_file_again_or_its_exports_on_any_node_changes_nothing() {
         people
     };
     for order in [&[0, 1, 2][..], &[1, 2, 0], &[2]] {
-        let other = TestServer::start().await;
+        let other = TestNode::start_api().await;
         for (step, export) in order.iter().enumerate() {
             let (content_type, format, file) = &exports[*export];
             let report = import_as(&other, content_type, file.clone()).await;

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use crate::support::{responses::expect, server::TestServer};
+use crate::support::{nodes::TestNode, responses::expect};
 
 #[tokio::test]
 async fn the_summary_counts_the_contacts_and_the_members_of_each_group() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for (id, groups) in [
         ("a", json!(["crew", "crew 2"])),
         ("b", json!(["crew"])),
@@ -23,12 +23,12 @@ async fn the_summary_counts_the_contacts_and_the_members_of_each_group() {
         expect(server.get("/v1/contacts/summary").await, 200).await,
         json!({"contacts": 3, "groups": groups, "more": false})
     );
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_contact_is_found_by_town_title_and_department() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ida = json!({"name": "Ida Holm", "title": "Buyer", "department": "Spare parts",
         "addresses": [{"locality": "Tromsø", "region": "Troms", "country": "Norway"}]});
     expect(server.json("PUT", "/v1/contacts/ida", &ida).await, 201).await;
@@ -45,5 +45,5 @@ async fn a_contact_is_found_by_town_title_and_department() {
         let found = expect(server.get(&path).await, 200).await;
         assert_eq!(found["items"], json!([{"id": id}]), "{words}");
     }
-    server.stop().await;
+    server.shutdown().await;
 }

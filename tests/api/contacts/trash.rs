@@ -4,22 +4,22 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, expect_problem},
-    server::TestServer,
     wait::eventually,
 };
 
-async fn put(server: &TestServer, id: &str, contact: Value) -> Value {
+async fn put(server: &TestNode, id: &str, contact: Value) -> Value {
     let path = format!("/v1/contacts/{id}");
     expect(server.json("PUT", &path, &contact).await, 201).await
 }
 
-async fn get(server: &TestServer, id: &str) -> Value {
+async fn get(server: &TestNode, id: &str) -> Value {
     expect(server.get(&format!("/v1/contacts/{id}")).await, 200).await
 }
 
 /// Deletes a contact, and returns the time of the deletion. Later deletions have later times.
-async fn delete(server: &TestServer, id: &str) -> String {
+async fn delete(server: &TestNode, id: &str) -> String {
     expect(server.delete(&format!("/v1/contacts/{id}")).await, 204).await;
     let at = trash(server, "").await["items"][0]["deleted_at"].clone();
     let at = at.as_str().expect("a time").to_owned();
@@ -31,21 +31,21 @@ async fn delete(server: &TestServer, id: &str) -> String {
     at
 }
 
-async fn trash(server: &TestServer, query: &str) -> Value {
+async fn trash(server: &TestNode, query: &str) -> Value {
     expect(server.get(&format!("/v1/trash?{query}")).await, 200).await
 }
 
-async fn ids(server: &TestServer, query: &str) -> Vec<Value> {
+async fn ids(server: &TestNode, query: &str) -> Vec<Value> {
     let page = trash(server, query).await;
     let items = page["items"].as_array().expect("a list");
     items.iter().map(|entry| entry["id"].clone()).collect()
 }
 
-async fn restore(server: &TestServer, body: Value) -> Value {
+async fn restore(server: &TestNode, body: Value) -> Value {
     expect(server.json("POST", "/v1/trash/restore", &body).await, 200).await
 }
 
-async fn send_offline(server: &TestServer, mut edit: Value) {
+async fn send_offline(server: &TestNode, mut edit: Value) {
     let now = humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string();
     edit["id"] = json!(Uuid::now_v7());
     edit["collection"] = json!("contacts");
@@ -55,7 +55,7 @@ async fn send_offline(server: &TestServer, mut edit: Value) {
 
 #[tokio::test]
 async fn the_trash_lists_and_finds_deleted_contacts_the_latest_first() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ida = json!({"name": "Ida Hölm", "phones": [{"number": "+46 8 555 0100"}]});
     put(&server, "ida", ida).await;
     for id in ["bo", "cy", "stays"] {
@@ -87,12 +87,12 @@ async fn the_trash_lists_and_finds_deleted_contacts_the_latest_first() {
         Some("since"),
     )
     .await;
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_restore_since_a_time_leaves_earlier_deletions_and_merged_contacts() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for id in ["old", "twin", "cy"] {
         put(&server, id, json!({"name": id})).await;
     }
@@ -119,12 +119,12 @@ async fn a_restore_since_a_time_leaves_earlier_deletions_and_merged_contacts() {
     let again = delete(&server, "cy").await;
     assert!(again > since);
     assert_eq!(ids(&server, "").await, ["cy", "twin", "old"]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_restore_by_ids_is_refused_as_a_whole_if_one_is_unknown() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     for id in ["bo", "cy"] {
         put(&server, id, json!({"name": id})).await;
     }
@@ -141,12 +141,12 @@ async fn a_restore_by_ids_is_refused_as_a_whole_if_one_is_unknown() {
         1
     );
     assert_eq!(get(&server, "bo").await["revived"], false);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_offline_deletion_is_in_the_trash_from_its_arrival() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ida = put(&server, "ida", json!({"name": "Ida"})).await;
     put(&server, "bo", json!({"name": "Bo"})).await;
     let since = delete(&server, "bo").await;
@@ -154,12 +154,12 @@ async fn an_offline_deletion_is_in_the_trash_from_its_arrival() {
         json!({"key": "ida", "op": "remove", "version": ida["version"], "at": ida["updated_at"]});
     send_offline(&server, edit).await;
     assert_eq!(ids(&server, &format!("since={since}")).await, ["ida", "bo"]);
-    server.stop().await;
+    server.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_edit_that_missed_the_deletion_and_the_restore_is_shown() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let ida = put(&server, "ida", json!({"name": "Ida", "title": "Cook"})).await;
     put(&server, "bo", json!({"name": "Bo"})).await;
     delete(&server, "bo").await;
@@ -170,5 +170,5 @@ async fn an_edit_that_missed_the_deletion_and_the_restore_is_shown() {
     });
     send_offline(&server, edit).await;
     assert_eq!(get(&server, "ida").await["title"], "Chef");
-    server.stop().await;
+    server.shutdown().await;
 }

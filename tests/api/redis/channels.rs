@@ -4,7 +4,7 @@ use tokio::time::timeout;
 
 use super::{FREE, connect, world};
 use crate::support::{
-    nodes::{self, Site, all_equal, sees_alive},
+    nodes::{self, TestCluster, TestNode, all_equal, sees_alive},
     redis::RedisClient,
     responses::{expect, send},
     wait::{DEADLINE, until},
@@ -57,11 +57,11 @@ async fn channels_that_share_a_topic_keep_their_messages_apart() {
 
 #[tokio::test]
 async fn pubsub_counts_the_subscribers_of_all_nodes() {
-    let site = Site::new();
-    let start = async |name: &str, seeds: &[&grapevine_node::Node]| {
+    let site = TestCluster::new();
+    let start = async |name: &str, seeds: &[&TestNode]| {
         let mut config = site.config(name, seeds);
         config.redis = Some(FREE);
-        nodes::start(config).await
+        TestNode::start(config).await
     };
     let ann = start("ann", &[]).await;
     let bob = start("bob", &[&ann]).await;
@@ -97,16 +97,16 @@ async fn pubsub_counts_the_subscribers_of_all_nodes() {
 
 #[tokio::test]
 async fn a_message_reaches_the_subscribers_on_every_node() {
-    let site = Site::new();
-    let start = async |name: &str, seeds: &[&grapevine_node::Node]| {
+    let site = TestCluster::new();
+    let start = async |name: &str, seeds: &[&TestNode]| {
         let mut config = site.config(name, seeds);
         config.redis = Some(FREE);
-        nodes::start(config).await
+        TestNode::start(config).await
     };
     let ann = start("ann", &[]).await;
     let bob = start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
-    let connect = async |node: &grapevine_node::Node| {
+    let connect = async |node: &TestNode| {
         RedisClient::connect(node.redis_addr().expect("it serves Redis clients")).await
     };
     let mut publisher = connect(&ann).await;

@@ -9,13 +9,16 @@ use serde_json::json;
 use super::{FREE, OK, connect, sets::fill, world};
 use crate::{
     access::world::{World, token_of},
-    support::responses::{expect, send},
+    support::{
+        nodes::TestNode,
+        responses::{expect, send},
+    },
 };
 
 /// Stores a key-value that is bound to a lease.
 pub(super) async fn put_fenced(world: &World, key: &str) {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
-    let mut stores = world.nodes.iter().map(|node| node.store());
+    let mut stores = world.nodes.iter().map(TestNode::store);
     let store = stores.find(|store| store.snapshot().state().present().contains(id.partition()));
     let written = store
         .expect("a node has the key")

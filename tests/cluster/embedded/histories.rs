@@ -10,7 +10,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::builder;
-use crate::support::{nodes::Site, wait::eventually};
+use crate::support::{nodes::TestCluster, wait::eventually};
 
 #[derive(Default)]
 struct Values {
@@ -143,7 +143,7 @@ impl Values {
 
 #[tokio::test]
 async fn the_typed_crdts_merge_as_nodes_do() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut random = StdRng::seed_from_u64(1);
     let mut nodes = Vec::new();
     let mut values = vec![Document::<Values>::new(); 3];

@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::builder;
-use crate::support::nodes::Site;
+use crate::support::nodes::TestCluster;
 
 const CASES: u64 = 60;
 
@@ -130,13 +130,13 @@ enum Puts {
 }
 
 /// Metered nodes listen nowhere, so only bundles connect them.
-pub(super) async fn start_apart(site: &Site) -> Result<[Node; 2]> {
+pub(super) async fn start_apart(site: &TestCluster) -> Result<[Node; 2]> {
     let secret = new_secret();
     let start = |name| builder(site, name).secret(&secret).metered().start();
     Ok([start("office").await?, start("van").await?])
 }
 
-pub(super) async fn exchange(site: &Site, nodes: &[Node; 2]) -> Result<()> {
+pub(super) async fn exchange(site: &TestCluster, nodes: &[Node; 2]) -> Result<()> {
     for (from, to) in [(0, 1), (1, 0)] {
         let mut bundle = Vec::new();
         nodes[from]
@@ -170,7 +170,7 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
     (parts, new): Program<New>,
     (known, old): Program<Old>,
 ) -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let nodes = start_apart(&site).await?;
     let cases: Vec<_> = (0..CASES)
         .map(|seed| Case::random(seed, parts, known))

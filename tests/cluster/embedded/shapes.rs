@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::record_model::{check, check_programs, check_refused, exchange, start_apart, table};
-use crate::support::nodes::Site;
+use crate::support::nodes::TestCluster;
 
 const NO_OBJECT: &str = "is neither a struct nor a map";
 const FLATTENED: &str = "has a flattened field";
@@ -246,7 +246,7 @@ async fn two_nodes_fill_fields_that_the_stored_record_lacks() -> Result<()> {
             visits: u32,
         }
     }
-    let site = Site::new();
+    let site = TestCluster::new();
     let nodes = start_apart(&site).await?;
     nodes[0]
         .table("")
@@ -318,7 +318,7 @@ async fn an_old_program_keeps_the_unknown_fields_of_a_struct_that_it_replaces() 
 
 #[tokio::test]
 async fn an_edit_stays_or_is_a_conflict_if_only_one_program_names_the_path() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let nodes = start_apart(&site).await?;
     let tables = [table(&nodes[0], &["LEFT"]), table(&nodes[1], &["RIGHT"])];
     tables[0]

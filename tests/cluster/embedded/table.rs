@@ -17,7 +17,7 @@ use super::{
     record_model::{Shape, check_refused},
     shapes::object,
 };
-use crate::support::{nodes::Site, wait::DEADLINE};
+use crate::support::{nodes::TestCluster, wait::DEADLINE};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Tool {
@@ -46,7 +46,7 @@ fn tools(node: &Node) -> Table<Tool> {
 
 #[tokio::test]
 async fn records_that_were_edited_apart_merge_by_whole_fields() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let open = |name| builder(&site, name).start();
     let office = open("office").await?;
     let van = open("van").await?;
@@ -113,7 +113,7 @@ async fn concurrent_updates_on_one_node_all_count() -> Result<()> {
 
 #[tokio::test]
 async fn a_slow_reader_loses_no_change_also_across_a_restart() -> Result<()> {
-    let site = Site::new();
+    let site = TestCluster::new();
     let mut node = builder(&site, "kiosk").start().await?;
     let table = tools(&node);
     let tool = tool();

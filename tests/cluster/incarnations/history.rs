@@ -16,7 +16,7 @@ use serde_json::json;
 use super::{TestResult, incarnation};
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{Site, all_equal, close, url},
+    nodes::{TestCluster, all_equal, close, url},
     responses::{expect, send},
     wait::eventually,
 };
@@ -118,7 +118,7 @@ async fn write_a_history() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too() -> TestResult {
-    let site = Site::new();
+    let site = TestCluster::new();
     write_history(&site.data("ann"), 70, 66_000).await?;
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::sites::{NAMES, Response, Site, Sites};
 use crate::support::{
-    peers::all_equal,
+    nodes::all_equal,
     wait::{eventually, until},
 };
 

@@ -7,7 +7,7 @@ use grapevine_store::Edit;
 
 use super::sites::{NAMES, Site, Sites};
 use crate::support::{
-    peers::all_equal,
+    nodes::all_equal,
     wait::{eventually, until},
 };
 
@@ -91,9 +91,9 @@ async fn a_voter_that_this_node_does_not_list_yet_does_not_count_as_removed() {
         panic!("there are three nodes");
     };
     // The node lists the witness, but does not sync with it, as just after a network partition.
-    let replica = witness.peer.store.replica().expect("it has written");
+    let replica = witness.peer.store().replica().expect("it has written");
     let id = EntityId::new(Collection::Members, replica.to_string()).expect("a valid key");
-    let entry = witness.peer.store.snapshot().entity(&id);
+    let entry = witness.peer.store().snapshot().entity(&id);
     let entry = entry.expect("the store works").expect("it lists itself");
     let copy = move |edit: Edit<'_>| {
         let cells = entry.fields().map(|(key, field)| {
@@ -107,7 +107,7 @@ async fn a_voter_that_this_node_does_not_list_yet_does_not_count_as_removed() {
         Ok::<_, Infallible>((cells.collect(), ()))
     };
     node.peer
-        .store
+        .store()
         .write(id, copy)
         .await
         .expect("the store works");

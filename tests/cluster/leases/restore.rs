@@ -5,7 +5,6 @@ use std::{fs, sync::Arc};
 use grapevine_cluster::make_copy;
 use grapevine_config::NodeConfig;
 use grapevine_contacts::SCHEMA;
-use grapevine_node::Node;
 use grapevine_store::{
     Store,
     bundle::{FileKeys, restore},
@@ -18,8 +17,7 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 use super::sites::Response;
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{Site, secrets, url},
-    shards::Shards,
+    nodes::{TestCluster, TestNode, secrets, url},
 };
 
 const MIN_TOKEN: u64 = 5_000_000_000_000_000;
@@ -35,28 +33,28 @@ impl WallClock for OffsetClock {
 }
 
 /// Makes `node` the only voter.
-async fn set_voter(node: &Node, min_token: u64) -> Response {
+async fn set_voter(node: &TestNode, min_token: u64) -> Response {
     let body = json!({"voters": [node.name()], "min_token": min_token});
     let request = http_client().put(url(node) + "/v1/cluster/voters");
     Response::fetch(request.json(&body)).await
 }
 
-async fn first_token(node: &Node, min_token: u64) -> u64 {
+async fn first_token(node: &TestNode, min_token: u64) -> u64 {
     set_voter(node, min_token).await.assert_success();
     let request = http_client().post(url(node) + "/v1/leases/job/acquire");
     let request = request.json(&json!({"holder": "worker"}));
     Response::fetch(request).await.token()
 }
 
-async fn back_up(node: &Node) -> Vec<u8> {
+async fn back_up(node: &TestNode) -> Vec<u8> {
     let client = NodeClient::new(url(node));
     let backup = client.bytes(Method::GET, "/v1/backup", None).await;
     backup.expect("the node makes a backup")
 }
 
 /// Starts a node from `backup`, with a clock that is `offset_s` ahead, and passes it to `test`.
-async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&Node) -> T) -> T {
-    let site = Site::new();
+async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&TestNode) -> T) -> T {
+    let site = TestCluster::new();
     let clock = Arc::new(OffsetClock(offset_s));
     let file = site.data("backup");
     let data = site.data("new");
@@ -77,8 +75,7 @@ async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&Node)
         max_clock_skew_ms: 3_600_000,
         ..site.config("new", &[])
     };
-    let node = Node::start_with_clock(config, clock).await;
-    let node = node.expect("the node starts");
+    let node = TestNode::start(config).clock(clock).await;
     let result = test(&node).await;
     node.shutdown().await;
     result
@@ -86,13 +83,13 @@ async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&Node)
 
 /// Returns the first token of a restored node, and its backup.
 async fn go_on(backup: &[u8], offset_s: i64) -> (u64, Vec<u8>) {
-    let test = async |node: &Node| (first_token(node, 0).await, back_up(node).await);
+    let test = async |node: &TestNode| (first_token(node, 0).await, back_up(node).await);
     restored(backup, offset_s, test).await
 }
 
 /// Returns the first token of a new node, and its backup.
 async fn original(min_token: u64) -> (u64, Vec<u8>) {
-    let site = Site::new();
+    let site = TestCluster::new();
     let node = site.start("old", &[]).await;
     let result = (first_token(&node, min_token).await, back_up(&node).await);
     node.shutdown().await;
@@ -115,17 +112,18 @@ async fn tokens_rise_with_each_restore_and_with_the_age_of_the_backup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_a_shard_that_does_not_vote_has_the_least_token_of_a_working_group() {
-    let shards = Shards::start(2, 1).await;
-    set_voter(&shards.gateway, 0).await.assert_success();
-    set_voter(&shards.gateway, MIN_TOKEN).await.assert_success();
-    let backup = back_up(&shards.replicas[1]).await;
-    shards.close().await;
+    let site = TestCluster::new();
+    let gateway = site.start("gateway", &[]).secret().sharded(2, 1).await;
+    set_voter(&gateway, 0).await.assert_success();
+    set_voter(&gateway, MIN_TOKEN).await.assert_success();
+    let backup = back_up(&gateway.replicas[1]).await;
+    gateway.shutdown().await;
     assert!(go_on(&backup, 0).await.0 > MIN_TOKEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_go_on_after_a_backup_that_shows_no_use_of_leases() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let node = site.start("old", &[]).await;
     let backup = back_up(&node).await;
     let old = first_token(&node, 0).await;

@@ -71,7 +71,7 @@ async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
 fn count_as_alive(node: &Site, member: &Site) {
     let status = MemberStatus {
         name: NAMES[1].to_owned(),
-        replica: member.peer.store.replica().expect("it has written"),
+        replica: member.peer.store().replica().expect("it has written"),
         http: String::new(),
         peer: String::new(),
         version: String::new(),
@@ -88,7 +88,12 @@ fn count_as_alive(node: &Site, member: &Site) {
         route: Route::Direct,
         transfer: TransferStatus::default(),
     };
-    node.cluster.members.lock().expect("no panic").push(status);
+    node.peer
+        .view
+        .members
+        .lock()
+        .expect("no panic")
+        .push(status);
 }
 
 /// The voter is near to both other nodes, which are far from each other.
@@ -225,7 +230,7 @@ async fn a_waiter_that_disconnects_leaves_the_queue() -> std::io::Result<()> {
     );
     let mut lease = sites.nodes[0].acquire("job", 600, 0).await;
     for node in &sites.nodes {
-        let mut waiter = TcpStream::connect(node.http.address).await?;
+        let mut waiter = TcpStream::connect(node.peer.http_addr()).await?;
         waiter.write_all(request.as_bytes()).await?;
         waiter.shutdown().await?;
         let mut response = String::new();
@@ -261,7 +266,7 @@ async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_los
 
     let recorded = writer.leasing.last_release("job".to_owned()).await;
     let mut recorded = SessionToken::from_text(&recorded.expect("a release")).expect("a token");
-    let lost = Origin::from(releaser.peer.store.replica().expect("it has written"));
+    let lost = Origin::from(releaser.peer.store().replica().expect("it has written"));
     recorded.retain(|origin| origin != lost);
     assert_eq!(recorded.to_text(), written.session);
 }
@@ -309,7 +314,7 @@ async fn a_release_with_an_invented_session_delays_no_later_holder() {
     release(
         node,
         &first,
-        Some(&invented_session(&member.peer.store, "state")),
+        Some(&invented_session(member.peer.store(), "state")),
     )
     .await;
     let second = node.acquire("job", 60, 0).await.assert_success();

@@ -1,6 +1,6 @@
 //! Nodes with leases and HTTP, over a network in memory whose links can be slow or silent.
 
-use std::{collections::BTreeSet, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 
 use grapevine_client::{Client, ClientOptions};
 use grapevine_cluster::{
@@ -8,12 +8,9 @@ use grapevine_cluster::{
     transport::{Connection, Connector, MemoryNetwork},
 };
 use grapevine_crdt::raw::Fence;
-use grapevine_http::{HttpLimits, HttpState};
-use grapevine_lease::{LeaseOptions, Leases, Leasing, http::routes, service_hook};
+use grapevine_lease::Leasing;
 use grapevine_model::{Collection, EntityId, HolderRecord, kv};
-use grapevine_service::{Service, ServiceOptions};
 use grapevine_telemetry::metrics::Exposition;
-use grapevine_util::clock::SystemClock;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 use tokio::{
@@ -23,8 +20,7 @@ use tokio::{
 };
 
 use crate::support::{
-    peers::{Peer, all_equal},
-    server::{FakeCluster, HttpSide},
+    nodes::{Kind, TestCluster, TestNode, all_equal},
     wait::{eventually, until},
 };
 
@@ -158,16 +154,14 @@ impl Response {
 
 /// A node.
 pub(super) struct Site {
-    pub(super) peer: Peer,
-    pub(super) cluster: Arc<FakeCluster>,
+    pub(super) peer: TestNode,
     pub(super) lease_file: PathBuf,
     pub(super) leasing: Leasing,
-    pub(super) http: HttpSide,
 }
 
 impl Site {
     pub(super) fn request(&self, method: &str, path: &str) -> RequestBuilder {
-        self.http.request(method, path)
+        self.peer.request(method, path)
     }
 
     pub(super) fn under(&self, token: u64, method: &str, path: &str) -> RequestBuilder {
@@ -180,7 +174,7 @@ impl Site {
     pub(super) async fn put_fenced(&self, key: &str, fence: Fence) {
         let record = EntityId::new(Collection::Fences, &fence.lease).expect("a name");
         let id = EntityId::new(Collection::Kv, key).expect("a key");
-        let written = self.peer.store.write_batch(move |batch| {
+        let written = self.peer.store().write_batch(move |batch| {
             batch.write_under(Some(&fence), &record, |edit| {
                 Ok((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
             })?;
@@ -216,11 +210,11 @@ impl Site {
     /// Stops the leases and the connections of this node for good.
     pub(super) async fn stop(&self) {
         self.leasing.shutdown().await;
-        self.peer.driver.shutdown().await;
+        self.peer.driver().shutdown().await;
     }
 
     pub(super) fn client(&self) -> Client {
-        let options = ClientOptions::default().node(&format!("http://{}", self.http.address));
+        let options = ClientOptions::default().node(&format!("http://{}", self.peer.http_addr()));
         options
             .and_then(ClientOptions::connect)
             .expect("it is a URL")
@@ -260,8 +254,8 @@ impl Site {
 
     /// Removes another node from the member list.
     pub(super) async fn forget(&self, other: &Self) {
-        let replica = other.peer.store.replica().expect("it has written");
-        let members = MemberList::new(self.peer.store.clone());
+        let replica = other.peer.store().replica().expect("it has written");
+        let members = MemberList::new(self.peer.store().clone());
         members.remove(replica).await.expect("the store works");
     }
 }
@@ -270,63 +264,33 @@ impl Site {
 pub(super) struct Sites {
     pub(super) nodes: Vec<Site>,
     links: watch::Sender<Links>,
-    _directory: tempfile::TempDir,
 }
 
 impl Sites {
     /// Starts nodes that do not know each other yet.
     pub(super) async fn apart(count: usize) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        let network = MemoryNetwork::default();
+        let cluster = TestCluster::with_kind(Kind::InMemory);
         let links = watch::Sender::default();
         let mut nodes = Vec::new();
         for (from, name) in NAMES.into_iter().take(count).enumerate() {
             let connector = ShapedConnector {
                 from,
-                inner: network.clone(),
+                inner: cluster.network(),
                 links: links.subscribe(),
             };
-            let data = directory.path().join(name);
-            let lease_file = data.join("lease.redb");
-            let peer = Peer::start(data, &network, name, connector, |_| {}).await;
-            let leasing = Leasing::start(LeaseOptions {
-                file: lease_file.clone(),
-                name: name.to_owned(),
-                store: peer.store.identity().store_id,
-                peer: name.to_owned(),
-                seeds: Vec::new(),
-                members: MemberList::new(peer.store.clone()),
-                driver: peer.driver.clone(),
-                clock: Arc::new(SystemClock),
-            });
-            let leasing = leasing.await.expect("there is no lease file yet");
-            let cluster = Arc::new(FakeCluster {
-                replica: peer.store.replica(),
-                driver: Some(peer.driver.clone()),
-                ..FakeCluster::default()
-            });
-            let options = ServiceOptions {
-                lease_hook: Some(service_hook(leasing.clone())),
-                token_wait: Duration::from_secs(20),
-                ..crate::support::server::service_options()
-            };
-            let service = Arc::new(Service::new(peer.store.clone(), cluster.clone(), options));
-            let leases = Arc::new(Leases::new(Arc::clone(&service), leasing.clone()));
-            let state = HttpState::new(service, HttpLimits::default());
-            let http = HttpSide::start_with(state, true, vec![routes(leases)]);
+            let peer = cluster
+                .start(name, &[])
+                .connector(connector)
+                .leases()
+                .service(|options| options.token_wait = Duration::from_secs(20))
+                .await;
             nodes.push(Site {
+                lease_file: peer.data.join("lease.redb"),
+                leasing: peer.leasing.clone().expect("the node has leases"),
                 peer,
-                cluster,
-                lease_file,
-                leasing,
-                http: http.await,
             });
         }
-        Self {
-            nodes,
-            links,
-            _directory: directory,
-        }
+        Self { nodes, links }
     }
 
     /// Starts connected nodes, of which the first `voters` vote.
@@ -348,7 +312,7 @@ impl Sites {
         for (node, name) in self.nodes.iter().zip(names) {
             let others = names.iter().filter(|other| *other != name);
             let others: BTreeSet<String> = others.map(|other| (*other).to_owned()).collect();
-            node.peer.driver.set_addresses(Vec::new(), others);
+            node.peer.driver().set_addresses(Vec::new(), others);
         }
         for node in &self.nodes {
             let is_connected = async || (node.peer.up().await == names.len() - 1).then_some(());

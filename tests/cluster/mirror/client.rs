@@ -6,7 +6,7 @@ use reqwest::RequestBuilder;
 use serde_json::Value;
 
 use crate::support::{
-    manual_cluster::{ManualCluster, ManualNode},
+    nodes::{TestCluster, TestNode},
     responses::{expect, send},
 };
 
@@ -18,9 +18,9 @@ pub(crate) trait Endpoint {
     fn request(&self, method: &str, path: &str) -> RequestBuilder;
 }
 
-impl Endpoint for ManualNode {
+impl Endpoint for TestNode {
     fn request(&self, method: &str, path: &str) -> RequestBuilder {
-        self.http.request(method, path)
+        Self::request(self, method, path)
     }
 }
 
@@ -70,7 +70,7 @@ impl Mirror {
     }
 
     /// Reads to the last page. The nodes take turns, as behind a load balancer.
-    pub(crate) async fn read_all(&mut self, nodes: &[ManualNode], limit: usize) {
+    pub(crate) async fn read_all(&mut self, nodes: &[TestNode], limit: usize) {
         for node in nodes.iter().cycle().take(MAX_PAGES) {
             if self.read_page(node, limit).await == PageOutcome::End {
                 return;
@@ -83,7 +83,7 @@ impl Mirror {
     }
 
     /// Checks that the client ends with the data that a new client gets in one page.
-    pub(crate) async fn assert_converges(&mut self, cluster: &ManualCluster) {
+    pub(crate) async fn assert_converges(&mut self, cluster: &TestCluster) {
         cluster.sync().await;
         // The first reading may have begun before the last writes.
         for _ in 0..2 {

@@ -1,7 +1,6 @@
 //! Recorded traffic does not let anybody in.
 
 use grapevine_cluster::transport::{HANDSHAKE_MESSAGE_BYTES, PREFACE_BYTES};
-use grapevine_node::Node;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -10,14 +9,14 @@ use tokio::{
 
 use super::{refuses, sealed};
 use crate::support::{
-    nodes::{Site, close, start},
+    nodes::{TestCluster, TestNode, close},
     wait::{DEADLINE, eventually},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recorded_handshake_or_datagram_is_refused() {
-    let site = Site::new();
-    let ann = start(sealed(&site, "ann", &[])).await;
+    let site = TestCluster::new();
+    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     // Bob's seed is the test, which records his messages and passes them to Ann.
     let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let between = tcp.local_addr().expect("the socket is bound");
@@ -26,7 +25,7 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
         .expect("the port is free for UDP as well");
     let mut config = sealed(&site, "bob", &[]);
     config.seeds = vec![between.to_string()];
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
 
     let (mut bobs, _) = tcp.accept().await.expect("bob dials his seed");
     let mut first = [0; PREFACE_BYTES + HANDSHAKE_MESSAGE_BYTES];
@@ -82,7 +81,7 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
 
 /// Relays gossip through `udp` until Ann accepts a datagram of Bob. Then sends it again, from the
 /// same address and from another.
-async fn replay_a_datagram(ann: &Node, bob: Node, udp: &UdpSocket) {
+async fn replay_a_datagram(ann: &TestNode, bob: TestNode, udp: &UdpSocket) {
     let mut buffer = vec![0; 70_000];
     let mut recorded = Vec::new();
     let received = ann.gossip_totals().received;

@@ -4,25 +4,24 @@ use std::path::Path;
 
 use grapevine_cluster::transport::{AdmissionError, Connector, Role, TcpConnector, admit};
 use grapevine_config::NodeConfig;
-use grapevine_node::Node;
 use grapevine_secret::{Keyring, Secret, Secrets};
 use grapevine_sync::VersionRange;
 use tokio::time::timeout;
 
 use super::{keyring, sealed, secrets};
 use crate::support::{
-    nodes::{Site, close, cluster_of, get, put, sees_alive, start},
+    nodes::{TestCluster, TestNode, close, cluster_of, get, put, sees_alive},
     raw_peer::{RawPeer, admitted},
     wait::{DEADLINE, eventually},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_two_secrets_reaches_a_node_that_has_either_of_them() {
-    let site = Site::new();
-    let old = start(sealed(&site, "old", &[])).await;
+    let site = TestCluster::new();
+    let old = TestNode::start(sealed(&site, "old", &[])).await;
     let mut config = sealed(&site, "new", &[&old]);
     config.cluster_secrets = secrets(&[8, 7]);
-    let new = start(config).await;
+    let new = TestNode::start(config).await;
     // The node offers its first secret, is refused, and offers the second.
     sees_alive(&new, &["new", "old"]).await;
     let first = admitted(&new, &keyring(&[8], &new)).await;
@@ -48,7 +47,7 @@ async fn a_node_with_two_secrets_reaches_a_node_that_has_either_of_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let secret = Secret::from_bytes([7; 32]).reveal();
     let files = ["ann", "bob"].map(|name| site.data(&format!("{name}.secrets")));
     let write = |file: &Path, words: [&str; 2]| {
@@ -60,14 +59,14 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
         config.cluster_secret_file = Some(file.to_owned());
         config
     };
-    let mut old = start(site.config("bob", &[])).await;
+    let mut old = site.start("bob", &[]).await;
     // The nodes restart one after another, and still accept those that have not restarted.
-    let ann = start(with(site.config("ann", &[&old]), &files[0])).await;
+    let ann = TestNode::start(with(site.config("ann", &[&old]), &files[0])).await;
     let both = ["ann", "bob"];
     sees_alive(&ann, &both).await;
     old.shutdown().await;
-    old = start(with(site.config("bob", &[&ann]), &files[1])).await;
-    let handshakes = |node: &Node| node.sync_totals().handshakes;
+    old = TestNode::start(with(site.config("bob", &[&ann]), &files[1])).await;
+    let handshakes = |node: &TestNode| node.sync_totals().handshakes;
     for (step, words) in [[&*secret, "none"], [&*secret, ""]].into_iter().enumerate() {
         for file in &files {
             write(file, words);
@@ -99,7 +98,7 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_joined_with_a_removed_secret_is_disconnected() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let file = site.data("secrets");
     let write = |bytes: &[u8]| {
         let secrets = bytes.iter().map(|byte| Secret::from_bytes([*byte; 32]));
@@ -110,7 +109,7 @@ async fn a_member_that_joined_with_a_removed_secret_is_disconnected() {
     let mut config = sealed(&site, "ann", &[]);
     config.cluster_secrets = secrets(&[7, 8]);
     config.cluster_secret_file = Some(file.clone());
-    let ann = start(config).await;
+    let ann = TestNode::start(config).await;
     let mut old = RawPeer::connect_with(&ann, "old", 7, &keyring(&[8], &ann)).await;
     let new = RawPeer::connect_with(&ann, "new", 8, &keyring(&[7], &ann)).await;
     eventually("both links are up", async || {

@@ -4,14 +4,13 @@ use grapevine_client::{ClientOptions, ProblemKind, WriteConcern};
 use grapevine_cluster::MemberList;
 use grapevine_config::NodeConfig;
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 
 use crate::support::{
     client::http_client,
-    nodes::{Site, close, secrets, sees_alive, start, url},
+    nodes::{TestCluster, TestNode, close, secrets, sees_alive, url},
     redis::RedisClient,
     responses::{expect, expect_problem, send, token},
     shards::apply,
@@ -27,7 +26,7 @@ const SHORT_MS: u64 = 30;
 /// The timeout of a node on which they must succeed.
 const LONG_MS: u64 = 60_000;
 
-fn config(site: &Site, name: &str, seeds: &[&Node], timeout_ms: u64) -> NodeConfig {
+fn config(site: &TestCluster, name: &str, seeds: &[&TestNode], timeout_ms: u64) -> NodeConfig {
     NodeConfig {
         cluster_secrets: secrets(),
         redis: Some(([127, 0, 0, 1], 0).into()),
@@ -37,9 +36,9 @@ fn config(site: &Site, name: &str, seeds: &[&Node], timeout_ms: u64) -> NodeConf
 }
 
 /// Starts `ann` with `config`, and `bob` with a long timeout.
-async fn pair(site: &Site, config_of_ann: NodeConfig) -> (Node, Node) {
-    let ann = start(config_of_ann).await;
-    let bob = start(config(site, "bob", &[&ann], LONG_MS)).await;
+async fn pair(site: &TestCluster, config_of_ann: NodeConfig) -> (TestNode, TestNode) {
+    let ann = TestNode::start(config_of_ann).await;
+    let bob = TestNode::start(config(site, "bob", &[&ann], LONG_MS)).await;
     for node in [&ann, &bob] {
         sees_alive(node, &["ann", "bob"]).await;
         eventually("both entries of the member list", async || {
@@ -55,21 +54,21 @@ async fn pair(site: &Site, config_of_ann: NodeConfig) -> (Node, Node) {
     (ann, bob)
 }
 
-fn request(node: &Node, line: &str, concern: &str) -> RequestBuilder {
+fn request(node: &TestNode, line: &str, concern: &str) -> RequestBuilder {
     let (method, path) = line.split_once(' ').expect("a method and a path");
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
     let request = http_client().request(method, format!("{}{path}", url(node)));
     request.header(HEADER, concern)
 }
 
-fn has_key(node: &Node, key: &str) -> bool {
+fn has_key(node: &TestNode, key: &str) -> bool {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let entity = node.store().snapshot().entity(&id);
     entity.is_ok_and(|entity| entity.is_some())
 }
 
 /// Returns requests that write in every way. Each can be repeated.
-fn all_writes(node: &Node, concern: &str, backup: &[u8]) -> Vec<RequestBuilder> {
+fn all_writes(node: &TestNode, concern: &str, backup: &[u8]) -> Vec<RequestBuilder> {
     let plain = |line| request(node, line, concern);
     let json = |line, body: Value| plain(line).json(&body);
     let card = |line, text| plain(line).header("content-type", "text/vcard").body(text);
@@ -102,14 +101,14 @@ fn all_writes(node: &Node, concern: &str, backup: &[u8]) -> Vec<RequestBuilder> 
     ]
 }
 
-async fn backup_of(node: &Node) -> Vec<u8> {
+async fn backup_of(node: &TestNode) -> Vec<u8> {
     let response = send(request(node, "GET /v1/backup", "1")).await;
     response.bytes().await.expect("a backup").to_vec()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_write_and_its_retry_needs_the_second_store() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let (ann, bob) = pair(&site, config(&site, "ann", &[], SHORT_MS)).await;
     let backup = backup_of(&ann).await;
     bob.shutdown().await;
@@ -127,7 +126,7 @@ async fn every_kind_of_write_and_its_retry_needs_the_second_store() {
     let counter = expect(send(request(&ann, "GET /v1/counters/c", "2")).await, 200).await;
     assert_eq!(counter["value"], 5, "the write is not undone");
 
-    let bob = start(config(&site, "bob", &[&ann], LONG_MS)).await;
+    let bob = TestNode::start(config(&site, "bob", &[&ann], LONG_MS)).await;
     sees_alive(&bob, &["ann", "bob"]).await;
     let converged = bob.cluster().converged(DEADLINE).await;
     converged.expect("the nodes converge");
@@ -140,7 +139,7 @@ async fn every_kind_of_write_and_its_retry_needs_the_second_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_is_not_confirmed_returns_its_token_and_its_result() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let (ann, bob) = pair(&site, config(&site, "ann", &[], SHORT_MS)).await;
     bob.shutdown().await;
     let create = request(&ann, "POST /v1/contacts", "majority").json(&json!({"name": "Ada"}));
@@ -159,7 +158,7 @@ async fn a_write_that_is_not_confirmed_returns_its_token_and_its_result() {
     let metrics = metrics.expect("the metrics arrive");
     assert!(metrics.contains("grapevine_write_concern_unconfirmed_total 2"));
 
-    let bob = start(config(&site, "bob", &[&ann], LONG_MS)).await;
+    let bob = TestNode::start(config(&site, "bob", &[&ann], LONG_MS)).await;
     let line = format!("GET {}", location.to_str().expect("a path"));
     eventually("the write on the other node", async || {
         let read = request(&bob, &line, "1").header("grapevine-token", &session);
@@ -173,11 +172,11 @@ async fn a_write_that_is_not_confirmed_returns_its_token_and_its_result() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_concern_that_the_stores_cannot_meet_is_refused_before_the_write() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let (ann, bob) = pair(&site, config(&site, "ann", &[], SHORT_MS)).await;
     // A restart makes a third incarnation, but no third store.
     bob.shutdown().await;
-    let bob = start(config(&site, "bob", &[&ann], LONG_MS)).await;
+    let bob = TestNode::start(config(&site, "bob", &[&ann], LONG_MS)).await;
     let backup = backup_of(&ann).await;
     for write in all_writes(&ann, "3", &backup) {
         let response = send(write).await;
@@ -200,7 +199,7 @@ async fn a_concern_that_the_stores_cannot_meet_is_refused_before_the_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_setting_applies_to_every_protocol_unless_a_client_names_its_own() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let strict = NodeConfig {
         write_concern: WriteConcern::Majority,
         ..config(&site, "ann", &[], SHORT_MS)
@@ -236,7 +235,7 @@ async fn the_setting_applies_to_every_protocol_unless_a_client_names_its_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_counts_the_further_replicas_that_have_all_writes_of_the_connection() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let (ann, bob) = pair(&site, config(&site, "ann", &[], SHORT_MS)).await;
     let mut redis = RedisClient::connect(ann.redis_addr().expect("it serves Redis")).await;
     assert_eq!(redis.request("WAIT 1 0").await, ":1\r\n");
@@ -251,7 +250,7 @@ async fn wait_counts_the_further_replicas_that_have_all_writes_of_the_connection
     for _ in 0..2 {
         assert_eq!(redis.request("WAIT 1 20").await, ":0\r\n");
     }
-    let bob = start(config(&site, "bob", &[&ann], LONG_MS)).await;
+    let bob = TestNode::start(config(&site, "bob", &[&ann], LONG_MS)).await;
     assert_eq!(redis.request("WAIT 1 0").await, ":1\r\n");
     assert!(has_key(&bob, "late"));
     assert_eq!(
@@ -263,11 +262,11 @@ async fn wait_counts_the_further_replicas_that_have_all_writes_of_the_connection
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_a_layout_only_the_replicas_of_the_partition_count() {
-    let site = Site::new();
-    let hasty = start(config(&site, "hasty", &[], 1_000)).await;
+    let site = TestCluster::new();
+    let hasty = TestNode::start(config(&site, "hasty", &[], 1_000)).await;
     let mut nodes = Vec::new();
     for name in ["ann", "bob", "eve"] {
-        nodes.push(start(config(&site, name, &[&hasty], LONG_MS)).await);
+        nodes.push(TestNode::start(config(&site, name, &[&hasty], LONG_MS)).await);
     }
     apply(&nodes.iter().collect::<Vec<_>>(), &[&hasty], 2).await;
     // The owners of partition `n` are the nodes `n % 3` and `(n + 1) % 3`.

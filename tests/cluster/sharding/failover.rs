@@ -3,14 +3,13 @@
 use grapevine_cluster::ShardNode;
 use grapevine_config::NodeConfig;
 use grapevine_model::PartitionSet;
-use grapevine_node::Node;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
 use crate::{
     mirror::client::Endpoint,
     support::{
-        nodes::{Site, secrets, start, url},
+        nodes::{TestCluster, TestNode, secrets, url},
         responses::{send, token},
         shards::apply,
         wait::{eventually, until},
@@ -86,9 +85,9 @@ pub(super) async fn unless_unavailable(request: impl Fn() -> RequestBuilder) -> 
 }
 
 pub(super) struct Cluster {
-    pub(super) gateway: Node,
-    replicas: Vec<Option<Node>>,
-    site: Site,
+    pub(super) gateway: TestNode,
+    replicas: Vec<Option<TestNode>>,
+    site: TestCluster,
     adjust: fn(&mut NodeConfig),
     client: reqwest::Client,
 }
@@ -104,9 +103,9 @@ impl Cluster {
     }
 
     pub(super) async fn without_layout(count: usize, adjust: fn(&mut NodeConfig)) -> Self {
-        let site = Site::new();
+        let site = TestCluster::new();
         let mut cluster = Self {
-            gateway: start(config(&site, "gateway", &[], adjust)).await,
+            gateway: TestNode::start(config(&site, "gateway", &[], adjust)).await,
             replicas: (0..count).map(|_| None).collect(),
             site,
             adjust,
@@ -121,14 +120,14 @@ impl Cluster {
         cluster
     }
 
-    pub(super) async fn start_node(&self, name: &str) -> Node {
-        start(config(&self.site, name, &[&self.gateway], self.adjust)).await
+    pub(super) async fn start_node(&self, name: &str) -> TestNode {
+        TestNode::start(config(&self.site, name, &[&self.gateway], self.adjust)).await
     }
 
     /// Moves all partitions to the replicas with these indexes.
     pub(super) async fn rebalance(&self, owners: &[usize], copies: u8) {
-        let owners: Vec<&Node> = owners.iter().map(|index| self.replica(*index)).collect();
-        let is_other = |node: &&Node| owners.iter().all(|owner| owner.name() != node.name());
+        let owners: Vec<&TestNode> = owners.iter().map(|index| self.replica(*index)).collect();
+        let is_other = |node: &&TestNode| owners.iter().all(|owner| owner.name() != node.name());
         apply(
             &owners,
             &self.nodes().filter(is_other).collect::<Vec<_>>(),
@@ -142,16 +141,16 @@ impl Cluster {
         .await;
     }
 
-    pub(super) fn replica(&self, index: usize) -> &Node {
+    pub(super) fn replica(&self, index: usize) -> &TestNode {
         self.replicas[index].as_ref().expect("the replica runs")
     }
 
     /// Returns the gateway, and the replicas that run.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &TestNode> {
         std::iter::once(&self.gateway).chain(self.replicas.iter().flatten())
     }
 
-    pub(super) fn api(&self, node: &Node) -> Api {
+    pub(super) fn api(&self, node: &TestNode) -> Api {
         Api(self.client.clone(), url(node))
     }
 
@@ -205,7 +204,12 @@ impl Cluster {
     }
 }
 
-fn config(site: &Site, name: &str, seeds: &[&Node], adjust: fn(&mut NodeConfig)) -> NodeConfig {
+fn config(
+    site: &TestCluster,
+    name: &str,
+    seeds: &[&TestNode],
+    adjust: fn(&mut NodeConfig),
+) -> NodeConfig {
     let mut config = site.config(name, seeds);
     config.cluster_secrets = secrets();
     // Several tests expect 503, which comes after this time.

@@ -6,7 +6,6 @@ use grapevine_client::{Client, ClientOptions, RebalanceBody};
 use grapevine_config::NodeConfig;
 use grapevine_contacts::SCHEMA;
 use grapevine_model::{PartitionId, PartitionSet};
-use grapevine_node::Node;
 use grapevine_store::bundle::{FileKeys, restore, verify};
 use grapevine_util::clock::SystemClock;
 use reqwest::Method;
@@ -15,52 +14,52 @@ use tokio::task::spawn_blocking;
 
 use crate::support::{
     client::NodeClient,
-    nodes::{close, secrets, start, url},
-    shards::Shards,
+    nodes::{TestCluster, TestNode, close, secrets, url},
     wait::{eventually, until},
 };
 
 /// So few that many partitions stay empty.
 const KEYS: usize = 40;
 
-fn client(node: &Node) -> Client {
+fn client(node: &TestNode) -> Client {
     let options = ClientOptions::default().node(&url(node));
     options.and_then(ClientOptions::connect).expect("a client")
 }
 
-fn present(node: &Node) -> PartitionSet {
+fn present(node: &TestNode) -> PartitionSet {
     node.store().snapshot().state().present()
 }
 
-/// Starts two replicas that have different partitions, and writes some keys.
-async fn two_shards() -> Shards {
-    let shards = Shards::start(2, 1).await;
+/// Starts two replicas that have different partitions, and writes some keys. Returns the gateway.
+async fn two_shards(site: &TestCluster) -> TestNode {
+    let gateway = site.start("gateway", &[]).secret().sharded(2, 1).await;
     eventually("the releases", async || {
-        let [one, other] = [0, 1].map(|index| present(&shards.replicas[index]));
+        let [one, other] = [0, 1].map(|index| present(&gateway.replicas[index]));
         (one.intersection(other) == PartitionSet::SYSTEM).then_some(())
     })
     .await;
-    let gateway = NodeClient::new(url(&shards.gateway));
+    let api = NodeClient::new(url(&gateway));
     for key in 0..KEYS {
-        gateway.put_kv(&key.to_string(), "1").await.expect("stored");
+        api.put_kv(&key.to_string(), "1").await.expect("stored");
     }
-    shards
+    gateway
 }
 
-async fn download(node: &Node, method: Method, path: &str) -> Vec<u8> {
+async fn download(node: &TestNode, method: Method, path: &str) -> Vec<u8> {
     let bytes = NodeClient::new(url(node)).bytes(method, path, None).await;
     bytes.expect("the file is downloaded")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
-    let shards = two_shards().await;
-    let [one, other] = [&shards.replicas[0], &shards.replicas[1]];
+    let site = TestCluster::new();
+    let gateway = two_shards(&site).await;
+    let [one, other] = [&gateway.replicas[0], &gateway.replicas[1]];
     let bundle = download(one, Method::POST, "/v1/bundle/export").await;
     let listed = verify(&bundle[..]).expect("the bundle is valid").listed;
     assert_eq!(listed.into_iter().collect::<PartitionSet>(), present(one));
 
-    let file = shards.site.data("bundle");
+    let file = site.data("bundle");
     fs::write(&file, bundle).expect("the file is written");
     let before = present(other);
     let imported = client(other).bundles().import(&file).await;
@@ -72,24 +71,24 @@ async fn an_import_names_the_partitions_of_a_bundle_that_the_node_lacks() {
     assert!(!skipped.is_empty() && present(other) == before);
     let imported = client(one).bundles().import(&file).await;
     assert!(imported.expect("it is imported").skipped.is_empty());
-    shards.close().await;
+    gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
-    let mut shards = two_shards().await;
+    let site = TestCluster::new();
+    let mut gateway = two_shards(&site).await;
     let mut backups = Vec::new();
-    for node in &shards.replicas {
+    for node in &gateway.replicas {
         backups.push((
             download(node, Method::GET, "/v1/backup").await,
             present(node),
         ));
     }
-    shards.replicas.push(shards.gateway);
-    close(shards.replicas).await;
+    close(std::mem::take(&mut gateway.replicas)).await;
+    gateway.shutdown().await;
 
-    let site = shards.site;
-    let mut nodes = Vec::<Node>::new();
+    let mut nodes = Vec::<TestNode>::new();
     for (name, (backup, partitions)) in ["new0", "new1"].into_iter().zip(backups) {
         let file = site.data("backup");
         let data = site.data(name);
@@ -110,7 +109,7 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
             cluster_secrets: secrets(),
             ..site.config(name, &nodes.iter().collect::<Vec<_>>())
         };
-        let node = start(config).await;
+        let node = TestNode::start(config).await;
         assert_eq!(present(&node), partitions);
         nodes.push(node);
     }
@@ -149,30 +148,28 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_topic_is_trimmed_by_a_node_that_has_it() {
-    let shards = Shards::start(3, 1).await;
-    let gateway = NodeClient::new(url(&shards.gateway));
+    let site = TestCluster::new();
+    let gateway = site.start("gateway", &[]).secret().sharded(3, 1).await;
+    let api = NodeClient::new(url(&gateway));
     let topics: Vec<String> = (0..8)
         .map(|number| format!("/v1/topics/t{number}"))
         .collect();
     for topic in &topics {
-        let limit = gateway.json(Method::PUT, topic, Some(json!({"retain_count": 1})));
+        let limit = api.json(Method::PUT, topic, Some(json!({"retain_count": 1})));
         limit.await.expect("the limit is set");
         for _ in 0..2 {
             let path = format!("{topic}/messages");
             let message = json!({"author": "a", "body": "b"});
-            let posted = gateway.json(Method::POST, &path, Some(message)).await;
+            let posted = api.json(Method::POST, &path, Some(message)).await;
             posted.expect("it is posted");
         }
     }
     for topic in &topics {
         eventually("a trimmed topic", async || {
-            let messages = gateway
-                .whole_list(&format!("{topic}/messages"))
-                .await
-                .ok()?;
+            let messages = api.whole_list(&format!("{topic}/messages")).await.ok()?;
             (messages.len() == 1).then_some(())
         })
         .await;
     }
-    shards.close().await;
+    gateway.shutdown().await;
 }

@@ -7,19 +7,18 @@ use grapevine_client::{
 };
 use grapevine_config::NodeConfig;
 use grapevine_model::PartitionId;
-use grapevine_node::Node;
 use grapevine_util::clock::{SystemClock, WallClock};
 use serde_json::json;
 
 use crate::support::{
     client::http_client,
-    nodes::{Site, close, secrets, start, url},
+    nodes::{TestCluster, TestNode, close, secrets, url},
     responses::{expect, send},
-    shards::{Shards, apply},
+    shards::apply,
     wait::{DEADLINE, eventually, until},
 };
 
-fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
+fn config(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> NodeConfig {
     NodeConfig {
         cluster_secrets: secrets(),
         ..site.config(name, seeds)
@@ -27,14 +26,14 @@ fn config(site: &Site, name: &str, seeds: &[&Node]) -> NodeConfig {
 }
 
 /// Returns a client without a session that allows hints.
-fn client(node: &Node) -> Client {
+fn client(node: &TestNode) -> Client {
     let options = ClientOptions::default().session(false).rounds(1);
     let options = options.write_concern(WriteConcern::Any).node(&url(node));
     options.and_then(ClientOptions::connect).expect("a client")
 }
 
 /// Waits until `gateway` knows that `count` replicas are up.
-pub(super) async fn sees_replicas(gateway: &Node, count: usize) {
+pub(super) async fn sees_replicas(gateway: &TestNode, count: usize) {
     let shards = gateway.cluster().driver().expect("a node has one").shards();
     eventually("the live replicas", async || {
         let map = shards.borrow().clone()?;
@@ -44,30 +43,32 @@ pub(super) async fn sees_replicas(gateway: &Node, count: usize) {
 }
 
 /// Starts a gateway whose only replica is down.
-async fn lonely_gateway() -> (Node, Site) {
-    let shards = Shards::start(1, 1).await;
-    close(shards.replicas).await;
-    sees_replicas(&shards.gateway, 0).await;
-    (shards.gateway, shards.site)
+async fn lonely_gateway() -> (TestNode, TestCluster) {
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    close(std::mem::take(&mut gateway.replicas)).await;
+    sees_replicas(&gateway, 0).await;
+    (gateway, site)
 }
 
 /// Starts a gateway whose two replicas are down. Only `shard0` has the writes of `write`.
-async fn gateway_with_lagging_replica(write: impl AsyncFnOnce(&Client)) -> (Node, Site) {
-    let mut shards = Shards::start(2, 2).await;
-    shards.replicas.remove(1).shutdown().await;
-    sees_replicas(&shards.replicas[0], 1).await;
-    write(&client(&shards.replicas[0])).await;
-    close(shards.replicas).await;
-    sees_replicas(&shards.gateway, 0).await;
-    (shards.gateway, shards.site)
+async fn gateway_with_lagging_replica(write: impl AsyncFnOnce(&Client)) -> (TestNode, TestCluster) {
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(2, 2).await;
+    gateway.replicas.remove(1).shutdown().await;
+    sees_replicas(&gateway.replicas[0], 1).await;
+    write(&client(&gateway.replicas[0])).await;
+    close(std::mem::take(&mut gateway.replicas)).await;
+    sees_replicas(&gateway, 0).await;
+    (gateway, site)
 }
 
-async fn hints(node: &Node) -> Vec<Hint> {
+async fn hints(node: &TestNode) -> Vec<Hint> {
     let hints = client(node).cluster().hints().take(100).await;
     hints.expect("the hints are listed")
 }
 
-async fn delivered(node: &Node) {
+async fn delivered(node: &TestNode) {
     until("the delivery of all hints", async || {
         let left = hints(node).await;
         left.is_empty().then_some(()).ok_or(left)
@@ -76,7 +77,7 @@ async fn delivered(node: &Node) {
 }
 
 /// Waits until a replica has refused the first hint, and returns it.
-async fn refused(node: &Node) -> Hint {
+async fn refused(node: &TestNode) -> Hint {
     eventually("a refusal", async || {
         let first = hints(node).await.into_iter().next();
         Some(first.expect("the hint stays")).filter(|hint| hint.refusal.is_some())
@@ -84,13 +85,13 @@ async fn refused(node: &Node) -> Hint {
     .await
 }
 
-async fn put(node: &Node, key: &str, value: &'static str) {
+async fn put(node: &TestNode, key: &str, value: &'static str) {
     let client = client(node);
     let put = client.kv().put(key, "text/plain", value).await;
     put.expect("the write is accepted");
 }
 
-async fn get(node: &Node, key: &str) -> Option<String> {
+async fn get(node: &TestNode, key: &str) -> Option<String> {
     let client = client(node);
     let value = until("a read", async || client.kv().get(key).await).await?;
     Some(String::from_utf8_lossy(&value.value.bytes).into_owned())
@@ -111,7 +112,7 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     }
     put(&gateway, "gone", "soon").await;
     client(&gateway).kv().delete("gone").await.expect("a hint");
-    let create = |node: &Node| {
+    let create = |node: &TestNode| {
         let request = http_client().post(format!("{}/v1/contacts", url(node)));
         let request = request.header("grapevine-write-concern", "any");
         send(request.header("idempotency-key", "ada").json(&ada()))
@@ -128,7 +129,7 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     );
 
     gateway.shutdown().await;
-    let gateway = start(config(&site, "gateway", &[])).await;
+    let gateway = TestNode::start(config(&site, "gateway", &[])).await;
     let listed = hints(&gateway).await;
     let mut operations: Vec<&str> = listed.iter().map(|hint| &*hint.op).collect();
     operations.dedup();
@@ -137,7 +138,7 @@ async fn hints_survive_a_restart_and_reach_the_replica_in_the_end() {
     let summary = status.expect("the status is read").hints;
     assert!(summary.count == 7 && summary.oldest_age_ms.is_some());
 
-    let replica = start(config(&site, "shard0", &[&gateway])).await;
+    let replica = TestNode::start(config(&site, "shard0", &[&gateway])).await;
     delivered(&gateway).await;
     assert_eq!(get(&replica, "k").await.as_deref(), Some("second"));
     assert_eq!(get(&replica, "gone").await, None);
@@ -186,7 +187,7 @@ async fn only_safe_writes_of_clients_that_ask_become_hints() {
         hints_max_mib: 1,
         ..config(&site, "gateway", &[])
     };
-    let gateway = start(small).await;
+    let gateway = TestNode::start(small).await;
     sees_replicas(&gateway, 0).await;
     let any = client(&gateway);
     let large = async || any.kv().put("k", text, vec![1; 600_000]).await;
@@ -210,9 +211,9 @@ async fn a_hint_does_not_replace_a_later_value() {
     let (gateway, site) = lonely_gateway().await;
     put(&gateway, "k", "hinted").await;
     gateway.shutdown().await;
-    let replica = start(config(&site, "shard0", &[])).await;
+    let replica = TestNode::start(config(&site, "shard0", &[])).await;
     put(&replica, "k", "later").await;
-    let gateway = start(config(&site, "gateway", &[&replica])).await;
+    let gateway = TestNode::start(config(&site, "gateway", &[&replica])).await;
     delivered(&gateway).await;
     assert_eq!(get(&replica, "k").await.as_deref(), Some("later"));
     close(vec![gateway, replica]).await;
@@ -230,17 +231,17 @@ impl WallClock for FastClock {
 /// Invariant 28.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hint_replaces_an_earlier_write_that_a_fast_clock_has_stamped() {
-    let site = Site::new();
-    let gateway = start(config(&site, "gateway", &[])).await;
-    let fast = Node::start_with_clock(config(&site, "fast", &[&gateway]), Arc::new(FastClock));
-    let replica = fast.await.expect("the node starts");
+    let site = TestCluster::new();
+    let gateway = TestNode::start(config(&site, "gateway", &[])).await;
+    let fast = TestNode::start(config(&site, "fast", &[&gateway]));
+    let replica = fast.clock(Arc::new(FastClock)).await;
     apply(&[&replica], &[&gateway], 1).await;
     put(&gateway, "k", "earlier").await;
     replica.shutdown().await;
     sees_replicas(&gateway, 0).await;
     put(&gateway, "k", "hinted").await;
-    let fast = Node::start_with_clock(config(&site, "fast", &[&gateway]), Arc::new(FastClock));
-    let replica = fast.await.expect("the node starts");
+    let fast = TestNode::start(config(&site, "fast", &[&gateway]));
+    let replica = fast.clock(Arc::new(FastClock)).await;
     delivered(&gateway).await;
     assert_eq!(get(&replica, "k").await.as_deref(), Some("hinted"));
     close(vec![gateway, replica]).await;
@@ -257,12 +258,12 @@ async fn a_hint_that_is_older_than_the_remembered_deletions_is_refused_and_stays
     })
     .await;
     gateway.shutdown().await;
-    let forgetful = |name: &str, seeds: &[&Node]| NodeConfig {
+    let forgetful = |name: &str, seeds: &[&TestNode]| NodeConfig {
         remember_deletions_s: 1,
         ..config(&site, name, seeds)
     };
-    let gateway = start(forgetful("gateway", &[])).await;
-    let replica = start(forgetful("shard0", &[&gateway])).await;
+    let gateway = TestNode::start(forgetful("gateway", &[])).await;
+    let replica = TestNode::start(forgetful("shard0", &[&gateway])).await;
     let refusal = refused(&gateway).await.refusal;
     assert!(refusal.is_some_and(|reason| reason.starts_with("too_old")));
     assert_eq!(get(&replica, "k").await, None);
@@ -288,9 +289,9 @@ async fn a_hinted_deletion_also_deletes_a_value_that_reaches_the_replica_later()
     })
     .await;
     client(&gateway).kv().delete("{k}").await.expect("a hint");
-    let lagging = start(config(&site, "shard1", &[&gateway])).await;
+    let lagging = TestNode::start(config(&site, "shard1", &[&gateway])).await;
     delivered(&gateway).await;
-    let other = start(config(&site, "shard0", &[&gateway])).await;
+    let other = TestNode::start(config(&site, "shard0", &[&gateway])).await;
     eventually("the earlier writes", async || {
         get(&lagging, "{k}marker").await
     })
@@ -322,10 +323,10 @@ async fn a_hint_that_a_lagging_replica_cannot_merge_is_sent_again() {
         matches!(patched, Err(ClientError::Hinted(_))),
         "{patched:?}"
     );
-    let lagging = start(config(&site, "shard1", &[&gateway])).await;
+    let lagging = TestNode::start(config(&site, "shard1", &[&gateway])).await;
     let refusal = refused(&gateway).await.refusal;
     assert!(refusal.is_some_and(|reason| reason.starts_with("gone")));
-    let other = start(config(&site, "shard0", &[&gateway])).await;
+    let other = TestNode::start(config(&site, "shard0", &[&gateway])).await;
     delivered(&gateway).await;
     eventually("the hinted title", async || {
         let contact = client.contacts().get("ada").await.ok()?;
@@ -342,7 +343,7 @@ async fn a_hint_keeps_the_bytes_of_its_value() {
     let bytes = &b"[123456789012345678901, 1.0]\xff\0"[..];
     let put = client.kv().put("k", "application/json", bytes).await;
     put.expect("the write is accepted");
-    let replica = start(config(&site, "shard0", &[&gateway])).await;
+    let replica = TestNode::start(config(&site, "shard0", &[&gateway])).await;
     delivered(&gateway).await;
     let stored = replica
         .handle()
@@ -356,24 +357,24 @@ async fn a_hint_keeps_the_bytes_of_its_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hint_follows_the_writes_that_its_session_made_through_a_node_with_a_fast_clock() {
-    let site = Site::new();
-    let fast = async |seeds: &[&Node]| {
-        let node = Node::start_with_clock(config(&site, "fast", seeds), Arc::new(FastClock));
-        node.await.expect("the node starts")
+    let site = TestCluster::new();
+    let fast = async |seeds: &[&TestNode]| {
+        let node = TestNode::start(config(&site, "fast", seeds));
+        node.clock(Arc::new(FastClock)).await
     };
-    let put = |node: &Node, value| {
+    let put = |node: &TestNode, value| {
         let request = http_client()
             .put(format!("{}/v1/kv/k", url(node)))
             .body(value);
         request.header("grapevine-write-concern", "any")
     };
-    let gateway = start(config(&site, "gateway", &[])).await;
+    let gateway = TestNode::start(config(&site, "gateway", &[])).await;
     let replica = fast(&[&gateway]).await;
     apply(&[&replica], &[&gateway], 1).await;
     gateway.shutdown().await;
     let session = send(put(&replica, "earlier")).await.headers()["grapevine-token"].clone();
     replica.shutdown().await;
-    let gateway = start(config(&site, "gateway", &[])).await;
+    let gateway = TestNode::start(config(&site, "gateway", &[])).await;
     expect(
         send(put(&gateway, "hinted").header("grapevine-token", session)).await,
         202,

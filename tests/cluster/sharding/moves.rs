@@ -3,11 +3,10 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
-use grapevine_node::Node;
 use grapevine_store::{Rows, Table};
 
 use crate::support::{
-    nodes::{Site, all_equal, close, get, put, put_many},
+    nodes::{TestCluster, TestNode, all_equal, close, get, put, put_many},
     shards::apply,
     wait::eventually,
 };
@@ -19,18 +18,18 @@ fn keys() -> impl Iterator<Item = String> {
     (0..KEYS).map(|number| format!("key-{number}"))
 }
 
-fn present(node: &Node) -> PartitionSet {
+fn present(node: &TestNode) -> PartitionSet {
     let present = node.store().snapshot().state().present();
     present.intersection(PartitionSet::USER)
 }
 
-fn has(node: &Node, key: &str) -> bool {
+fn has(node: &TestNode, key: &str) -> bool {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     present(node).contains(id.partition())
 }
 
 /// Checks that each key has `value` on exactly `copies` nodes.
-fn assert_stored(nodes: &[&Node], copies: usize, value: &[u8]) {
+fn assert_stored(nodes: &[&TestNode], copies: usize, value: &[u8]) {
     for key in keys() {
         let replicas = nodes.iter().filter(|node| has(node, &key));
         let values: Vec<_> = replicas.map(|node| get(node.store(), &key)).collect();
@@ -39,7 +38,7 @@ fn assert_stored(nodes: &[&Node], copies: usize, value: &[u8]) {
 }
 
 /// Returns the partitions of user data of which a node has rows.
-fn with_rows(node: &Node) -> PartitionSet {
+fn with_rows(node: &TestNode) -> PartitionSet {
     let mut partitions = PartitionSet::EMPTY;
     let snapshot = node.store().snapshot();
     let scanned = snapshot.scan(Table::Entities.full_range(), &mut |key, _| {
@@ -52,7 +51,7 @@ fn with_rows(node: &Node) -> PartitionSet {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_shards_keep_only_their_partitions_and_replicate_them() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     put_many(ann.store(), keys(), b"old").await;
     let bob = site.start("bob", &[&ann]).await;
@@ -62,7 +61,7 @@ async fn three_shards_keep_only_their_partitions_and_replicate_them() {
     apply(&nodes, &[], 2).await;
     assert_stored(&nodes, 2, b"old");
     eventually("the rows of released partitions deleted", async || {
-        let is_purged = |node: &&Node| present(node).includes(with_rows(node));
+        let is_purged = |node: &&TestNode| present(node).includes(with_rows(node));
         nodes.iter().all(is_purged).then_some(())
     })
     .await;
@@ -88,7 +87,7 @@ async fn three_shards_keep_only_their_partitions_and_replicate_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_come_back_to_their_writer_under_a_new_incarnation() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
     put_many(ann.store(), keys(), b"v").await;

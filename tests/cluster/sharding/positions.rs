@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use grapevine_model::{Collection, EntityId, PartitionId};
-use grapevine_node::Node;
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
 
@@ -17,6 +16,7 @@ use crate::{
     },
     support::{
         events::Events,
+        nodes::TestNode,
         responses::{expect, send},
         wait::{eventually, until},
     },
@@ -150,7 +150,7 @@ async fn a_position_waits_for_the_replica_that_has_its_writes() {
         let session = primary.write_many("", "new").await;
         read_all(&mut mirror, &primary).await;
         // This shows that the gateway has the checkpoint. It learns nothing else from that.
-        let checkpoints = |node: &Node| {
+        let checkpoints = |node: &TestNode| {
             let snapshot = node.store().snapshot();
             snapshot
                 .state()

@@ -3,16 +3,15 @@
 use grapevine_api::RebalanceBody;
 use grapevine_config::LinkKind;
 use grapevine_model::Layout;
-use grapevine_node::Node;
 
 use crate::support::{
     client::NodeClient,
-    nodes::{Site, close, nobody, sees_alive, start, url},
+    nodes::{TestCluster, TestNode, close, nobody, sees_alive, url},
     wait::until,
 };
 
 /// Waits until a dry run is refused for `reason`, and checks that the real request is too.
-async fn assert_refused(node: &Node, replication_factor: Option<u8>, reason: &str) {
+async fn assert_refused(node: &TestNode, replication_factor: Option<u8>, reason: &str) {
     let rebalance = async |dry_run| {
         let body = RebalanceBody {
             replication_factor,
@@ -32,11 +31,11 @@ async fn assert_refused(node: &Node, replication_factor: Option<u8>, reason: &st
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_rebalance_needs_enough_members_with_a_weight_and_these_must_respond() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let mut config = site.config("bob", &[&ann]);
     config.weight = 0;
-    let bob = start(config).await;
+    let bob = TestNode::start(config).await;
     until("bob on the member list", async || {
         let members = ann
             .handle()
@@ -60,23 +59,23 @@ async fn the_first_rebalance_needs_enough_members_with_a_weight_and_these_must_r
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebalance_names_a_member_with_a_metered_link() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let home = site.start("home", &[]).await;
     let mut config = site.config("ship", &[&home]);
     config.link = LinkKind::Metered;
-    let ship = start(config).await;
+    let ship = TestNode::start(config).await;
     assert_refused(&home, Some(1), "the member ship has a metered link").await;
     close(vec![ship, home]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let home = site.start("home", &[]).await;
     let behind_nat = |name| {
         let mut config = site.config(name, &[&home]);
         config.advertise_peer = Some(nobody().replace("http://", ""));
-        start(config)
+        TestNode::start(config)
     };
     let east = behind_nat("east").await;
     let west = behind_nat("west").await;
@@ -87,7 +86,7 @@ async fn a_rebalance_names_a_member_that_only_a_relay_reaches() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why() {
-    let site = Site::new();
+    let site = TestCluster::new();
     let home = site.start("home", &[]).await;
     let body = RebalanceBody {
         replication_factor: Some(1),
@@ -100,7 +99,7 @@ async fn a_metered_node_that_joins_a_sharded_cluster_is_not_ready_and_says_why()
         .expect("one node can own everything");
     let mut config = site.config("ship", &[&home]);
     config.link = LinkKind::Metered;
-    let ship = start(config).await;
+    let ship = TestNode::start(config).await;
     let client = NodeClient::new(url(&ship));
     until("the reason", async || match client.get("/readyz").await {
         Err(error) if error.0.contains("its cluster is sharded") => Ok(()),

@@ -3,13 +3,12 @@
 use std::{convert::Infallible, net::SocketAddr, sync::mpsc};
 
 use grapevine_model::{Collection, EntityId};
-use grapevine_node::Node;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 
 use crate::support::{
     client::NodeClient,
-    nodes::{Site, close, start, url},
+    nodes::{TestCluster, TestNode, close, url},
     redis::RedisClient,
     responses::{expect, expect_problem},
     shards::apply,
@@ -18,15 +17,15 @@ use crate::support::{
 
 /// A gateway that also serves Redis clients, and three replicas.
 struct Cluster {
-    gateway: Node,
-    replicas: Vec<Node>,
+    gateway: TestNode,
+    replicas: Vec<TestNode>,
     http: NodeClient,
-    site: Site,
+    site: TestCluster,
 }
 
 impl Cluster {
     async fn start(copies: u8) -> Self {
-        let site = Site::new();
+        let site = TestCluster::new();
         let gateway = start_with_redis(&site, "gateway").await;
         let mut replicas = Vec::new();
         for name in ["a", "b", "c"] {
@@ -47,13 +46,13 @@ impl Cluster {
     }
 }
 
-async fn start_with_redis(site: &Site, name: &str) -> Node {
+async fn start_with_redis(site: &TestCluster, name: &str) -> TestNode {
     let mut config = site.config(name, &[]);
     config.redis = Some(SocketAddr::from(([127, 0, 0, 1], 0)));
-    start(config).await
+    TestNode::start(config).await
 }
 
-async fn redis(node: &Node) -> RedisClient {
+async fn redis(node: &TestNode) -> RedisClient {
     RedisClient::connect(node.redis_addr().expect("it serves Redis clients")).await
 }
 
@@ -96,7 +95,7 @@ async fn metric(client: &NodeClient, name: &str) -> u64 {
 }
 
 /// Stores data that is spread unevenly: one replica has long runs of keys, and large values.
-async fn fill(node: &Node) {
+async fn fill(node: &TestNode) {
     let client = NodeClient::new(url(node));
     let mut writes = Vec::new();
     for number in 0..300 {

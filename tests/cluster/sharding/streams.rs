@@ -10,7 +10,7 @@ use serde_json::json;
 use super::failover::{Api, Cluster, succeed, unless_unavailable};
 use crate::{
     mirror::client::Endpoint,
-    support::{events::Events, nodes::Site, responses::expect, wait::eventually},
+    support::{events::Events, nodes::TestCluster, responses::expect, wait::eventually},
 };
 
 const MESSAGES: &str = "/v1/topics/news/messages";
@@ -109,7 +109,7 @@ async fn a_read_that_waits_for_a_counter_sees_increments_through_other_nodes() {
 async fn a_duplicate_does_not_end_a_wait_with_or_without_a_layout() {
     let id = EntityId::new(Collection::Counters, "n").expect("a valid key");
     let partition = id.partition();
-    let site = Site::new();
+    let site = TestCluster::new();
     let ship = site.start("ship", &[]).await;
     let plain = Cluster::without_layout(1, |_| {}).await;
     let sharded = Cluster::start(1, 1).await;

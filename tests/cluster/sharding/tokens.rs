@@ -4,22 +4,20 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::{Dot, Seq};
 use grapevine_model::{Collection, EntityId, SessionToken};
-use grapevine_node::Node;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
 use super::hints::sees_replicas;
 use crate::support::{
     client::http_client,
-    nodes::{Site, close, invented_session, secrets, start, url},
+    nodes::{TestCluster, TestNode, close, invented_session, secrets, url},
     responses::{expect, send},
-    shards::Shards,
     wait::until,
 };
 
 /// Starts a node again, whose requests wait for their sessions until the test ends.
-async fn restart(site: &Site, name: &str, seeds: &[&Node]) -> Node {
-    start(NodeConfig {
+async fn restart(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> TestNode {
+    TestNode::start(NodeConfig {
         cluster_secrets: secrets(),
         token_wait_ms: 60_000,
         ..site.config(name, seeds)
@@ -43,7 +41,7 @@ impl Holder {
     }
 
     /// Creates the first token, and one with `role`. Both nodes have them afterwards.
-    async fn admin_and(role: &str, node: &Node) -> (Self, Self) {
+    async fn admin_and(role: &str, node: &TestNode) -> (Self, Self) {
         let admin = Self::create(http_client().post(url(node) + "/v1/tokens/first")).await;
         let other = Self::create(
             admin
@@ -59,7 +57,7 @@ impl Holder {
         (admin, other)
     }
 
-    fn request(&self, node: &Node, method: &str, path: &str) -> RequestBuilder {
+    fn request(&self, node: &TestNode, method: &str, path: &str) -> RequestBuilder {
         let request = self
             .http
             .request(method.parse().expect("a method"), url(node) + path);
@@ -69,12 +67,9 @@ impl Holder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_hints_of_a_revoked_token_are_listed_and_not_delivered() {
-    let Shards {
-        site,
-        gateway,
-        replicas,
-        ..
-    } = Shards::start(1, 1).await;
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
     let (admin, thief) = Holder::admin_and("write", &gateway).await;
     close(replicas).await;
     sees_replicas(&gateway, 0).await;
@@ -115,12 +110,9 @@ async fn the_hints_of_a_revoked_token_are_listed_and_not_delivered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invented_sessions_of_one_token_delay_no_other_client() {
-    let Shards {
-        site,
-        gateway,
-        replicas,
-        ..
-    } = Shards::start(1, 1).await;
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
     let (admin, public) = Holder::admin_and("add", &gateway).await;
     close(replicas).await;
     sees_replicas(&gateway, 0).await;
@@ -174,12 +166,9 @@ async fn invented_sessions_of_one_token_delay_no_other_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_pages_of_a_limited_token_do_not_depend_on_the_size_of_other_values() {
-    let Shards {
-        site: _site,
-        gateway,
-        replicas,
-        ..
-    } = Shards::start(1, 1).await;
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
     let (admin, _) = Holder::admin_and("read", &gateway).await;
     let draft = json!({"role": "read", "collection": "kv", "key": "{k}"});
     let till = Holder::create(admin.request(&gateway, "POST", "/v1/tokens").json(&draft)).await;

@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use super::{card, counts, file, import, import_as, list, names};
-use crate::support::server::TestServer;
+use crate::support::nodes::TestNode;
 
-async fn export(server: &TestServer, format: &str) -> String {
+async fn export(server: &TestNode, format: &str) -> String {
     let response = server
         .get(&format!("/v1/contacts/export?format={format}"))
         .await;
@@ -14,7 +14,7 @@ async fn export(server: &TestServer, format: &str) -> String {
 
 #[tokio::test]
 async fn an_address_that_is_only_a_label_is_shown_and_exported_in_each_version() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "address-only-in-label.vcf").await;
     let address = "5 Mill Lane\nLeeds LS1 1AA";
     assert_eq!(list(&server, "").await[0]["address"], address);
@@ -22,7 +22,7 @@ async fn an_address_that_is_only_a_label_is_shown_and_exported_in_each_version()
     let four = export(&server, "vcard4").await;
     let line = "\r\nADR;TYPE=HOME;LABEL=\"5 Mill Lane\\nLeeds LS1 1AA\":;;;;;;\r\n";
     assert!(four.contains(line) && !four.contains("\nLABEL"), "{four}");
-    let other = TestServer::start().await;
+    let other = TestNode::start_api().await;
     import_as(&other, "text/vcard", four).await;
     assert_eq!(list(&other, "").await[0]["address"], address);
     for server in [&server, &other] {
@@ -52,7 +52,7 @@ async fn an_address_that_is_only_a_label_is_shown_and_exported_in_each_version()
 
 #[tokio::test]
 async fn a_card_that_begins_on_the_line_of_its_agent_stays_apart_from_its_owner() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let report = import(&server, "agent-card-mixed-into-its-owner.vcf").await;
     assert_eq!(counts(&report), [1, 0, 0, 0]);
     let john = &list(&server, "").await[0];
@@ -67,7 +67,7 @@ async fn a_card_that_begins_on_the_line_of_its_agent_stays_apart_from_its_owner(
 
 #[tokio::test]
 async fn the_asterisk_of_google_is_no_label() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "google-csv-star-label.csv").await;
     let csv = "Name,Phone 1 - Label,Phone 1 - Value,Labels\nJo,* ::: *67,1 ::: 2,* ::: * starred\n";
     import_as(&server, "text/csv", csv).await;
@@ -85,7 +85,7 @@ async fn the_asterisk_of_google_is_no_label() {
 
 #[tokio::test]
 async fn utf16_without_a_byte_order_mark_is_read() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     let big_endian = file("utf16-without-mark.vcf");
     let little_endian =
         |text: &str| -> Vec<u8> { text.encode_utf16().flat_map(u16::to_le_bytes).collect() };

@@ -4,13 +4,13 @@ use serde_json::{Value, json};
 
 use super::{card, counts, filled_fields, import, import_as, list, names};
 use crate::support::{
+    nodes::TestNode,
     responses::{expect, send},
-    server::TestServer,
 };
 
 #[tokio::test]
 async fn an_import_with_a_corrected_map_or_charset_replaces_the_wrong_values() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     // The name comes from a wrong column.
     let csv = "Who,What,Phone\nKarl Berg,Baker,5550101\n";
     let import_map = async |map: &str| {
@@ -80,14 +80,14 @@ async fn an_import_with_a_corrected_map_or_charset_replaces_the_wrong_values() {
     assert_eq!(list(&server, "").await.len(), 3);
     // The same card in two charsets.
     let again = card(&["FN:Jürgen Müller", "N:Müller;Jürgen;;;", "TEL:5550102"]);
-    let other = TestServer::start().await;
+    let other = TestNode::start_api().await;
     import_as(&other, "text/vcard; charset=ISO-8859-1", latin.to_vec()).await;
     assert_eq!(import_as(&other, "text/vcard", again).await["created"], 0);
 }
 
 #[tokio::test]
 async fn a_value_that_is_too_long_or_has_control_characters_is_shortened_and_cleaned() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "line-break-in-company-hides-it.vcf").await;
     let eva = filled_fields(&list(&server, "?q=brandt").await[0]);
     assert_eq!(eva["organization"], "Haas KG Metallbau");
@@ -139,7 +139,7 @@ async fn a_value_that_is_too_long_or_has_control_characters_is_shortened_and_cle
 
 #[tokio::test]
 async fn a_property_that_a_card_repeats_is_shown_completely() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "second-note-hidden.vcf").await;
     let una = &list(&server, "").await[0];
     assert_eq!(una["note"], "allergic to nuts\ngate code 1234");
@@ -196,7 +196,7 @@ async fn a_property_that_a_card_repeats_is_shown_completely() {
 
 #[tokio::test]
 async fn birthdays_are_read_in_every_form_and_exported_as_each_version_writes_them() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "apple-birthday-without-year.vcf").await;
     import(&server, "bday-with-time-lost-through-vcard4.vcf").await;
     for (number, day) in [
@@ -214,7 +214,7 @@ async fn birthdays_are_read_in_every_form_and_exported_as_each_version_writes_th
         let file = card(&[&format!("FN:P{number}"), &format!("BDAY:{day}")]);
         import_as(&server, "text/vcard", file.replace("3.0", version)).await;
     }
-    let days = async |server: &TestServer| -> Vec<String> {
+    let days = async |server: &TestNode| -> Vec<String> {
         let people = list(server, "").await;
         let days = people
             .iter()
@@ -249,7 +249,7 @@ async fn birthdays_are_read_in_every_form_and_exported_as_each_version_writes_th
         for line in lines {
             assert!(file.contains(&format!("{line}\r\n")), "{line} in {file}");
         }
-        let other = TestServer::start().await;
+        let other = TestNode::start_api().await;
         import_as(&other, "text/vcard", file).await;
         assert_eq!(days(&other).await, expected);
     }
@@ -257,7 +257,7 @@ async fn birthdays_are_read_in_every_form_and_exported_as_each_version_writes_th
 
 #[tokio::test]
 async fn a_type_that_is_written_twice_becomes_one_label() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "type-written-twice-in-label.vcf").await;
     assert_eq!(list(&server, "").await[0]["phones"][0]["label"], "home");
     let lines = ["FN:Al", "item1.TEL:1", "item1.X-ABLabel:_$!<HomeFAX>!$_"];
@@ -276,7 +276,7 @@ async fn a_type_that_is_written_twice_becomes_one_label() {
 
 #[tokio::test]
 async fn csv_files_of_mail_programs_and_spreadsheets_are_imported() {
-    let server = TestServer::start().await;
+    let server = TestNode::start_api().await;
     import(&server, "thunderbird-csv-loses-emails.csv").await;
     let lea = filled_fields(&list(&server, "?q=lea").await[0]);
     assert_eq!(lea["emails"][0]["address"], "lea@example.org");
