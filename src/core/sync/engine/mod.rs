@@ -20,7 +20,7 @@
 //! - `cluster_state` has what this node knows of the `peers`, their reports, the members and the
 //!   layout.
 //!
-//! `docs/protocol.md` is the contract between two engines.
+//! `docs/design/protocol.md` is the contract between two engines.
 //!
 //! Invariants: an invalid message changes nothing. Lost, repeated, late or reordered messages only
 //! cost time. All state is bounded by [`EngineConfig`] or by a constant.

@@ -9,7 +9,8 @@
 //!   a bootstrap.
 //! - `announcements` decides who gets which report.
 //!
-//! `docs/rebalancing.md` has the protocol, and `docs/invariants.md` the invariants 13 to 21.
+//! `docs/design/sharding.md` has the protocol, and `docs/design/invariants.md` the invariants 13
+//! to 21.
 //!
 //! Invariant: the layout and the presence of partitions come from the store. So this node acts on,
 //! and reports, only what is durable.
