@@ -23,7 +23,7 @@ use grapevine_model::{
     Topic, TopicEntity, read_topic_key,
 };
 use grapevine_store::{
-    EntityRow, Range, Snapshot, State, Store, StoreError, list_groups, list_range, visit_changed,
+    EntityRow, Range, Snapshot, State, Store, StoreError, list_families, list_range, visit_changed,
 };
 use grapevine_util::clock::WallClock;
 use tokio::sync::Mutex;
@@ -162,7 +162,7 @@ fn changed_topics(
             continue;
         }
         let Some(base) = old.map(|old| &old.vector) else {
-            list_groups(snapshot, Collection::Topics, "", None, &mut |name, _| {
+            list_families(snapshot, Collection::Topics, "", None, &mut |name, _| {
                 topics.extend(Topic::new(name));
                 ControlFlow::Continue(())
             })?;

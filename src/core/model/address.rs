@@ -10,7 +10,7 @@ use super::{Collection, PartitionId, Partitioning};
 pub const MAX_KEY_BYTES: usize = 1_024;
 
 /// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253.
-/// For a collection of groups, the name of the group takes the place of the key. So everything that
+/// For a collection of families, the name of the family takes the place of the key. So everything that
 /// a key names is in one partition, and arrives on other nodes in order. The last three partitions
 /// belong to the system. Keys with the same hash tag share a partition.
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
@@ -23,8 +23,8 @@ fn partition_of(collection: Collection, key: &str) -> PartitionId {
                 .and_then(|digits| u8::from_str_radix(digits, 16).ok());
             return PartitionId::new(number.unwrap_or(0));
         }
-        Partitioning::Groups { .. } | Partitioning::Keys => {
-            rules.partitioning.group_of(key).unwrap_or(key)
+        Partitioning::Families { .. } | Partitioning::Keys => {
+            rules.partitioning.family_of(key).unwrap_or(key)
         }
     };
     let hash = blake3::hash(hashed_part(key).as_bytes());
@@ -132,8 +132,8 @@ impl EntityId {
     /// Returns the key as users know it. The members of a set have the key of the set.
     #[must_use]
     pub fn display_key(&self) -> &str {
-        let group = (self.collection == Collection::Sets).then(|| self.key.split_once('\0'));
-        group.flatten().map_or(&self.key, |(set, _)| set)
+        let family = (self.collection == Collection::Sets).then(|| self.key.split_once('\0'));
+        family.flatten().map_or(&self.key, |(set, _)| set)
     }
 
     /// Returns the partition of the entity.
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_hash_tag_of_a_key_or_of_a_group_decides_its_partition() {
+    fn only_the_hash_tag_of_a_key_or_of_a_family_decides_its_partition() {
         let tags = ["{ada}.cart", "x{ada}{bob}", "{}{ada}", "a{{b}}", "{ada"].map(hashed_part);
         assert_eq!(tags, ["ada", "ada", "{}{ada}", "{b", "{ada"]);
         let partition = partition_of(Collection::Kv, "ada");

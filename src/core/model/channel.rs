@@ -7,7 +7,7 @@ use percent_encoding::{
     AsciiSet, CONTROLS, percent_decode_str, percent_encode, percent_encode_byte,
 };
 
-use super::{GROUP_SEPARATOR, Topic, topic::MAX_TOPIC_BYTES};
+use super::{FAMILY_SEPARATOR, Topic, topic::MAX_TOPIC_BYTES};
 
 /// The maximum length of the name of a channel, in bytes.
 const MAX_CHANNEL_BYTES: usize = 4_096;
@@ -84,7 +84,7 @@ fn escape(name: &[u8]) -> String {
     let mut escaped = String::new();
     for chunk in name.utf8_chunks() {
         for character in chunk.valid().chars() {
-            if character == GROUP_SEPARATOR || character.is_control() {
+            if character == FAMILY_SEPARATOR || character.is_control() {
                 let bytes = character.to_string().into_bytes();
                 escaped.extend(bytes.into_iter().map(percent_encode_byte));
             } else {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{FeatureName, PartitionId};
 
 /// The character between the name of a topic and the rest of a key.
-pub const GROUP_SEPARATOR: char = '/';
+pub const FAMILY_SEPARATOR: char = '/';
 
 /// The character between the key of a set and the member.
 pub(crate) const MEMBER_SEPARATOR: char = '\0';
@@ -221,11 +221,12 @@ impl CollectionRules {
 pub enum Partitioning {
     /// The partition follows from the whole key.
     Keys,
-    /// All entities of a group share a partition, so one scan reads the group.
-    Groups {
-        /// The ASCII character between the name of the group and the rest of the key.
+    /// A *family* is the entities of one set or one topic. They share a partition, so one scan
+    /// reads them all.
+    Families {
+        /// The ASCII character between the name of the family and the rest of the key.
         separator: char,
-        /// True if the store has a [`KeyGroupSize`](crate::KeyGroupSize) for each group.
+        /// True if the store has a [`FamilySize`](crate::FamilySize) for each family.
         are_counted: bool,
     },
     /// All entities are in this partition.
@@ -249,11 +250,11 @@ pub enum Deletions {
 }
 
 impl Partitioning {
-    /// Returns the name of the group that a key belongs to, if it belongs to one.
+    /// Returns the name of the family that a key belongs to, if it belongs to one.
     #[must_use]
-    pub fn group_of(self, key: &str) -> Option<&str> {
+    pub fn family_of(self, key: &str) -> Option<&str> {
         match self {
-            Self::Groups { separator, .. } => key.split_once(separator).map(|(group, _)| group),
+            Self::Families { separator, .. } => key.split_once(separator).map(|(family, _)| family),
             Self::Keys | Self::OnePartition(_) | Self::Prefix => None,
         }
     }
@@ -279,8 +280,8 @@ const KV: CollectionRules = CollectionRules::user("kv");
 /// Clients are told of messages only when they come, so a deletion
 /// need not be remembered.
 const TOPICS: CollectionRules = CollectionRules {
-    partitioning: Partitioning::Groups {
-        separator: GROUP_SEPARATOR,
+    partitioning: Partitioning::Families {
+        separator: FAMILY_SEPARATOR,
         are_counted: false,
     },
     deletions: Deletions::Passing,
@@ -296,7 +297,7 @@ const MAPS: CollectionRules = CollectionRules {
 
 /// The index has the sets that expire.
 const SETS: CollectionRules = CollectionRules {
-    partitioning: Partitioning::Groups {
+    partitioning: Partitioning::Families {
         separator: MEMBER_SEPARATOR,
         are_counted: true,
     },

@@ -26,11 +26,11 @@ impl KeyRanges {
     /// Returns the keys of this set that one of `limits` allows.
     #[must_use]
     pub fn allowed_by(&self, limits: &[Limit]) -> Self {
-        // A limit to a part of a group, such as a topic, allows nothing.
+        // A limit to a part of a family, such as a topic, allows nothing.
         let limits = limits.iter().filter(|limit| {
             let partitioning = limit.collection.rules().partitioning;
-            let group = partitioning.group_of(&limit.prefix);
-            group.is_none_or(|group| group.len() + 1 == limit.prefix.len())
+            let family = partitioning.family_of(&limit.prefix);
+            family.is_none_or(|family| family.len() + 1 == limit.prefix.len())
         });
         limits
             .flat_map(|limit| self.0.iter().filter_map(|range| range.intersection(limit)))

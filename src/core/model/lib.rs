@@ -16,12 +16,12 @@ pub mod conflict;
 pub mod counter;
 mod exact_json;
 mod expiry_index;
+mod family_size;
 mod feature_set;
 mod fencing;
 mod garbage_kind;
 mod grant;
 mod grant_id;
-mod group_size;
 mod hash;
 mod idempotency;
 mod index_rules;
@@ -59,11 +59,12 @@ pub use attributes::{
 pub use bearer::{Bearer, SECRET_BYTES};
 pub use channel::{Channel, InvalidChannel};
 pub use cluster_mark::ClusterMark;
-pub use collection::{Collection, CollectionRules, Deletions, GROUP_SEPARATOR, Partitioning};
+pub use collection::{Collection, CollectionRules, Deletions, FAMILY_SEPARATOR, Partitioning};
 pub use condition::Condition;
 pub use counter::Direction;
 pub use exact_json::{InexactJson, check_exact_json};
 pub use expiry_index::ExpiryRow;
+pub use family_size::{FamilySize, Generations, generations};
 pub use feature_set::{FeatureName, FeatureSet};
 pub use fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use garbage_kind::GarbageKind;
@@ -75,7 +76,6 @@ pub use grapevine_consistency::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
 pub use grapevine_crdt::raw::Origin;
-pub use group_size::{Generations, KeyGroupSize, generations};
 pub use hash::{short_hash, shorten};
 pub use idempotency::{
     CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, RecordPool,

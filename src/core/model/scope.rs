@@ -49,7 +49,7 @@ impl Scope {
         self.any(role, |limit| limit.allows_prefix(collection, prefix))
     }
 
-    /// Returns true if `role` may be used on one key, or on one group such as a set.
+    /// Returns true if `role` may be used on one key, or on one family such as a set.
     #[must_use]
     pub fn allows_key(&self, role: Role, collection: Collection, key: &str) -> bool {
         self.any(role, |limit| limit.contains(&Limit::key(collection, key)))
@@ -140,11 +140,11 @@ impl Limit {
         }
     }
 
-    /// Returns the limit to one key of `collection`, or to one group, such as a topic.
+    /// Returns the limit to one key of `collection`, or to one family, such as a topic.
     #[must_use]
     pub fn key(collection: Collection, key: &str) -> Self {
         match collection.rules().partitioning {
-            Partitioning::Groups { separator, .. } => {
+            Partitioning::Families { separator, .. } => {
                 Self::prefix(collection, format!("{key}{separator}"))
             }
             Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => Self {
@@ -154,13 +154,13 @@ impl Limit {
         }
     }
 
-    /// Returns true if the limit allows the entity. The entities of a group, such as a topic, are
-    /// allowed if the whole group is.
+    /// Returns true if the limit allows the entity. The entities of a family, such as a topic, are
+    /// allowed if the whole family is.
     #[must_use]
     pub fn allows(&self, id: &EntityId) -> bool {
-        let group = id.collection().rules().partitioning.group_of(id.key());
+        let family = id.collection().rules().partitioning.family_of(id.key());
         // The separator is one byte.
-        let key = group.map_or(id.key(), |group| &id.key()[..=group.len()]);
+        let key = family.map_or(id.key(), |family| &id.key()[..=family.len()]);
         if self.is_exact {
             id.collection() == self.collection && key == self.prefix
         } else {

@@ -1,4 +1,4 @@
-//! Sets: groups of members that every node can add and remove.
+//! Sets: members that every node can add and remove.
 //!
 //! Each member is an entity of its own, so a change of a large set costs no more than one of a
 //! small set. All members of a set are in one partition. Their keys begin with the key of the set

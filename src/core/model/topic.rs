@@ -8,7 +8,7 @@
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Collection, EntityId, GROUP_SEPARATOR, MessageId, PartitionId, register::Register};
+use super::{Collection, EntityId, FAMILY_SEPARATOR, MessageId, PartitionId, register::Register};
 
 /// The maximum length of the name of a topic, in bytes.
 pub(crate) const MAX_TOPIC_BYTES: usize = 128;
@@ -42,7 +42,9 @@ impl Topic {
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidTopic> {
         let name = name.into();
         let good = (1..=MAX_TOPIC_BYTES).contains(&name.len())
-            && !name.chars().any(|c| c == GROUP_SEPARATOR || c.is_control());
+            && !name
+                .chars()
+                .any(|c| c == FAMILY_SEPARATOR || c.is_control());
         good.then_some(Self(name)).ok_or(InvalidTopic)
     }
 
@@ -55,7 +57,7 @@ impl Topic {
     /// Returns the prefix of the keys of everything that belongs to the topic.
     #[must_use]
     pub fn prefix(&self) -> String {
-        format!("{}{GROUP_SEPARATOR}", self.0)
+        format!("{}{FAMILY_SEPARATOR}", self.0)
     }
 
     /// Returns the entity of a message.
@@ -104,7 +106,7 @@ pub enum TopicEntity {
 /// a key that no node writes.
 #[must_use]
 pub fn read_topic_key(key: &str) -> Option<(Topic, TopicEntity)> {
-    let (topic, rest) = key.split_once(GROUP_SEPARATOR)?;
+    let (topic, rest) = key.split_once(FAMILY_SEPARATOR)?;
     let topic = Topic::new(topic).ok()?;
     let entity = match rest {
         SETTINGS_KEY => TopicEntity::Settings,

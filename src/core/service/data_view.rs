@@ -6,7 +6,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 use grapevine_store::{
-    Listing, RowRange, Rows, Snapshot, Store, StoreError, Table, Visit, list_groups, read_entity,
+    Listing, RowRange, Rows, Snapshot, Store, StoreError, Table, Visit, list_families, read_entity,
 };
 
 use crate::{ServiceError, sharding::ClusterRows};
@@ -136,8 +136,8 @@ impl DataView {
         }
     }
 
-    /// Like [`list_groups`].
-    pub(crate) fn list_groups(
+    /// Like [`list_families`].
+    pub(crate) fn list_families(
         &self,
         listing: &Listing<'_>,
         visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
@@ -147,11 +147,11 @@ impl DataView {
         let after = listing.after;
         match self {
             Self::Local(snapshot) => {
-                list_groups(&**snapshot, collection, prefix, after, &mut |name, _| {
+                list_families(&**snapshot, collection, prefix, after, &mut |name, _| {
                     visit(name)
                 })
             }
-            Self::Cluster(rows) => rows.list_groups(listing, visit),
+            Self::Cluster(rows) => rows.list_families(listing, visit),
         }
     }
 

@@ -52,7 +52,7 @@ impl Reader {
         };
         self.page(request.limit, move |reader| {
             let mut page = PageBuilder::new(request.limit);
-            let mut range = Range::in_group_of(&topic.settings_id(), &from, &to);
+            let mut range = Range::in_family_of(&topic.settings_id(), &from, &to);
             range.exclusive = exclusive;
             let mut take = |id: EntityId, row: EntityRow<'_>| {
                 page.take(id.key(), || {
@@ -111,7 +111,7 @@ impl Reader {
             page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
                 Ok(reader
                     .view
-                    .list_groups(listing, &mut |name| take(page, name))?)
+                    .list_families(listing, &mut |name| take(page, name))?)
             })?;
             page.finish()
         })

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, Generations, KeyGroupSize, PartitionId, Partitioning, generations,
+    Collection, EntityId, FamilySize, Generations, PartitionId, Partitioning, generations,
 };
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
@@ -39,26 +39,26 @@ pub(super) fn collection_key(partition: PartitionId, collection: Collection, key
     bytes
 }
 
-/// Returns the key of the size of the group that an entity belongs to, if the collection counts its
-/// groups.
+/// Returns the key of the size of the family that an entity belongs to, if the collection counts its
+/// families.
 pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Vec<u8>> {
-    let Partitioning::Groups {
+    let Partitioning::Families {
         separator,
         are_counted: true,
     } = id.collection().rules().partitioning
     else {
         return None;
     };
-    let (group, _) = id.key().split_once(separator)?;
-    Some(collection_key(partition, id.collection(), group))
+    let (family, _) = id.key().split_once(separator)?;
+    Some(collection_key(partition, id.collection(), family))
 }
 
-/// Returns the generations under which an entity with this hash counts in the size of its group.
+/// Returns the generations under which an entity with this hash counts in the size of its family.
 pub(super) fn counted_generations(id: &EntityId, hash: u128, entity: &Entity) -> Generations {
     let partitioning = id.collection().rules().partitioning;
     let is_counted = matches!(
         partitioning,
-        Partitioning::Groups {
+        Partitioning::Families {
             are_counted: true,
             ..
         }
@@ -71,9 +71,9 @@ pub(super) fn counted_generations(id: &EntityId, hash: u128, entity: &Entity) ->
     }
 }
 
-/// Counts a stored entity in `sizes`, which has the sizes of groups by their keys.
+/// Counts a stored entity in `sizes`, which has the sizes of families by their keys.
 pub(super) fn count_in(
-    sizes: &mut BTreeMap<Vec<u8>, KeyGroupSize>,
+    sizes: &mut BTreeMap<Vec<u8>, FamilySize>,
     id: &EntityId,
     stored: &StoredEntity,
 ) {
@@ -83,14 +83,14 @@ pub(super) fn count_in(
     }
 }
 
-/// Encodes the size of a group. An empty group has no row.
-pub(super) fn size_value(size: &KeyGroupSize) -> Result<Option<Bytes>, StoreError> {
+/// Encodes the size of a family. An empty family has no row.
+pub(super) fn size_value(size: &FamilySize) -> Result<Option<Bytes>, StoreError> {
     let row = (!size.is_empty()).then(|| codec::encode_versioned(INDEX_FORMAT, size));
     Ok(row.transpose()?.map(Bytes::from))
 }
 
-/// Decodes a value of [`size_value`]; an empty group for anything else.
-pub(super) fn parse_size_value(row: &[u8]) -> KeyGroupSize {
+/// Decodes a value of [`size_value`]; an empty family for anything else.
+pub(super) fn parse_size_value(row: &[u8]) -> FamilySize {
     codec::decode_versioned(INDEX_FORMAT, row).unwrap_or_default()
 }
 

@@ -59,8 +59,8 @@ pub use options::{Identity, StoreOptions};
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta, read_delta_without, visit_changed};
-pub use reading::groups::{
-    EntityRow, Range, group_size, list_groups, list_range, list_range_reversed,
+pub use reading::families::{
+    EntityRow, Range, family_size, list_families, list_range, list_range_reversed,
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;

@@ -143,11 +143,11 @@ pub fn require_intact(
     }
 }
 
-/// Like [`require_intact`], for a read of the row of one entity, or of the size of one group.
+/// Like [`require_intact`], for a read of the row of one entity, or of the size of one family.
 pub fn require_intact_row(rows: &dyn Rows, key: &[u8]) -> Result<(), StoreError> {
     require_intact(rows, |id| {
         layout::entity_key(id.partition(), id) == key
-            || layout::size_key(id.partition(), id).is_some_and(|group| group == key)
+            || layout::size_key(id.partition(), id).is_some_and(|family| family == key)
     })
 }
 

@@ -28,7 +28,7 @@ pub enum Table {
     History = 6,
     /// (time, key in [`Table::History`]): the versions of all entities, the oldest first.
     HistoryTimes = 7,
-    /// (partition, collection, group) -> number of visible entities, for the collections that count
+    /// (partition, collection, family) -> number of visible entities, for the collections that count
     /// them.
     Sizes = 8,
 }

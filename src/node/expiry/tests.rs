@@ -1,7 +1,7 @@
 use grapevine_cluster::{Member, MemberList};
 use grapevine_crdt::raw::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, kv, set};
-use grapevine_store::{StoreOptions, group_size};
+use grapevine_store::{StoreOptions, family_size};
 use grapevine_util::clock::SystemClock;
 
 use super::*;
@@ -254,7 +254,7 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
         .expect("it expires");
     let stored = || {
         let snapshot = store.snapshot();
-        let size = group_size(&*snapshot, id.partition(), Collection::Sets, "k");
+        let size = family_size(&*snapshot, id.partition(), Collection::Sets, "k");
         let lifetimes = snapshot.entity(&id).expect("the store can be read");
         let size = size.expect("the store can be read").count(|_| true);
         (size, lifetimes.is_some_and(|entity| entity.is_visible()))

@@ -2,12 +2,12 @@
 
 use grapevine_crdt::raw::{Entity, GenerationId, SharedLifetimes};
 
-use crate::{Generations, KeyGroupSize, generations};
+use crate::{FamilySize, Generations, generations};
 
 /// The facts about a set that need no reading of its members.
 #[derive(Clone, Debug)]
 pub struct SetState {
-    size: KeyGroupSize,
+    size: FamilySize,
     lifetimes: SharedLifetimes,
     now_ms: u64,
 }
@@ -15,7 +15,7 @@ pub struct SetState {
 impl SetState {
     /// Creates the state at `now_ms`. `lifetimes` is the entity [`SetKey::id`](super::SetKey::id).
     #[must_use]
-    pub fn new(size: KeyGroupSize, lifetimes: Entity, now_ms: u64) -> Self {
+    pub fn new(size: FamilySize, lifetimes: Entity, now_ms: u64) -> Self {
         Self {
             size,
             lifetimes: SharedLifetimes::new(lifetimes),

@@ -6,7 +6,7 @@ use grapevine_api::{
     Counter, FieldNumber, Hinted, Message, Number, RecoveryOutcome, SetChange, Tally, TopicSettings,
 };
 use grapevine_crdt::raw::Dot;
-use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, GROUP_SEPARATOR};
+use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, FAMILY_SEPARATOR};
 use serde::{Deserialize, Serialize};
 
 use crate::{ServiceError, Tag};
@@ -166,7 +166,7 @@ impl Reply {
         let Self::Message(Message { topic, id, .. }) = self.original() else {
             return None;
         };
-        EntityId::new(Collection::Topics, format!("{topic}{GROUP_SEPARATOR}{id}")).ok()
+        EntityId::new(Collection::Topics, format!("{topic}{FAMILY_SEPARATOR}{id}")).ok()
     }
 
     /// Returns the approximate size of the reply in bytes. Replies that are always small count

@@ -104,7 +104,7 @@ pub(crate) fn scan_page(
     exclusive: bool,
 ) -> Result<MessagePage, StoreError> {
     let end = format!("{}g", range.topic.prefix());
-    let mut keys = Range::in_group_of(&range.topic.settings_id(), from, &end);
+    let mut keys = Range::in_family_of(&range.topic.settings_id(), from, &end);
     keys.exclusive = exclusive;
     let mut items = Vec::new();
     let mut bytes = 0;

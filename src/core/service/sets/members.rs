@@ -8,7 +8,7 @@ use grapevine_model::{
     set::{SetKey, SetState},
 };
 use grapevine_store::{
-    EntityRow, Range, Rows, StoreError, break_if, group_size, list_range, read_entity,
+    EntityRow, Range, Rows, StoreError, break_if, family_size, list_range, read_entity,
 };
 
 use crate::{ServiceError, Tag};
@@ -26,7 +26,7 @@ pub(crate) fn no_set() -> ServiceError {
 /// Returns the size and the deadlines of a set at `now_ms`.
 pub fn read_set(rows: &dyn Rows, set: &SetKey, now_ms: u64) -> Result<SetState, StoreError> {
     let id = set.id();
-    let size = group_size(rows, id.partition(), Collection::Sets, set.text())?;
+    let size = family_size(rows, id.partition(), Collection::Sets, set.text())?;
     let lifetimes = read_entity(rows, &id)?.unwrap_or_default();
     Ok(SetState::new(size, lifetimes, now_ms))
 }

@@ -95,7 +95,7 @@ impl Reader {
             page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
                 Ok(reader
                     .view
-                    .list_groups(listing, &mut |name| take(page, name))?)
+                    .list_families(listing, &mut |name| take(page, name))?)
             })?;
             page.finish()
         })

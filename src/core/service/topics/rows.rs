@@ -21,7 +21,7 @@ pub(crate) fn list_newest_first(
 ) -> Result<(), StoreError> {
     let prefix = topic.prefix();
     let end = format!("{prefix}{}", IDS[1]);
-    let range = Range::in_group_of(&topic.settings_id(), &prefix, before.unwrap_or(&end));
+    let range = Range::in_family_of(&topic.settings_id(), &prefix, before.unwrap_or(&end));
     list_range_reversed(rows, &range, visit)
 }
 

@@ -1,4 +1,4 @@
-//! The sizes of groups, and the numbers of keys of a partition.
+//! The sizes of families, and the numbers of keys of a partition.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -79,9 +79,9 @@ fn key_name(id: &EntityId) -> Option<(usize, &str)> {
         .iter()
         .position(|other| *other == collection)?;
     let name = match collection.rules().partitioning {
-        Partitioning::Groups { .. } => {
+        Partitioning::Families { .. } => {
             layout::size_key(id.partition(), id)?;
-            collection.rules().partitioning.group_of(id.key())?
+            collection.rules().partitioning.family_of(id.key())?
         }
         Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => id.key(),
     };
@@ -101,14 +101,14 @@ pub fn has_key(
 }
 
 fn is_counted(rows: &dyn Rows, collection: Collection, key: &[u8]) -> Result<bool, StoreError> {
-    if let Partitioning::Groups { .. } = collection.rules().partitioning {
+    if let Partitioning::Families { .. } = collection.rules().partitioning {
         return Ok(rows.get(Table::Sizes, key)?.is_some());
     }
     let row = rows.get(Table::Entities, key)?;
     Ok(row.is_some_and(|row| layout::stored_hash(&row) != 0))
 }
 
-/// Returns false for a visible entity of a group that does not count in its size.
+/// Returns false for a visible entity of a family that does not count in its size.
 fn counts_for_its_key(id: &EntityId, row: &[u8]) -> bool {
     layout::size_key(id.partition(), id).is_none()
         || layout::decode_entity(row).is_ok_and(|stored| {

@@ -31,7 +31,7 @@ pub(super) struct PreviousRows {
     pub(super) has_conflicts: bool,
     /// The rows of the entity in the search index.
     pub(super) found_by: BTreeSet<Bytes>,
-    /// The generations under which the entity counts in the size of its group.
+    /// The generations under which the entity counts in the size of its family.
     pub(super) generations: Generations,
     pub(super) copied_bytes: usize,
     /// The only fields of a large entity that change, if they are known.

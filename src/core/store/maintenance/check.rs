@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
-    EntityId, GarbageKind, HashedVector, KeyGroupSize, PartitionId, Presence, Schema,
+    EntityId, FamilySize, GarbageKind, HashedVector, PartitionId, Presence, Schema,
     map::has_conflicts,
 };
 
@@ -51,8 +51,8 @@ struct Sums {
     remembered_bytes: u64,
     conflicts: u64,
     latest: Timestamp,
-    /// The visible entities of each group, by the key of its size.
-    sizes: BTreeMap<Vec<u8>, KeyGroupSize>,
+    /// The visible entities of each family, by the key of its size.
+    sizes: BTreeMap<Vec<u8>, FamilySize>,
 }
 
 /// Checks all rows of one partition against each other and against `state`. Calls `find` for each

@@ -79,7 +79,7 @@ pub(crate) fn list_indexed(
     };
     let partitions = match listing.collection.rules().partitioning {
         Partitioning::OnePartition(partition) => rows.present().intersection(partition.into()),
-        Partitioning::Groups { .. } | Partitioning::Keys | Partitioning::Prefix => rows.present(),
+        Partitioning::Families { .. } | Partitioning::Keys | Partitioning::Prefix => rows.present(),
     };
     let after = listing.after.filter(|after| *after >= listing.prefix);
     let from = after.unwrap_or(listing.prefix);

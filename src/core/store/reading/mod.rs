@@ -5,7 +5,7 @@
 pub(crate) mod census;
 pub(crate) mod changes;
 pub(crate) mod delta;
-pub(crate) mod groups;
+pub(crate) mod families;
 pub(crate) mod history;
 pub(crate) mod index;
 pub(crate) mod listing;

@@ -90,8 +90,8 @@ fn count_expired(
             Table::Search.range(&rows.start, &rows.end),
             &mut |key, _| {
                 due.extend(ExpiryRow::read(key).and_then(|ExpiryRow { id, .. }| {
-                    let group = id.collection().rules().partitioning.group_of(id.key());
-                    let key = EntityId::new(Collection::Kv, group.unwrap_or(id.key())).ok()?;
+                    let family = id.collection().rules().partitioning.family_of(id.key());
+                    let key = EntityId::new(Collection::Kv, family.unwrap_or(id.key())).ok()?;
                     partitions.contains(key.partition()).then_some(key)
                 }));
                 break_if(due.len() >= MAX_DUE_KEYS)

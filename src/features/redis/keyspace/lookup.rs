@@ -8,7 +8,7 @@ use grapevine_model::{
     set::{SetKey, SetState},
 };
 use grapevine_service::{Reader, ServiceError, Writer, bytes_of, first_members};
-use grapevine_store::{Rows, group_size};
+use grapevine_store::{Rows, family_size};
 
 use super::KeyType;
 
@@ -193,7 +193,7 @@ impl<'a> KeyEntities<'a> {
             entities.counter = Some(counter(id, source)?);
         }
         let size = sees_sets
-            .then(|| group_size(source.rows(), id.partition(), Collection::Sets, id.key()));
+            .then(|| family_size(source.rows(), id.partition(), Collection::Sets, id.key()));
         let size = size.transpose()?.filter(|size| !size.is_empty());
         let has_counter = entities
             .counter

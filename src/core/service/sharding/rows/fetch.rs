@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
 use grapevine_store::{
-    Listing, Rows, Snapshot, StoreError, Table, break_on_error, list_groups, require_intact,
+    Listing, Rows, Snapshot, StoreError, Table, break_on_error, list_families, require_intact,
     require_intact_range, require_intact_row, run_blocking,
 };
 use grapevine_util::codec;
@@ -196,13 +196,14 @@ impl RowPageBuilder {
                 prefix,
                 only_conflicting,
             } => self.list(snapshot, (*collection, prefix), from, *only_conflicting),
-            RowSource::Groups { collection, prefix } => {
-                let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
+            RowSource::Families { collection, prefix } => {
+                let Partitioning::Families { separator, .. } = collection.rules().partitioning
+                else {
                     return Ok(());
                 };
                 let after = resume_after(from);
                 let after = after.as_deref().and_then(|key| key.strip_suffix(separator));
-                list_groups(snapshot, *collection, prefix, after, &mut |name, id| {
+                list_families(snapshot, *collection, prefix, after, &mut |name, id| {
                     let key = format!("{name}{separator}");
                     self.add_and_stop_after(id, key.as_bytes(), &[id.get()])
                 })

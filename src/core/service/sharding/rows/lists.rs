@@ -1,4 +1,4 @@
-//! Lists of entities and of groups, merged from the replicas of all partitions.
+//! Lists of entities and of families, merged from the replicas of all partitions.
 
 use std::ops::ControlFlow;
 
@@ -38,8 +38,8 @@ impl ClusterRows {
         result
     }
 
-    /// Like [`grapevine_store::list_groups`].
-    pub(crate) fn list_groups(
+    /// Like [`grapevine_store::list_families`].
+    pub(crate) fn list_families(
         &self,
         listing: &Listing<'_>,
         visit: &mut dyn FnMut(&str) -> ControlFlow<()>,
@@ -47,12 +47,12 @@ impl ClusterRows {
         let collection = listing.collection;
         let prefix = listing.prefix;
         let after = listing.after;
-        let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
+        let Partitioning::Families { separator, .. } = collection.rules().partitioning else {
             return Ok(());
         };
         let from = after.map_or_else(String::new, |name| format!("{name}{separator}\0"));
         let prefix = prefix.to_owned();
-        let source = RowSource::Groups { collection, prefix };
+        let source = RowSource::Families { collection, prefix };
         self.walk(&source, (from.as_bytes(), &[]), &mut |key, _| {
             let key = String::from_utf8_lossy(key);
             let name = key.strip_suffix(separator);

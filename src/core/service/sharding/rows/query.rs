@@ -23,9 +23,9 @@ pub(super) enum RowSource {
         prefix: String,
         only_conflicting: bool,
     },
-    /// The names of the groups of all partitions, each with its separator. The value is the number
+    /// The names of the families of all partitions, each with its separator. The value is the number
     /// of the partition.
-    Groups {
+    Families {
         collection: Collection,
         prefix: String,
     },
@@ -53,7 +53,7 @@ impl RowQuery {
             Self::Scan { source, from, .. } => match source {
                 RowSource::Table(Table::Search)
                 | RowSource::Entities { .. }
-                | RowSource::Groups { .. } => {
+                | RowSource::Families { .. } => {
                     return PartitionSet::USER;
                 }
                 RowSource::Table(_) => from,

@@ -1,10 +1,10 @@
-//! Lists the entities of one partition, for collections with keys such as `group/…`, and the sizes
-//! of groups. All entities of a group are in the same partition.
+//! Lists the entities of one partition, for collections with keys such as `family/…`, and the sizes
+//! of families. All entities of a family are in the same partition.
 
 use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, KeyGroupSize, PartitionId, Partitioning};
+use grapevine_model::{Collection, EntityId, FamilySize, PartitionId, Partitioning};
 
 use crate::{
     RowRange, Rows, StoreError, Table, Visit, break_on_error, layout,
@@ -46,7 +46,7 @@ pub struct Range<'a> {
 impl<'a> Range<'a> {
     /// Returns the range `from <= key < to` in the collection and the partition of `member`.
     #[must_use]
-    pub const fn in_group_of(member: &EntityId, from: &'a str, to: &'a str) -> Self {
+    pub const fn in_family_of(member: &EntityId, from: &'a str, to: &'a str) -> Self {
         Self {
             partition: member.partition(),
             collection: member.collection(),
@@ -101,23 +101,23 @@ fn scan_range(
     result
 }
 
-/// Calls `visit` for each group of `collection` after the group `after`, with its partition, until
-/// it breaks. Only groups whose keys all begin with `prefix` count. The groups are sorted by their
+/// Calls `visit` for each family of `collection` after the family `after`, with its partition, until
+/// it breaks. Only families whose keys all begin with `prefix` count. The families are sorted by their
 /// names with the separator at the end.
 ///
-/// Cost: one seek per partition, and one per visited group.
-pub fn list_groups(
+/// Cost: one seek per partition, and one per visited family.
+pub fn list_families(
     rows: &dyn Rows,
     collection: Collection,
     prefix: &str,
     after: Option<&str>,
     visit: &mut dyn FnMut(&str, PartitionId) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
-    let Partitioning::Groups { separator, .. } = collection.rules().partitioning else {
+    let Partitioning::Families { separator, .. } = collection.rules().partitioning else {
         return Ok(());
     };
-    let end_of_group = |group: &str| format!("{group}{}", after_separator(separator));
-    let begin = after.map(end_of_group).unwrap_or_default();
+    let end_of_family = |family: &str| format!("{family}{}", after_separator(separator));
+    let begin = after.map(end_of_family).unwrap_or_default();
     let begin = begin.max(prefix.to_owned());
     require_intact(rows, |id| {
         id.collection() == collection && id.key().starts_with(prefix) && id.key() >= begin.as_str()
@@ -131,12 +131,12 @@ pub fn list_groups(
     }
     while let Some(Reverse((key, partition))) = heads.pop() {
         let next = match key.split_once(separator) {
-            Some((group, _)) => {
-                let has_prefix = format!("{group}{separator}").starts_with(prefix);
-                if !has_prefix || visit(group, partition).is_break() {
+            Some((family, _)) => {
+                let has_prefix = format!("{family}{separator}").starts_with(prefix);
+                if !has_prefix || visit(family, partition).is_break() {
                     break;
                 }
-                end_of_group(group)
+                end_of_family(family)
             }
             // No node creates such a key, but a peer may send one.
             None => format!("{key}\0"),
@@ -148,24 +148,24 @@ pub fn list_groups(
     Ok(())
 }
 
-/// Returns the character after a separator. A group name with this character at its end is greater
-/// than all keys of the group, and not greater than a key of the next group.
+/// Returns the character after a separator. A family name with this character at its end is greater
+/// than all keys of the family, and not greater than a key of the next family.
 fn after_separator(separator: char) -> char {
     char::from_u32(u32::from(separator) + 1).expect("a separator is an ASCII character")
 }
 
-/// Returns the size of the group with the name `group`, if the collection counts its groups.
-pub fn group_size(
+/// Returns the size of the family with the name `family`, if the collection counts its families.
+pub fn family_size(
     rows: &dyn Rows,
     partition: PartitionId,
     collection: Collection,
-    group: &str,
-) -> Result<KeyGroupSize, StoreError> {
+    family: &str,
+) -> Result<FamilySize, StoreError> {
     require(rows, partition)?;
-    let key = layout::collection_key(partition, collection, group);
+    let key = layout::collection_key(partition, collection, family);
     require_intact_row(rows, &key)?;
     let row = rows.get(Table::Sizes, &key)?;
-    Ok(row.map_or_else(KeyGroupSize::default, |row| layout::parse_size_value(&row)))
+    Ok(row.map_or_else(FamilySize::default, |row| layout::parse_size_value(&row)))
 }
 
 fn first_key(
@@ -195,7 +195,7 @@ mod tests {
     use crate::MemoryRows;
 
     #[test]
-    fn groups_are_listed_once_and_in_one_order_over_all_partitions() {
+    fn families_are_listed_once_and_in_one_order_over_all_partitions() {
         let names = ["a", "a!", "a0", "b", "ab", "é", "z"];
         let mut rows = MemoryRows::default();
         for name in names {
@@ -211,7 +211,7 @@ mod tests {
         }
         let list_of = |prefix: &str, after: Option<&str>| {
             let mut found = Vec::new();
-            list_groups(&rows, Collection::Topics, prefix, after, &mut |name, _| {
+            list_families(&rows, Collection::Topics, prefix, after, &mut |name, _| {
                 found.push(name.to_owned());
                 ControlFlow::Continue(())
             })

@@ -1,4 +1,4 @@
-//! The number of entities in a group, by generation. So a reader knows the size of a set at any
+//! The number of entities in a family, by generation. So a reader knows the size of a set at any
 //! time, without reading its members.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,9 +19,9 @@ pub fn generations(entity: &Entity) -> Generations {
     generations.collect()
 }
 
-/// The numbers of the entities of a group that have values, expired ones included.
+/// The numbers of the entities of a family that have values, expired ones included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyGroupSize(BTreeMap<Generations, Totals>);
+pub struct FamilySize(BTreeMap<Generations, Totals>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Totals {
@@ -30,7 +30,7 @@ struct Totals {
     key_hash: u128,
 }
 
-impl KeyGroupSize {
+impl FamilySize {
     /// Counts the entity with `key`, unless it has no generation.
     pub fn add(&mut self, key: &str, generations: Generations) {
         if !generations.is_empty() {
