@@ -2,12 +2,12 @@
 
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};
-use grapevine_store::{CommitGroup, MemoryRows, RowValue, Table, entity_hash, read_entity};
+use grapevine_store::{MemoryRows, RowValue, Table, WalEntry, entity_hash, read_entity};
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(super) fn run(bytes: &[u8]) {
-    round_trips::<CommitGroup>(bytes);
+    round_trips::<WalEntry>(bytes);
     round_trips::<Entity>(bytes);
     round_trips::<EntityCells>(bytes);
     round_trips::<CommitRecord>(bytes);

@@ -101,7 +101,7 @@ impl Worker for Expiry {
         let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
         let mut state = self.state.lock().await;
         let input = RoundInput {
-            commit: self.store.snapshot().group(),
+            commit: self.store.snapshot().commit_number(),
             stable: self.stable.borrow().clone(),
             share: share.clone(),
             before_ms,

@@ -113,9 +113,9 @@ impl Worker for PeerAudit {
             last.iter().any(|inventory| inventory.is_stale(snapshot))
         };
         // A busy node wakes this worker once in a period, and not for each commit.
-        let group = self.store.snapshot().group();
+        let commit = self.store.snapshot().commit_number();
         self.store
-            .wait_for(|snapshot| snapshot.group() != group || has_changed(snapshot))
+            .wait_for(|snapshot| snapshot.commit_number() != commit || has_changed(snapshot))
             .await;
         tokio::time::sleep(self.period()).await;
     }

@@ -292,7 +292,7 @@ async fn every_write_is_refused_while_earlier_writes_of_its_session_are_missing(
     let mut behind = SessionToken::default();
     behind.insert_moment(Moment {
         origin: Origin::from(ReplicaId::from_bytes([1; 16])),
-        group: 1,
+        commit: 1,
     });
     let behind = behind.to_text();
     for write in writes_of_every_kind(&server) {

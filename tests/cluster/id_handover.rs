@@ -211,7 +211,7 @@ async fn a_coordinator_keeps_its_id_and_its_clients_miss_no_change() {
             .expect("it is valid")
             .newest()
             .moment
-            .group;
+            .commit;
         assert!(number > last_number, "invariant 23");
         last_number = number;
         gateway = TestNode::start(stop(gateway).await).await;

@@ -21,7 +21,7 @@ use grapevine_model::{
     Op, PARTITIONS, PartitionSummary, Root, Table,
 };
 use grapevine_secret::{Keyring, Secret, Secrets};
-use grapevine_store::CommitGroup;
+use grapevine_store::WalEntry;
 use grapevine_sync::{
     CompactDelta, CompactFrontier, DeltaRequest, EncodingHints, Message, PROTOCOL_VERSION, PageId,
     PeerInfo, VersionRange,
@@ -260,7 +260,7 @@ async fn write_the_seeds() {
             frontier: Frontier::default(),
         },
     };
-    let group = CommitGroup {
+    let group = WalEntry {
         number: 7,
         clock: TIME,
         ops: vec![op],
@@ -309,7 +309,7 @@ async fn the_seeds_are_valid_input() {
     }
     let cards = CardFile::read(&seed("vcard/two"), None, 10).expect("the seed is valid");
     assert_eq!(cards.cards.iter().filter(|card| card.is_ok()).count(), 2);
-    codec::decode::<CommitGroup>(&seed("rows/group")).expect("the seed is valid");
+    codec::decode::<WalEntry>(&seed("rows/group")).expect("the seed is valid");
     codec::decode::<Entity>(&seed("rows/entity")).expect("the seed is valid");
     let settings = seeds().join("settings/full");
     let layers = Layers::read(Some(&settings), []).expect("the seed is valid");

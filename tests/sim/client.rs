@@ -65,7 +65,7 @@ pub(crate) enum Change {
     Under(u64, ValueChange),
 }
 
-/// A local edit in a group.
+/// A local edit in a commit.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalEdit {
     pub(crate) id: EntityId,

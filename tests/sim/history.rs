@@ -98,7 +98,7 @@ impl History {
         }
     }
 
-    /// Records the writes of a durable group that `incarnation` made itself.
+    /// Records the writes of a durable commit that `incarnation` made itself.
     pub(crate) fn remember(&mut self, incarnation: ReplicaId, ops: &[Op], before: &State) {
         let mut vectors: BTreeMap<PartitionId, VersionVector> = BTreeMap::new();
         for op in ops {

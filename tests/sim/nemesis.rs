@@ -189,15 +189,15 @@ impl World {
         self.after(apart, SimEvent::Join);
     }
 
-    /// The power fails. The group on its way to the disk may or may not be durable.
+    /// The power fails. The commit on its way to the disk may or may not be durable.
     pub(crate) fn crash(&mut self, number: usize) {
         self.print_trace(|| format!("node {number} crashes"));
         let staged = self.nodes[number].staged.take();
         if let Some(staged) = staged
             && self.rng.random_bool(0.3)
         {
-            self.durable(number, &staged.group, &staged.edits);
-            self.nodes[number].disk.append(staged.group);
+            self.durable(number, &staged.commit, &staged.edits);
+            self.nodes[number].disk.append(staged.commit);
         }
         self.nodes[number].crash();
     }

@@ -14,7 +14,7 @@ use grapevine_model::{
     Root, StoredLayout,
 };
 use grapevine_store::{
-    Changes, ClockWatch, CommitGroup, MemoryRows, State, StoreError, Table, WriteBatch, indexed,
+    Changes, ClockWatch, MemoryRows, State, StoreError, Table, WalEntry, WriteBatch, indexed,
 };
 use grapevine_sync::engine::{Engine, EvictionId, Ticket, View};
 use uuid::Uuid;
@@ -31,8 +31,8 @@ use crate::{
     writer_context::WriterContext,
 };
 
-/// The number of groups after which the write-ahead log becomes a checkpoint.
-const GROUPS_PER_CHECKPOINT: usize = 16;
+/// The number of commits after which the write-ahead log becomes a checkpoint.
+const COMMITS_PER_CHECKPOINT: usize = 16;
 
 /// A job that waits for the writer.
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub(crate) enum Job {
     ImportEnds(Box<ImportEnd>),
 }
 
-/// A completion to send once a group is durable.
+/// A completion to send once a commit is durable.
 #[derive(Clone, Debug)]
 pub(crate) enum Completion {
     Written(EntityId, Dot),
@@ -60,15 +60,15 @@ pub(crate) enum Completion {
     ImportEnded(Box<ImportEnd>),
 }
 
-/// A group on its way to the disk.
+/// A commit on its way to the disk.
 #[derive(Debug)]
-pub(crate) struct StagedCommitGroup {
-    /// A number that no other group has.
+pub(crate) struct StagedCommit {
+    /// A number that no other commit has.
     pub(crate) serial: u64,
-    pub(crate) group: CommitGroup,
+    pub(crate) commit: WalEntry,
     pub(crate) changes: Changes,
     pub(crate) completions: Vec<Completion>,
-    /// The local edits in the group.
+    /// The local edits in the commit.
     pub(crate) edits: Vec<LocalEdit>,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct StagedCommitGroup {
 pub(crate) struct Disk {
     rows: MemoryRows,
     state: State,
-    wal: Vec<CommitGroup>,
+    wal: Vec<WalEntry>,
     number: u64,
 }
 
@@ -95,23 +95,23 @@ impl Disk {
         disk
     }
 
-    /// The number of the last group.
+    /// The number of the last commit.
     pub(crate) const fn number(&self) -> u64 {
         self.number
     }
 
-    pub(crate) fn append(&mut self, group: CommitGroup) {
-        self.number = group.number;
-        self.wal.push(group);
+    pub(crate) fn append(&mut self, commit: WalEntry) {
+        self.number = commit.number;
+        self.wal.push(commit);
     }
 
     /// Returns the rows and the state after replaying the write-ahead log.
     pub(crate) fn replay(&self) -> (MemoryRows, State) {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
-        for group in &self.wal {
-            let group = group.clone();
+        for commit in &self.wal {
+            let commit = commit.clone();
             write_batch
-                .replay(group)
+                .replay(commit)
                 .expect("rows in memory can be read");
         }
         let (_, changes) = write_batch.finish(0);
@@ -121,7 +121,7 @@ impl Disk {
     }
 
     fn checkpoint_when_long(&mut self) {
-        if self.wal.len() >= GROUPS_PER_CHECKPOINT {
+        if self.wal.len() >= COMMITS_PER_CHECKPOINT {
             (self.rows, self.state) = self.replay();
             self.wal.clear();
         }
@@ -161,12 +161,12 @@ pub(crate) struct Node {
     /// An old copy of the disk, with the incarnation that it belongs to.
     pub(crate) copy: Option<(Disk, ReplicaId)>,
     pub(crate) jobs: VecDeque<Job>,
-    pub(crate) staged: Option<StagedCommitGroup>,
-    /// The offline edits that the current group has decided.
+    pub(crate) staged: Option<StagedCommit>,
+    /// The offline edits that the current commit has decided.
     pub(crate) decided: Vec<DecidedEdit>,
     /// How often the disk was read.
     pub(crate) opened: u64,
-    /// How many groups were staged.
+    /// How many commits were staged.
     pub(crate) serial: u64,
     /// Compares the time of day with the monotonic clock.
     pub(crate) clock: ClockWatch,
@@ -277,7 +277,7 @@ impl Node {
         }
     }
 
-    /// Decides the next group on top of the published state. If the group needs a sync, it is
+    /// Decides the next commit on top of the published state. If the commit needs a sync, it is
     /// staged. Returns the completions that need no sync.
     #[expect(
         clippy::too_many_lines,
@@ -412,11 +412,11 @@ impl Node {
         if write_batch.is_empty() {
             return completions;
         }
-        let (group, changes) = write_batch.finish(self.disk.number + 1);
+        let (commit, changes) = write_batch.finish(self.disk.number + 1);
         self.serial += 1;
-        self.staged = Some(StagedCommitGroup {
+        self.staged = Some(StagedCommit {
             serial: self.serial,
-            group,
+            commit,
             changes,
             completions,
             edits,
@@ -449,17 +449,20 @@ impl Node {
         self.jobs.iter().any(waits) || staged.clone().any(|edit| edit.id == id)
     }
 
-    /// Makes a staged, durable group visible.
-    pub(crate) fn publish(&mut self, group: CommitGroup, changes: Changes) {
-        self.disk.append(group);
+    /// Makes a staged, durable commit visible.
+    pub(crate) fn publish(&mut self, commit: WalEntry, changes: Changes) {
+        self.disk.append(commit);
         self.disk.checkpoint_when_long();
         self.rows.apply(changes.rows);
         self.state = changes.state;
     }
 
-    /// The writes of this incarnation in the group, as pushes carry them.
-    pub(crate) fn records(&self, group: &CommitGroup) -> Vec<CommitRecord> {
-        let local = group.ops.iter().filter(|op| is_local(op, self.incarnation));
+    /// The writes of this incarnation in the commit, as pushes carry them.
+    pub(crate) fn records(&self, commit: &WalEntry) -> Vec<CommitRecord> {
+        let local = commit
+            .ops
+            .iter()
+            .filter(|op| is_local(op, self.incarnation));
         local
             .filter_map(|op| match &op.claim {
                 Claim::Advance {

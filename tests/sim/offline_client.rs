@@ -387,16 +387,18 @@ impl World {
                 offline_client.known.extend(page.entities);
                 offline_client.since = Some(page.since);
                 let moment = page.since.newest().moment;
-                let given = offline_client.given_ms.entry((moment.origin, moment.group));
+                let given = offline_client
+                    .given_ms
+                    .entry((moment.origin, moment.commit));
                 given.or_insert(now_ms);
                 // A checkpoint that stands in for a moment is valid for as long as that moment.
                 if let Some(Since::Page(before)) = since {
                     let given_ms =
-                        offline_client.given_ms[&(before.upto.origin, before.upto.group)];
-                    let Moment { origin, group } = page.since.upto();
+                        offline_client.given_ms[&(before.upto.origin, before.upto.commit)];
+                    let Moment { origin, commit } = page.since.upto();
                     offline_client
                         .given_ms
-                        .entry((origin, group))
+                        .entry((origin, commit))
                         .or_insert(given_ms);
                 }
                 more
@@ -410,7 +412,7 @@ impl World {
                     since.base().into_iter().chain([since.upto(), newest])
                 });
                 let given =
-                    |moment: Moment| offline_client.given_ms[&(moment.origin, moment.group)];
+                    |moment: Moment| offline_client.given_ms[&(moment.origin, moment.commit)];
                 let oldest_ms = moments.map(given).min().unwrap_or_default();
                 let is_young = now_ms < oldest_ms + RETENTION.position_ttl_ms;
                 // If the others went on without this node, it may lack what they have collected.

@@ -120,7 +120,7 @@ impl World {
         let origin = Origin::from(node.incarnation);
         if node.layout_id().is_some() && !horizon.cut.includes(&ours) {
             horizon.cut.join(&ours);
-            let id = Checkpoint::id(origin, CheckpointKey { group: 0, unix_ms });
+            let id = Checkpoint::id(origin, CheckpointKey { commit: 0, unix_ms });
             if let Some(last) = node.checkpointed.last.replace(id.clone()) {
                 self.write(number, last, Change::Forget);
             }
@@ -167,7 +167,7 @@ impl World {
         let is_active = |replica| members.contains(&replica) || activity.includes(replica);
         let checkpoint = Checkpoint::new(&StoredWrites::from_cut(&current), is_active);
         let key = CheckpointKey {
-            group: node.disk.number(),
+            commit: node.disk.number(),
             unix_ms: now_ms,
         };
         let id = Checkpoint::id(Origin::from(node.incarnation), key);
@@ -192,7 +192,7 @@ impl World {
         let node = &self.nodes[number];
         let moment = Moment {
             origin: Origin::from(node.incarnation),
-            group: node.disk.number(),
+            commit: node.disk.number(),
         };
         let is_ours = node.checkpointed.incarnation == Some(node.incarnation);
         let read = |id| read_entity(&node.rows, id).expect("rows can be read");

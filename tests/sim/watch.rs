@@ -6,7 +6,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, ReplicaId, Value, VersionVector,
 };
 use grapevine_model::{Claim, EntityCells, Frontier};
-use grapevine_store::{CommitGroup, read_entity};
+use grapevine_store::{WalEntry, read_entity};
 
 use crate::world::World;
 
@@ -21,12 +21,15 @@ impl World {
         stored.unwrap_or_default()
     }
 
-    /// Prints how a group changed the watched entity on a node.
-    pub(crate) fn print_watched(&self, number: usize, stored: &Entity, group: &CommitGroup) {
+    /// Prints how a commit changed the watched entity on a node.
+    pub(crate) fn print_watched(&self, number: usize, stored: &Entity, commit: &WalEntry) {
         let Some(id) = &self.watched else {
             return;
         };
-        let ops = group.ops.iter().filter(|op| op.partition == id.partition());
+        let ops = commit
+            .ops
+            .iter()
+            .filter(|op| op.partition == id.partition());
         let mut story = String::new();
         for op in ops {
             let of: Vec<&EntityCells> = op

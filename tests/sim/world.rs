@@ -46,7 +46,7 @@ pub(crate) enum SimEvent {
     Tick(usize),
     Client,
     OfflineClient(usize),
-    /// The group with this serial number reaches the disk of a node, unless it was given up.
+    /// The commit with this serial number reaches the disk of a node, unless it was given up.
     Synced(usize, u64),
     /// Operations that needed no sync are answered.
     Completed(usize, u64, Vec<Completion>),
@@ -98,7 +98,7 @@ pub(crate) struct World {
     serial: u64,
     /// How often a repair was due.
     pub(crate) repairs: u64,
-    /// How many groups were shown.
+    /// How many commits were shown.
     pub(crate) commits: u64,
     /// How many bundles were imported.
     pub(crate) imports: u64,

@@ -1,4 +1,4 @@
-//! The writer of each node: it takes jobs in groups, syncs them, publishes them, and sends the
+//! The writer of each node: it takes jobs in batches, syncs them, publishes them, and sends the
 //! completions.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Entity, FieldCell, Timestamp};
 use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId, Transition};
-use grapevine_store::{Changes, CommitGroup, MemoryRows, State, Table, WriteBatch, read_entity};
+use grapevine_store::{Changes, MemoryRows, State, Table, WalEntry, WriteBatch, read_entity};
 use grapevine_sync::engine::Event;
 use rand::RngExt;
 
@@ -15,14 +15,14 @@ use crate::{
     fault::Fault,
     history::is_local,
     invariants::Observation,
-    node::{Completion, Job, StagedCommitGroup},
+    node::{Completion, Job, StagedCommit},
     partition_contents::PartitionContents,
     world::{SimEvent, World},
 };
 
-const MAX_GROUP: usize = 8;
+const MAX_COMMIT: usize = 8;
 
-/// The state of the entities and partitions of a group before the group.
+/// The state of the entities and partitions of a commit before the commit.
 pub(crate) struct PriorState {
     pub(crate) state: State,
     pub(crate) entities: BTreeMap<EntityId, Entity>,
@@ -51,14 +51,14 @@ impl World {
         }) {}
     }
 
-    /// Starts the writer's next group, unless it is busy.
+    /// Starts the writer's next commit, unless it is busy.
     pub(crate) fn kick(&mut self, number: usize) {
         if self.leaps(number) {
             self.new_incarnation(number);
             return;
         }
         let wall_ms = self.wall_ms(number);
-        let size = self.rng.random_range(1..=MAX_GROUP);
+        let size = self.rng.random_range(1..=MAX_COMMIT);
         let node = &mut self.nodes[number];
         if !node.up || node.staged.is_some() || node.jobs.is_empty() {
             return;
@@ -118,11 +118,11 @@ impl World {
     }
 
     /// The disk fails in the middle of a commit. No write is acknowledged, the store is opened
-    /// again, and a new incarnation begins. The group may be on the disk or not.
-    fn reopen(&mut self, number: usize, staged: StagedCommitGroup) {
+    /// again, and a new incarnation begins. The commit may be on the disk or not.
+    fn reopen(&mut self, number: usize, staged: StagedCommit) {
         if self.rng.random_bool(0.5) {
-            self.durable(number, &staged.group, &staged.edits);
-            self.nodes[number].disk.append(staged.group);
+            self.durable(number, &staged.commit, &staged.edits);
+            self.nodes[number].disk.append(staged.commit);
         }
         self.nodes[number].read_disk(self.fault);
         self.fail(number, &staged.completions);
@@ -150,7 +150,7 @@ impl World {
         self.kick(number);
     }
 
-    /// The disk refuses a group.
+    /// The disk refuses a commit.
     fn fail(&mut self, number: usize, completions: &[Completion]) {
         if completions
             .iter()
@@ -176,55 +176,55 @@ impl World {
         }
     }
 
-    fn publish(&mut self, number: usize, staged: StagedCommitGroup) {
-        let StagedCommitGroup {
-            group,
+    fn publish(&mut self, number: usize, staged: StagedCommit) {
+        let StagedCommit {
+            commit,
             mut changes,
             completions,
             edits,
             ..
         } = staged;
         let collects = |op: &Op| matches!(op.claim, Claim::Collect { .. });
-        if group.ops.iter().any(collects) && !self.knows_all(number) {
+        if commit.ops.iter().any(collects) && !self.knows_all(number) {
             // Two clusters that never met are about to meet, and each has collected garbage without
             // the other.
             self.disturbed = true;
         }
-        let before = self.before(number, &group);
-        self.damage(number, &group, &mut changes);
-        self.durable(number, &group, &edits);
+        let before = self.before(number, &commit);
+        self.damage(number, &commit, &mut changes);
+        self.durable(number, &commit, &edits);
         let watched = self.watched_at(number);
-        self.nodes[number].publish(group.clone(), changes);
-        self.print_watched(number, &watched, &group);
-        self.remember_dropped(number, &before, &group);
+        self.nodes[number].publish(commit.clone(), changes);
+        self.print_watched(number, &watched, &commit);
+        self.remember_dropped(number, &before, &commit);
         self.check(&Observation::Published {
             node: number,
             before: &before,
-            group: &group,
+            commit: &commit,
         });
         self.commits += 1;
         if self.commits.is_multiple_of(self.settings.full_check_period) {
             self.check(&Observation::Everything);
         }
-        let records: Arc<[_]> = self.nodes[number].records(&group).into();
+        let records: Arc<[_]> = self.nodes[number].records(&commit).into();
         self.complete(number, completions);
         if !records.is_empty() {
             self.feed(number, Event::Committed(records));
         }
     }
 
-    /// Records a group that is on the disk, whether it is acknowledged or not.
-    pub(crate) fn durable(&mut self, number: usize, group: &CommitGroup, edits: &[LocalEdit]) {
+    /// Records a commit that is on the disk, whether it is acknowledged or not.
+    pub(crate) fn durable(&mut self, number: usize, commit: &WalEntry, edits: &[LocalEdit]) {
         self.check(&Observation::Durable {
             node: number,
-            group,
+            commit,
         });
         let incarnation = self.nodes[number].incarnation;
         let before = self.nodes[number].state.clone();
-        self.history.remember(incarnation, &group.ops, &before);
-        self.remember_issued(number, group);
+        self.history.remember(incarnation, &commit.ops, &before);
+        self.remember_issued(number, commit);
         self.history.record_edits(edits);
-        let times = group.ops.iter().filter(|op| is_local(op, incarnation));
+        let times = commit.ops.iter().filter(|op| is_local(op, incarnation));
         let greatest = times
             .flat_map(|op| &op.entities)
             .flat_map(|entity| &entity.cells)
@@ -237,10 +237,10 @@ impl World {
         }
     }
 
-    /// Records what the rejoins of a group wrote again. The operations do not say it, so they are
+    /// Records what the rejoins of a commit wrote again. The operations do not say it, so they are
     /// applied once more.
-    fn remember_issued(&mut self, number: usize, group: &CommitGroup) {
-        let rejoins = group.ops.iter().filter_map(|op| match &op.claim {
+    fn remember_issued(&mut self, number: usize, commit: &WalEntry) {
+        let rejoins = commit.ops.iter().filter_map(|op| match &op.claim {
             Claim::Rejoin(rejoin) => Some((op.partition, rejoin.rewrite?.replica)),
             Claim::Nothing
             | Claim::Advance { .. }
@@ -256,7 +256,7 @@ impl World {
         }
         let node = &self.nodes[number];
         let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), SCHEMA);
-        let replayed = write_batch.replay(group.clone());
+        let replayed = write_batch.replay(commit.clone());
         replayed.expect("rows in memory can be read");
         let (_, changes) = write_batch.finish(0);
         let mut rows = node.rows.clone();
@@ -292,15 +292,15 @@ impl World {
         }
     }
 
-    /// Records what the collections and the releases of a group have dropped.
-    fn remember_dropped(&mut self, number: usize, before: &PriorState, group: &CommitGroup) {
-        for op in &group.ops {
+    /// Records what the collections and the releases of a commit have dropped.
+    fn remember_dropped(&mut self, number: usize, before: &PriorState, commit: &WalEntry) {
+        for op in &commit.ops {
             if let Claim::Transition(Transition::Release(_)) = op.claim {
                 let released = self.history.released_frontiers.entry(op.partition);
                 let frontier = &before.state.partition(op.partition).frontier;
                 released.or_default().join(&frontier.vector);
             }
-            if let (Claim::Collect { ids, .. }, 1) = (&op.claim, group.ops.len()) {
+            if let (Claim::Collect { ids, .. }, 1) = (&op.claim, commit.ops.len()) {
                 for id in ids {
                     let mut gone = before.entities[id].dots();
                     let after = self.entity(number, id);
@@ -312,9 +312,9 @@ impl World {
         }
     }
 
-    fn before(&self, number: usize, group: &CommitGroup) -> PriorState {
+    fn before(&self, number: usize, commit: &WalEntry) -> PriorState {
         let node = &self.nodes[number];
-        let ids = group.ops.iter().flat_map(|op| {
+        let ids = commit.ops.iter().flat_map(|op| {
             let collected: &[EntityId] = match &op.claim {
                 Claim::Collect { ids, .. } => ids,
                 Claim::Nothing
@@ -338,13 +338,13 @@ impl World {
     }
 
     /// Applies the current fault to a commit.
-    fn damage(&mut self, number: usize, group: &CommitGroup, changes: &mut Changes) {
+    fn damage(&mut self, number: usize, commit: &WalEntry, changes: &mut Changes) {
         if self.fault == Some(Fault::TearsCommits) && self.rng.random_bool(0.1) {
             changes.rows.clear();
         }
         if self.fault == Some(Fault::Overwrites) {
             let incarnation = self.nodes[number].incarnation;
-            for op in group.ops.iter().filter(|op| !is_local(op, incarnation)) {
+            for op in commit.ops.iter().filter(|op| !is_local(op, incarnation)) {
                 let alone = MemoryRows::default();
                 let mut write_batch = WriteBatch::new(&alone, State::default(), SCHEMA);
                 let op = Op {

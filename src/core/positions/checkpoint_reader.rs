@@ -91,10 +91,11 @@ impl CheckpointReader {
         let ours = self.writes(state);
         let cut = Arc::new(checkpoint.cut(&ours));
         let is_exact = checkpoint.is_explained_by(&ours);
-        if is_exact && let Some((_, CheckpointKey { group, .. })) = Checkpoint::read_key(id.key()) {
+        if is_exact && let Some((_, CheckpointKey { commit, .. })) = Checkpoint::read_key(id.key())
+        {
             cuts().push_front(CachedCut {
                 id: id.clone(),
-                moment: Moment { origin, group },
+                moment: Moment { origin, commit },
                 cut: Arc::clone(&cut),
                 verified_state: None,
             });
@@ -162,7 +163,7 @@ impl CheckpointReader {
         // Any later checkpoint covers the moment, so many sessions can share the newest one.
         let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
         let later = cuts.iter_mut().find(|cached| {
-            cached.moment.origin == moment.origin && cached.moment.group >= moment.group
+            cached.moment.origin == moment.origin && cached.moment.commit >= moment.commit
         });
         if later.is_some_and(|cached| cached.verify(state)) {
             return Ok(true);
@@ -186,12 +187,12 @@ impl CheckpointReader {
         }
         let [from, to] = Checkpoint::keys_upto(moment);
         let ids = stored_ids(rows, &from, &to)?;
-        let Some((_, CheckpointKey { group, .. })) =
+        let Some((_, CheckpointKey { commit, .. })) =
             ids.last().and_then(|id| Checkpoint::read_key(id.key()))
         else {
             return Ok(None);
         };
-        let earlier = Moment { group, ..moment };
+        let earlier = Moment { commit, ..moment };
         Ok(self.includes(rows, state, earlier)?.then_some(earlier))
     }
 }
@@ -204,9 +205,9 @@ mod tests {
 
     use super::*;
 
-    fn moment(replica: u8, group: u64) -> Moment {
+    fn moment(replica: u8, commit: u64) -> Moment {
         let origin = Origin::from(ReplicaId::from_bytes([replica; 16]));
-        Moment { origin, group }
+        Moment { origin, commit }
     }
 
     fn with_seq(state: &State, id: PartitionId, seq: u64) -> State {
@@ -219,7 +220,7 @@ mod tests {
 
     fn cached_cut(moment: Moment, state: &State) -> CachedCut {
         let key = CheckpointKey {
-            group: moment.group,
+            commit: moment.commit,
             unix_ms: 0,
         };
         CachedCut {

@@ -64,7 +64,7 @@ pub(super) fn pruned_incarnation(
     state: &State,
     origin: Origin,
 ) -> Result<Option<ReplicaId>, StoreError> {
-    let [from, to] = Checkpoint::keys_from(Moment { origin, group: 0 });
+    let [from, to] = Checkpoint::keys_from(Moment { origin, commit: 0 });
     if !stored_ids(rows, &from, &to)?.is_empty() {
         return Ok(None);
     }

@@ -340,7 +340,7 @@ impl Checkpoints {
             let checkpoint =
                 Checkpoint::new(&self.positions.reader().writes(&view.state), is_active);
             let stamp = CheckpointKey {
-                group: view.number,
+                commit: view.number,
                 unix_ms: now_ms,
             };
             let replica = self.replica().await?;
@@ -355,7 +355,7 @@ impl Checkpoints {
             if self.write(id.clone(), put).await? {
                 last.id = Some(id);
                 last.incarnation = Some(replica);
-                last.cut_number = stamp.group;
+                last.cut_number = stamp.commit;
                 last.writes = user_writes(&view.state);
                 self.positions.begin(replica, view);
             }

@@ -34,26 +34,27 @@ struct Difference {
 }
 
 impl MomentCache {
-    pub(super) fn contains(&self, group: u64) -> bool {
-        self.older.contains_key(&group) || self.newest().is_some_and(|(newest, _)| newest == group)
+    pub(super) fn contains(&self, commit: u64) -> bool {
+        self.older.contains_key(&commit)
+            || self.newest().is_some_and(|(newest, _)| newest == commit)
     }
 
     pub(super) fn newest(&self) -> Option<(u64, &State)> {
-        let (group, state) = self.newest.as_ref()?;
-        Some((*group, state))
+        let (commit, state) = self.newest.as_ref()?;
+        Some((*commit, state))
     }
 
-    /// Returns the vectors of `partitions` at the commit `group`. The other vectors are empty.
-    pub(super) fn cut(&self, mut group: u64, partitions: PartitionSet) -> Option<Cut> {
+    /// Returns the vectors of `partitions` at `commit`. The other vectors are empty.
+    pub(super) fn cut(&self, mut commit: u64, partitions: PartitionSet) -> Option<Cut> {
         let (newest, state) = self.newest()?;
         let mut earlier: BTreeMap<PartitionId, BTreeMap<ReplicaId, Seq>> = BTreeMap::new();
-        while group != newest {
-            let Difference { base, entries } = self.older.get(&group)?;
+        while commit != newest {
+            let Difference { base, entries } = self.older.get(&commit)?;
             for (id, replica, seq) in entries.iter().filter(|(id, ..)| partitions.contains(*id)) {
                 let vector = earlier.entry(*id).or_default();
                 vector.entry(*replica).or_insert(*seq);
             }
-            group = *base;
+            commit = *base;
         }
         let mut cut = Cut::default();
         for id in partitions.iter() {
@@ -63,12 +64,12 @@ impl MomentCache {
         Some(cut)
     }
 
-    /// Adds the commit `group`, unless it is there. Commits may come in any order.
-    pub(super) fn insert(&mut self, group: u64, state: &State) {
-        if self.contains(group) {
+    /// Adds `commit`, unless it is there. Commits may come in any order.
+    pub(super) fn insert(&mut self, commit: u64, state: &State) {
+        if self.contains(commit) {
             return;
         }
-        let mut later = (group, state.clone());
+        let mut later = (commit, state.clone());
         if let Some(mut earlier) = self.newest.take() {
             if earlier.0 > later.0 {
                 std::mem::swap(&mut earlier, &mut later);
@@ -124,15 +125,15 @@ mod tests {
         for id in PartitionId::all().take(changed) {
             (0..incarnations).for_each(|replica| set_entry(&mut state, id, replica, 1));
         }
-        for group in 0..moments {
+        for commit in 0..moments {
             for id in PartitionId::all().take(changed) {
-                set_entry(&mut state, id, 0, group + 2);
+                set_entry(&mut state, id, 0, commit + 2);
             }
-            cache.insert(group, &state);
+            cache.insert(commit, &state);
         }
         let count = (0..moments)
             .rev()
-            .take_while(|group| cache.contains(*group));
+            .take_while(|commit| cache.contains(*commit));
         let count = count.count();
         assert_eq!(count, cache.older.len() + 1, "the latest moments stay");
         count
@@ -155,15 +156,15 @@ mod tests {
             let mut cache = MomentCache::default();
             let mut state = State::default();
             let mut model = BTreeMap::new();
-            for (group, changes) in moments {
+            for (commit, changes) in moments {
                 for (partition, replica, seq) in changes {
                     set_entry(&mut state, PartitionId::new(partition), replica, seq);
                 }
-                cache.insert(group, &state);
-                model.entry(group).or_insert_with(|| state.cut());
+                cache.insert(commit, &state);
+                model.entry(commit).or_insert_with(|| state.cut());
             }
-            for group in 0..20 {
-                prop_assert_eq!(cache.cut(group, PartitionSet::ALL), model.remove(&group));
+            for commit in 0..20 {
+                prop_assert_eq!(cache.cut(commit, PartitionSet::ALL), model.remove(&commit));
             }
         }
     }

@@ -94,7 +94,7 @@ impl Positions {
                 .into_iter()
                 .chain(newest)
             {
-                self.known.seed(&state.cut(), snapshot.group());
+                self.known.seed(&state.cut(), snapshot.commit_number());
             }
         });
         CutView::known(snapshot, self.known.state())
@@ -107,7 +107,7 @@ impl Positions {
 
     /// Returns the newest commit that a position or a session token names.
     pub(crate) fn newest_moment_number(&self) -> Option<u64> {
-        self.moments().states.newest().map(|(group, _)| group)
+        self.moments().states.newest().map(|(commit, _)| commit)
     }
 
     /// Starts to give positions for `replica`, which has a checkpoint of `view`.
@@ -133,17 +133,17 @@ impl Positions {
     pub fn at(&self, view: &CutView) -> Option<Position> {
         let mut moments = self.moments();
         let (replica, first) = moments.incarnation?;
-        let group = view.number;
-        if self.store.replica() != Some(replica) || group < first {
+        let commit = view.number;
+        if self.store.replica() != Some(replica) || commit < first {
             return None;
         }
-        moments.states.insert(group, &view.state);
-        // Writes to system partitions change the state, but not `group`. Using the cached state
+        moments.states.insert(commit, &view.state);
+        // Writes to system partitions change the state, but not `commit`. Using the cached state
         // keeps the position the same until user data changes.
         let newest = moments
             .states
             .newest()
-            .filter(|(newest, _)| *newest == group);
+            .filter(|(newest, _)| *newest == commit);
         let state = newest.map_or(&view.state, |(_, state)| state);
         let own_writes = match view.losses {
             Some(losses) => LOSS_COUNT_FLAG | losses,
@@ -153,7 +153,7 @@ impl Positions {
         Some(Position {
             moment: Moment {
                 origin: Origin::from(replica),
-                group,
+                commit,
             },
             own_writes,
             own_checkpoints,
@@ -321,7 +321,7 @@ impl Positions {
 
     /// Returns true if the cut of a moment is in memory.
     pub fn is_cached(&self, moment: Moment) -> bool {
-        self.is_ours(moment) && self.moments().states.contains(moment.group)
+        self.is_ours(moment) && self.moments().states.contains(moment.commit)
     }
 
     /// Returns what every valid position covers. Deletions beyond it are still remembered.
@@ -382,7 +382,7 @@ impl Positions {
         if Origin::from(ours) != moment.origin {
             return None;
         }
-        moments.states.cut(moment.group, partitions)
+        moments.states.cut(moment.commit, partitions)
     }
 
     fn is_ours(&self, moment: Moment) -> bool {

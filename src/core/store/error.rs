@@ -95,31 +95,31 @@ pub enum StoreError {
         /// The store id in `data.redb`.
         data: uuid::Uuid,
     },
-    /// A group that follows `data.redb` is missing in the write-ahead log or cannot be read, but a
+    /// A commit that follows `data.redb` is missing in the write-ahead log or cannot be read, but a
     /// later one can.
     #[error(
-        "group {expected} cannot be read from wal.log, but group {found} can: the file is damaged at byte {offset}, \
+        "commit {expected} cannot be read from wal.log, but commit {found} can: the file is damaged at byte {offset}, \
          or it was copied at another time than data.redb; replace the node, or run `grapevine salvage`"
     )]
     WalGap {
-        /// The number of the missing group.
+        /// The number of the missing commit.
         expected: u64,
-        /// The number of the next group that can be read.
+        /// The number of the next commit that can be read.
         found: u64,
-        /// The position in the file where the missing group should be.
+        /// The position in the file where the missing commit should be.
         offset: usize,
     },
     /// The header of the write-ahead log cannot be read.
     #[error("wal.log is damaged at byte 0: its header cannot be read; run `grapevine salvage`")]
     WalHeader,
-    /// The groups of the write-ahead log were not written on top of the state in `data.redb`. The
+    /// The commits of the write-ahead log were not written on top of the state in `data.redb`. The
     /// files are copies of different moments, and the store went on separately from each.
     #[error(
-        "group {group} of the write-ahead log does not follow from data.redb: the files were copied at different times"
+        "commit {commit} of the write-ahead log does not follow from data.redb: the files were copied at different times"
     )]
     Diverged {
-        /// The first group that does not follow.
-        group: u64,
+        /// The first commit that does not follow.
+        commit: u64,
     },
     /// This data directory has a format that this version no longer reads.
     #[error(
@@ -147,7 +147,7 @@ pub enum StoreError {
     /// The storage returned an error. The store reopens its files without help.
     #[error("the storage failed: {0}")]
     Storage(Box<redb::Error>),
-    /// A group commit failed. It is unknown whether its writes are stored.
+    /// A commit failed. It is unknown whether its writes are stored.
     #[error("the commit failed: {0}")]
     Commit(String),
     /// The storage is full: the disk is full, a quota is reached, or a file may not grow. It is

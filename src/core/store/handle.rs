@@ -293,7 +293,7 @@ impl Store {
             .await?
     }
 
-    /// Makes several local writes that share one group commit, and waits until it is durable.
+    /// Makes several local writes that share one commit, and waits until it is durable.
     /// Either all of them become durable, or none does. `build` runs on the writer's thread and
     /// makes them one after another. Each write sees the earlier ones. The value that `build`
     /// returns goes to the caller.

@@ -2,12 +2,12 @@
 //!
 //! The *kernel* (`kernel`, `layout`, `reading`, `maintenance::check`, `maintenance::clock_watch`)
 //! is pure. It computes what a write changes in rows, log, vectors and digests, over anything that
-//! implements [`Rows`]. The shell around it stores the rows in redb (`files`), commits groups of
+//! implements [`Rows`]. The shell around it stores the rows in redb (`files`), commits batches of
 //! writes (`writing`) and publishes snapshots (`writing::publication`, the only place that does).
 //! The simulation runs the same kernel over rows in memory.
 //!
-//! Invariants: rows and version vector change together. The record of a group in the write-ahead
-//! log determines everything that the group changes. The index `log` has a row for exactly the dots
+//! Invariants: rows and version vector change together. The record of a commit in the write-ahead
+//! log determines everything that the commit changes. The index `log` has a row for exactly the dots
 //! that some stored cell carries.
 //!
 //! The store must not know peers, HTTP, or what the bytes in a cell mean. It names no collection:
@@ -46,7 +46,7 @@ pub(crate) use files::recovery::STORE_FILES;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store};
 pub(crate) use kernel::MAX_MERGED_BYTES;
-pub use kernel::{Changes, CommitGroup, Edit, GcStats, HistoryLimits, WriteBatch, has_key};
+pub use kernel::{Changes, Edit, GcStats, HistoryLimits, WalEntry, WriteBatch, has_key};
 pub use layout::StoredEntity;
 pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::{check_partition, check_search};

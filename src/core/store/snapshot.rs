@@ -34,9 +34,9 @@ use crate::files::data::Mark;
 /// [`StoreError::Closed`].
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The last group that this snapshot includes.
-    pub(super) group: u64,
-    /// The last group that changed data of users.
+    /// The last commit that this snapshot includes.
+    pub(super) commit: u64,
+    /// The last commit that changed data of users.
     pub(super) changed: u64,
     pub(super) active: Arc<Generation>,
     pub(super) frozen: Option<Arc<FrozenGeneration>>,
@@ -58,10 +58,10 @@ pub(crate) enum Access {
 
 impl Snapshot {
     /// Returns a snapshot without a memtable.
-    pub(super) fn from_file(data: Arc<DataView>, state: State, group: u64) -> Self {
+    pub(super) fn from_file(data: Arc<DataView>, state: State, commit: u64) -> Self {
         Self {
-            group,
-            changed: group,
+            commit,
+            changed: commit,
             active: Arc::default(),
             frozen: None,
             data,
@@ -99,14 +99,14 @@ impl Snapshot {
         require(self, partition)
     }
 
-    /// Returns the number of the last group in the snapshot. In one open store, a later snapshot
+    /// Returns the number of the last commit in the snapshot. In one open store, a later snapshot
     /// has a greater number.
     #[must_use]
-    pub const fn group(&self) -> u64 {
-        self.group
+    pub const fn commit_number(&self) -> u64 {
+        self.commit
     }
 
-    /// Returns the number of the last group that changed data of users, from local or remote
+    /// Returns the number of the last commit that changed data of users, from local or remote
     /// writes.
     #[must_use]
     pub const fn changed(&self) -> u64 {
@@ -199,11 +199,11 @@ impl Snapshot {
         };
         let table = range.table;
         let bounds = (range.start(), end);
-        let active = self.active.range(table, bounds, order, self.group);
+        let active = self.active.range(table, bounds, order, self.commit);
         let frozen = self
             .frozen
             .iter()
-            .flat_map(|frozen| frozen.rows.range(table, bounds, order, self.group));
+            .flat_map(|frozen| frozen.rows.range(table, bounds, order, self.commit));
         let mut memtable = MergedScan {
             order,
             over: active.peekable(),
@@ -272,8 +272,8 @@ impl Snapshot {
         if self.skips(table, key) {
             return Lookup::Deleted;
         }
-        match (self.active.get(table, key, self.group), &self.frozen) {
-            (Lookup::Absent, Some(frozen)) => frozen.rows.get(table, key, self.group),
+        match (self.active.get(table, key, self.commit), &self.frozen) {
+            (Lookup::Absent, Some(frozen)) => frozen.rows.get(table, key, self.commit),
             (found, _) => found,
         }
     }
@@ -358,6 +358,6 @@ pub(crate) struct FrozenGeneration {
     pub(crate) rows: Arc<Generation>,
     /// The state that includes these rows.
     pub(crate) state: State,
-    /// The last group in it.
+    /// The last commit in it.
     pub(crate) mark: Mark,
 }

@@ -12,9 +12,9 @@ counters! {
     pub struct StoreStats {
         /// Local writes and writes from peers that the writer has processed.
         pub steps: u64 => "grapevine_store_steps",
-        /// Group commits: rows appended to the write-ahead log.
+        /// Commits: rows appended to the write-ahead log.
         pub commits: u64 => "grapevine_store_commits",
-        /// Group commits that failed.
+        /// Commits that failed.
         pub failed_commits: u64 => "grapevine_store_failed_commits",
         /// Batches written to data.redb.
         pub applied_batches: u64 => "grapevine_store_batches",
@@ -64,9 +64,9 @@ impl StoreStats {
 /// Histograms since the store was opened.
 #[derive(Debug)]
 pub(crate) struct StoreHistograms {
-    /// The time to append a group to the write-ahead log, durably (seconds).
+    /// The time to append a commit to the write-ahead log, durably (seconds).
     pub(crate) commit_seconds: Histogram,
-    /// The number of operations in a committed group.
+    /// The number of operations in a commit.
     pub(crate) commit_steps: Histogram,
     /// The time to write a batch to `data.redb`, durably (seconds).
     pub(crate) batch_seconds: Histogram,
@@ -87,9 +87,9 @@ impl Default for StoreHistograms {
 impl StoreHistograms {
     pub(super) fn measure(&self, out: &mut Exposition) {
         let name = "grapevine_store_commit_duration_seconds";
-        let help = "Duration of a group commit to the write-ahead log, including fsync";
+        let help = "Duration of a commit to the write-ahead log, including fsync";
         out.histogram(name, help, &self.commit_seconds);
-        let help = "Writes per group commit";
+        let help = "Writes per commit";
         out.histogram("grapevine_store_commit_steps", help, &self.commit_steps);
         let name = "grapevine_store_batch_duration_seconds";
         let help = "Duration of a batch written to data.redb, including fsync";

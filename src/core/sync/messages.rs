@@ -287,7 +287,7 @@ pub enum Message {
     Push {
         /// The sender's clock. No timestamp in the records is greater.
         clock: Timestamp,
-        /// The records of one group commit, in order. The transport needs them as the last field.
+        /// The records of one commit, in order. The transport needs them as the last field.
         records: Vec<CommitRecord>,
     },
     /// A gossip message that is too large for a datagram. The engine does not see it.

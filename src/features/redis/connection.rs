@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The maximum number of commands that share a read or a commit.
-const MAX_GROUP: usize = 4_096;
+const MAX_PIPELINE_COMMANDS: usize = 4_096;
 /// How much is read at once: at first, and at most.
 const READ_BYTES: [usize; 2] = [8 * 1_024, 256 * 1_024];
 /// A command that has begun to arrive counts as memory from this size on, and replies that wait for
@@ -168,7 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
                 pipeline.give_way().await;
             }
-            if pipeline.len() == MAX_GROUP {
+            if pipeline.len() == MAX_PIPELINE_COMMANDS {
                 self.run(&mut pipeline).await?;
             }
         }

@@ -63,9 +63,9 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
             ));
             let checkpoint = Checkpoint::new(&writes, |other| other == replica);
             // The oldest incarnation that is left was running when its positions became old.
-            for (group, unix_ms) in [(2, unix_ms), (3, unix_ms + START_PERIOD_MS - 1)] {
-                let id = Checkpoint::id(replica.into(), CheckpointKey { group, unix_ms });
-                entities.push((id, vec![checkpoint.put(dot(group), time)]));
+            for (commit, unix_ms) in [(2, unix_ms), (3, unix_ms + START_PERIOD_MS - 1)] {
+                let id = Checkpoint::id(replica.into(), CheckpointKey { commit, unix_ms });
+                entities.push((id, vec![checkpoint.put(dot(commit), time)]));
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Claim, PartitionId, Transition};
-use grapevine_store::CommitGroup;
+use grapevine_store::WalEntry;
 
 use super::{Observation, to_check};
 use crate::{partition_contents::PartitionContents, world::World};
@@ -15,11 +15,11 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         let state = node.state.partition(partition);
         let contents = PartitionContents::from_rows(&node.rows, partition);
         contents.check_state(state).map_err(at)?;
-        if let Observation::Published { before, group, .. } = observed {
+        if let Observation::Published { before, commit, .. } = observed {
             let vector = &before.state.partition(partition).vector;
-            let mut claimed = claim(partition, vector.clone(), group);
+            let mut claimed = claim(partition, vector.clone(), commit);
             // The dots of a rejoin depend on the held cells.
-            for replica in issuers(group) {
+            for replica in issuers(commit) {
                 claimed.advance(replica, state.vector.get(replica));
             }
             if claimed != state.vector {
@@ -30,8 +30,8 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     Ok(())
 }
 
-fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
-    group.ops.iter().filter_map(|op| match &op.claim {
+fn issuers(commit: &WalEntry) -> impl Iterator<Item = ReplicaId> {
+    commit.ops.iter().filter_map(|op| match &op.claim {
         Claim::Rejoin(rejoin) => rejoin.rewrite.map(|rewrite| rewrite.replica),
         Claim::Nothing
         | Claim::Advance { .. }
@@ -43,9 +43,9 @@ fn issuers(group: &CommitGroup) -> impl Iterator<Item = ReplicaId> {
     })
 }
 
-/// Returns the vector after a group, from the claims of the group alone.
-fn claim(partition: PartitionId, mut vector: VersionVector, group: &CommitGroup) -> VersionVector {
-    for op in group.ops.iter().filter(|op| op.partition == partition) {
+/// Returns the vector after a commit, from the claims of the commit alone.
+fn claim(partition: PartitionId, mut vector: VersionVector, commit: &WalEntry) -> VersionVector {
+    for op in commit.ops.iter().filter(|op| op.partition == partition) {
         match &op.claim {
             Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
             Claim::Absorb {

@@ -10,19 +10,19 @@ use super::Observation;
 use crate::{history::is_local, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
-    let Observation::Durable { node, group } = observed else {
+    let Observation::Durable { node, commit } = observed else {
         return Ok(());
     };
     let incarnation = world.nodes[*node].incarnation;
     // The number of dots that a rejoin gives depends on the held cells, and the operation does not
     // say it.
-    let rejoins = group
+    let rejoins = commit
         .ops
         .iter()
         .filter(|op| matches!(op.claim, Claim::Rejoin(_)));
     let rejoined: BTreeSet<PartitionId> = rejoins.map(|op| op.partition).collect();
     let mut fresh: Vec<(PartitionId, Dot)> = Vec::new();
-    for op in &group.ops {
+    for op in &commit.ops {
         if is_local(op, incarnation) {
             if rejoined.contains(&op.partition) {
                 continue;
@@ -48,11 +48,11 @@ fn check_local(
     let dots: Vec<Dot> = entity.cells.iter().map(|cell| cell.cell.dot).collect();
     let before = world.history.partitions.get(&op.partition);
     let before = before.map_or(Seq::ZERO, |writes| writes.vector.get(incarnation));
-    let in_group = fresh
+    let in_commit = fresh
         .iter()
         .filter(|(partition, _)| *partition == op.partition);
-    let in_group = u64::try_from(in_group.count()).expect("few writes");
-    let dot = Dot::new(incarnation, Seq::new(before.get() + in_group + 1));
+    let in_commit = u64::try_from(in_commit.count()).expect("few writes");
+    let dot = Dot::new(incarnation, Seq::new(before.get() + in_commit + 1));
     if dots.iter().any(|written| *written != dot) {
         return Err(format!("{dots:?} were written where {dot:?} was next"));
     }

@@ -53,7 +53,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     Ok(())
 }
 
-/// Checks that everything that was shown before a crash is there after it. One more group may be
+/// Checks that everything that was shown before a crash is there after it. One more commit may be
 /// there, also a release.
 fn survives(published: &PartitionState, restored: &PartitionState) -> Result<(), String> {
     if restored.presence == Presence::Present && !restored.vector.includes(&published.vector) {

@@ -14,14 +14,14 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     let Observation::Published {
         node,
         before,
-        group,
+        commit,
     } = observed
     else {
         return Ok(());
     };
     let collects = |op: &&grapevine_model::Op| matches!(op.claim, Claim::Collect { .. });
-    // If a group has several operations, the other invariants check them.
-    let [op] = group.ops.as_slice() else {
+    // If a commit has several operations, the other invariants check them.
+    let [op] = commit.ops.as_slice() else {
         return Ok(());
     };
     if !collects(&op) {

@@ -3,7 +3,7 @@
 
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Claim, EntityId, Op, Transition};
-use grapevine_store::{CommitGroup, read_entity};
+use grapevine_store::{WalEntry, read_entity};
 
 use super::Observation;
 use crate::{world::World, writer::PriorState};
@@ -12,7 +12,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     let Observation::Published {
         node,
         before,
-        group,
+        commit,
     } = observed
     else {
         return Ok(());
@@ -25,10 +25,10 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
                     Claim::Collect { .. } | Claim::Rejoin(_) | Claim::Transition(Transition::Purge)
                 )
         };
-        if !group.ops.iter().all(|op| only_joins(&op)) {
+        if !commit.ops.iter().all(|op| only_joins(&op)) {
             continue;
         }
-        let joined = join(id, entity.clone(), before, group);
+        let joined = join(id, entity.clone(), before, commit);
         let stored = read_entity(&world.nodes[*node].rows, id).expect("rows in memory can be read");
         let stored = stored.unwrap_or_default();
         if stored != joined {
@@ -40,10 +40,10 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
     Ok(())
 }
 
-fn join(id: &EntityId, mut entity: Entity, before: &PriorState, group: &CommitGroup) -> Entity {
+fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntry) -> Entity {
     let partition = id.partition();
     let mut vector: VersionVector = before.state.partition(partition).vector.clone();
-    for op in group.ops.iter().filter(|op| op.partition == partition) {
+    for op in commit.ops.iter().filter(|op| op.partition == partition) {
         let cells = op.entities.iter().filter(|cells| cells.id == *id);
         for (fence, cell) in cells.flat_map(|of| of.cells.iter().map(|cell| (&of.fence, cell))) {
             if !vector.covers(cell.cell.dot) || op.claim == Claim::Repair {

@@ -19,20 +19,20 @@ mod time;
 
 use grapevine_crdt::raw::Dot;
 use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
-use grapevine_store::{CommitGroup, State};
+use grapevine_store::{State, WalEntry};
 use grapevine_sync::engine::{EngineCommand, PullRequest};
 
 use crate::{offline_client::DecidedEdit, world::World, writer::PriorState};
 
 /// An observation to check.
 pub(crate) enum Observation<'a> {
-    /// A group reached the disk of a node.
-    Durable { node: usize, group: &'a CommitGroup },
-    /// A node shows a group.
+    /// A commit reached the disk of a node.
+    Durable { node: usize, commit: &'a WalEntry },
+    /// A node shows a commit.
     Published {
         node: usize,
         before: &'a PriorState,
-        group: &'a CommitGroup,
+        commit: &'a WalEntry,
     },
     /// A write was acknowledged to a client.
     Acknowledged {
@@ -142,8 +142,8 @@ impl Invariant {
 /// Returns the partitions to check, each with a node.
 fn to_check(world: &World, observed: &Observation<'_>) -> Vec<(usize, PartitionId)> {
     match observed {
-        Observation::Published { node, group, .. } => {
-            let mut touched: Vec<_> = group.ops.iter().map(|op| (*node, op.partition)).collect();
+        Observation::Published { node, commit, .. } => {
+            let mut touched: Vec<_> = commit.ops.iter().map(|op| (*node, op.partition)).collect();
             touched.sort_unstable();
             touched.dedup();
             touched

@@ -69,11 +69,11 @@ const fn decided<'a>(observed: &Observation<'a>) -> Option<(usize, PartitionId, 
 
 /// Returns the operations that a node has just published.
 fn published<'a>(observed: &Observation<'a>) -> impl Iterator<Item = (usize, &'a Op)> + use<'a> {
-    let group = match observed {
-        Observation::Published { node, group, .. } => Some((*node, *group)),
+    let commit = match observed {
+        Observation::Published { node, commit, .. } => Some((*node, *commit)),
         _ => None,
     };
-    (group.into_iter()).flat_map(|(node, group)| group.ops.iter().map(move |op| (node, op)))
+    (commit.into_iter()).flat_map(|(node, commit)| commit.ops.iter().map(move |op| (node, op)))
 }
 
 /// Returns the owners that must have the data of a release that has just been decided. One with a

@@ -11,10 +11,10 @@ use crate::{
 };
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
-    let Observation::Published { node, group, .. } = observed else {
+    let Observation::Published { node, commit, .. } = observed else {
         return Ok(());
     };
-    let [op] = group.ops.as_slice() else {
+    let [op] = commit.ops.as_slice() else {
         return Ok(());
     };
     let Claim::Rejoin(rejoin) = &op.claim else {

@@ -8,9 +8,9 @@ use super::Observation;
 use crate::{history::is_local, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
-    let (node, group) = match observed {
-        Observation::Durable { node, group } | Observation::Published { node, group, .. } => {
-            (*node, *group)
+    let (node, commit) = match observed {
+        Observation::Durable { node, commit } | Observation::Published { node, commit, .. } => {
+            (*node, *commit)
         }
         Observation::Acknowledged { .. }
         | Observation::Pushed { .. }
@@ -28,16 +28,16 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
             .filter(|cell| cell.field.is_timed() && !cell.cell.is_marker());
         timed.map(|cell| cell.cell.rank.time()).max()
     };
-    let greatest = group
+    let greatest = commit
         .ops
         .iter()
         .flat_map(|op| &op.entities)
         .filter_map(ranks)
         .max();
-    if greatest > Some(group.clock) {
+    if greatest > Some(commit.clock) {
         return Err(format!(
             "node {node}: {greatest:?} is above the clock {:?}",
-            group.clock
+            commit.clock
         ));
     }
     if let Observation::Published { before, .. } = observed {
@@ -57,7 +57,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         .copied()
         .unwrap_or(Timestamp::ZERO);
     let incarnation = world.nodes[node].incarnation;
-    for op in group.ops.iter().filter(|op| is_local(op, incarnation)) {
+    for op in commit.ops.iter().filter(|op| is_local(op, incarnation)) {
         // Offline edits have their own timestamps.
         let mut dots = op.entities.iter().flat_map(|entity| &entity.cells);
         if dots.any(|cell| {

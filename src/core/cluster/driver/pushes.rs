@@ -8,7 +8,7 @@ use grapevine_model::CommitRecord;
 use super::event_loop::{EventLoop, Push};
 use crate::transport::{Frame, FrameError};
 
-/// The approximate size of a frame of pushes. A larger group commit is split.
+/// The approximate size of a frame of pushes. A larger commit is split.
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
 impl EventLoop {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_group_commit_is_pushed_in_small_frames_in_order() {
+    fn a_large_commit_is_pushed_in_small_frames_in_order() {
         let records: Vec<_> = (0..1_000).map(|seq| record(seq, 1_000)).collect();
         let mut frames = Vec::new();
         push_frames(

@@ -10,7 +10,7 @@ pub struct Moment {
     pub origin: Origin,
     /// The number of the commit.
     #[serde(with = "six_bytes")]
-    pub group: u64,
+    pub commit: u64,
 }
 
 /// Encodes numbers below 2^48 in 6 bytes, so that the length is constant. A node would need

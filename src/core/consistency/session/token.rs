@@ -139,7 +139,7 @@ impl SessionToken {
     /// Adds everything that an incarnation held at a moment.
     pub fn insert_moment(&mut self, moment: Moment) {
         let current = self.moments.entry(moment.origin).or_insert(moment);
-        current.group = current.group.max(moment.group);
+        current.commit = current.commit.max(moment.commit);
     }
 
     /// Returns the writes that the token names by their dots, sorted.
@@ -213,7 +213,7 @@ mod tests {
         token.insert(PartitionId::new(200), dot(2, 300));
         token.insert_moment(Moment {
             origin: Origin::from(dot(3, 1).replica),
-            group: 9,
+            commit: 9,
         });
         let text = token.to_text();
         assert_eq!(
@@ -287,10 +287,10 @@ mod tests {
     fn a_token_keeps_only_the_latest_moment_of_an_incarnation() {
         let origin = Origin::from(dot(1, 1).replica);
         let mut token = SessionToken::default();
-        for group in [3, 9, 4] {
-            token.insert_moment(Moment { origin, group });
+        for commit in [3, 9, 4] {
+            token.insert_moment(Moment { origin, commit });
         }
-        assert_eq!(token.moments().map(|moment| moment.group).sum::<u64>(), 9);
+        assert_eq!(token.moments().map(|moment| moment.commit).sum::<u64>(), 9);
         token.forget_moment(origin);
         assert_eq!(token, SessionToken::default());
     }

@@ -168,22 +168,22 @@ impl Checkpoint {
     /// Returns the entity that stores a checkpoint. The keys of one incarnation's checkpoints are
     /// in the order of its commits.
     #[must_use]
-    pub fn id(origin: Origin, CheckpointKey { group, unix_ms }: CheckpointKey) -> EntityId {
-        id(&format!("{origin}/{group:012x}/{unix_ms:012x}"))
+    pub fn id(origin: Origin, CheckpointKey { commit, unix_ms }: CheckpointKey) -> EntityId {
+        id(&format!("{origin}/{commit:012x}/{unix_ms:012x}"))
     }
 
     /// Returns the bounds of the keys of the incarnation's checkpoints up to `moment`, included.
     #[must_use]
     pub fn keys_upto(moment: Moment) -> [String; 2] {
-        let Moment { origin, group } = moment;
-        [format!("{origin}/"), format!("{origin}/{group:012x}/~")]
+        let Moment { origin, commit } = moment;
+        [format!("{origin}/"), format!("{origin}/{commit:012x}/~")]
     }
 
     /// Returns the bounds of the keys of the incarnation's checkpoints from `moment` on, included.
     #[must_use]
     pub fn keys_from(moment: Moment) -> [String; 2] {
-        let Moment { origin, group } = moment;
-        [format!("{origin}/{group:012x}/"), format!("{origin}/~")]
+        let Moment { origin, commit } = moment;
+        [format!("{origin}/{commit:012x}/"), format!("{origin}/~")]
     }
 
     /// Reads a key of [`Collection::Checkpoints`]: the incarnation as text, and which checkpoint it
@@ -191,10 +191,10 @@ impl Checkpoint {
     #[must_use]
     pub fn read_key(key: &str) -> Option<(&str, CheckpointKey)> {
         let (origin, rest) = key.split_once('/')?;
-        let (group, unix_ms) = rest.split_once('/')?;
+        let (commit, unix_ms) = rest.split_once('/')?;
         let number = |digits| u64::from_str_radix(digits, 16).ok();
         let checkpoint_key = CheckpointKey {
-            group: number(group)?,
+            commit: number(commit)?,
             unix_ms: number(unix_ms)?,
         };
         Some((origin, checkpoint_key))
@@ -313,7 +313,7 @@ fn hash(replica: ReplicaId, writes: &[u64]) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointKey {
     /// The number of the commit.
-    pub group: u64,
+    pub commit: u64,
     /// The time of the checkpoint (milliseconds since 1970-01-01T00:00:00Z).
     pub unix_ms: u64,
 }

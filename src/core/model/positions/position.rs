@@ -98,7 +98,7 @@ pub struct PageCursor {
 /// use grapevine_crdt::raw::ReplicaId;
 ///
 /// let origin = Origin::from(ReplicaId::from_bytes([1; 16]));
-/// let moment = Moment { origin, group: 70_000 };
+/// let moment = Moment { origin, commit: 70_000 };
 /// let since = Since::Position(Position { moment, own_writes: 3, own_checkpoints: 1 });
 /// assert!(since.to_text().len() <= 100);
 /// assert_eq!(Since::from_text(&since.to_text()), Ok(since));
@@ -165,19 +165,22 @@ mod tests {
     #[test]
     fn no_position_has_more_than_100_characters() {
         let origin = Origin::from(ReplicaId::from_bytes([0xFF; 16]));
-        let group = (1 << 48) - 1;
-        let moment = Moment { origin, group };
+        let commit = (1 << 48) - 1;
+        let moment = Moment { origin, commit };
         let since = Since::Page(PageCursor {
             since: Some(moment),
             base_hash: Some([0xFF; 8]),
             upto: moment,
             newest: Position {
                 moment,
-                own_writes: group,
-                own_checkpoints: group,
+                own_writes: commit,
+                own_checkpoints: commit,
             },
             partition: PartitionId::new(255),
-            after: Some(LogCursor { origin, seq: group }),
+            after: Some(LogCursor {
+                origin,
+                seq: commit,
+            }),
         });
         assert!(since.to_text().len() <= 100, "{}", since.to_text().len());
         assert_eq!(Since::from_text(&since.to_text()), Ok(since));
@@ -188,7 +191,7 @@ mod tests {
         let since = Since::Position(Position {
             moment: Moment {
                 origin: Origin::from(ReplicaId::from_bytes([1; 16])),
-                group: 300,
+                commit: 300,
             },
             own_writes: 2,
             own_checkpoints: 1,

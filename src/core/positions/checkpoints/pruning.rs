@@ -25,7 +25,7 @@ impl Checkpoints {
             number,
             ..
         } = self.positions.view();
-        let version = (snapshot.group(), number);
+        let version = (snapshot.commit_number(), number);
         let now_ms = self.clock.unix_ms();
         let mut idle = self.idle.lock().await;
         if idle.is_some_and(|(idle_version, until_ms)| idle_version == version && now_ms < until_ms)

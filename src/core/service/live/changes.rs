@@ -291,7 +291,11 @@ pub(super) fn change_item(
         listed_message(snapshot, id, &entity).ok()??;
     }
     let json = render_change(features, id, &entity, is_local(&entity), now_ms)?;
-    Some(ChangeItem::local(id.clone(), json, snapshot.group()))
+    Some(ChangeItem::local(
+        id.clone(),
+        json,
+        snapshot.commit_number(),
+    ))
 }
 
 /// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.

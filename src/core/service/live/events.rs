@@ -58,27 +58,27 @@ pub struct ChangeItem {
     /// [`api::Message`](grapevine_api::Message).
     pub json: Bytes,
     /// The commit after which the entity was read.
-    pub(super) group: u64,
+    pub(super) commit: u64,
     /// With a layout, the writes for which the change is sent. A listener that has them skips it.
     pub(crate) dots: Box<[Dot]>,
 }
 
 impl ChangeItem {
-    /// Returns a change that was read from this node's store after the commit `group`.
-    pub(super) fn local(id: EntityId, json: Bytes, group: u64) -> Self {
+    /// Returns a change that was read from this node's store after `commit`.
+    pub(super) fn local(id: EntityId, json: Bytes, commit: u64) -> Self {
         Self {
-            group,
+            commit,
             ..Self::remote(id, json, Box::default())
         }
     }
 
     /// Returns a change that a replica has sent.
     pub(crate) const fn remote(id: EntityId, json: Bytes, dots: Box<[Dot]>) -> Self {
-        let group = u64::MAX;
+        let commit = u64::MAX;
         Self {
             id,
             json,
-            group,
+            commit,
             dots,
         }
     }
@@ -134,7 +134,7 @@ impl Changes {
 #[derive(Debug)]
 pub(crate) struct WaitingEvent {
     /// The number of the last commit in the event.
-    pub(crate) group: u64,
+    pub(crate) commit: u64,
     slot: Mutex<MeteredEvent>,
 }
 
@@ -179,10 +179,10 @@ pub(crate) struct WaitingEvents {
 }
 
 impl WaitingEvents {
-    /// Keeps an event until every listener has it. `group` is the number of its last commit.
-    pub(crate) fn keep(&mut self, group: u64, event: Event) -> Arc<WaitingEvent> {
+    /// Keeps an event until every listener has it. `commit` is the number of its last commit.
+    pub(crate) fn keep(&mut self, commit: u64, event: Event) -> Arc<WaitingEvent> {
         let slot = Mutex::new(MeteredEvent::new(event, &self.all));
-        let event = Arc::new(WaitingEvent { group, slot });
+        let event = Arc::new(WaitingEvent { commit, slot });
         self.events.push_back(Arc::downgrade(&event));
         self.bound(MAX_WAITING_BYTES);
         event

@@ -35,7 +35,7 @@ enum Backlog {
 /// The commit up to which a listener has everything. A snapshot would keep old pages and memtables
 /// in use for as long as the client listens.
 struct SendCursor {
-    group: u64,
+    commit: u64,
     position: Option<Position>,
     /// The vector of the partition, if the client listens to a topic.
     vector: VersionVector,
@@ -45,10 +45,10 @@ struct SendCursor {
 
 impl SendCursor {
     fn at(view: &CutView, subject: &FeedSubject, service: &Service) -> Self {
-        let (group, known) = if view.is_sharded() {
+        let (commit, known) = if view.is_sharded() {
             (view.number, Some(&view.state))
         } else {
-            (view.snapshot.group(), None)
+            (view.snapshot.commit_number(), None)
         };
         let (vector, known) = match subject {
             FeedSubject::Changes(_) => (VersionVector::default(), known.cloned()),
@@ -57,7 +57,7 @@ impl SendCursor {
             }
         };
         Self {
-            group,
+            commit,
             position: service.checkpoints.positions().at(view),
             vector,
             known,
@@ -67,7 +67,7 @@ impl SendCursor {
     /// Returns true if the listener has not received `item` yet.
     fn lacks(&self, item: &ChangeItem) -> bool {
         if item.dots.is_empty() {
-            return item.group > self.group;
+            return item.commit > self.commit;
         }
         let known = self.known.as_ref();
         let vector = known.map_or(&self.vector, |state| {
@@ -217,7 +217,7 @@ impl Listener {
                 return Event::Heartbeat;
             }
             match self.events.recv().await {
-                Ok(waiting) if waiting.group <= self.sent.group => {}
+                Ok(waiting) if waiting.commit <= self.sent.commit => {}
                 Ok(_) if self.caller.check_valid().is_err() => return Event::End,
                 Ok(waiting) => match waiting.event() {
                     Event::Changes(changes) if !changes.items.is_empty() => {
@@ -291,7 +291,7 @@ impl Listener {
         let (view, position) = self.service.checkpoints.now().await?;
         let selection = self.events.ranges().clone();
         let now_ms = self.service.clock.unix_ms();
-        let group = view.snapshot.group();
+        let commit = view.snapshot.commit_number();
         let features = self.service.features.clone();
         let service = Arc::clone(&self.service);
         let read_view = view.clone();
@@ -306,7 +306,7 @@ impl Listener {
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
                 let is_local = is_changed_by(ours, &entity, base.vector(id.partition()));
                 let json = render_change(&features, &id, &entity, is_local, now_ms)?;
-                Some(ChangeItem::local(id, json, group))
+                Some(ChangeItem::local(id, json, commit))
             });
             (items.collect(), page.since)
         };

@@ -132,5 +132,9 @@ pub(crate) fn message_item(snapshot: &Snapshot, id: &EntityId) -> Option<ChangeI
     let entity = snapshot.entity(id).ok()??;
     let message = listed_message(snapshot, id, &entity).ok()??;
     let json = serde_json::to_vec(&message).ok()?;
-    Some(ChangeItem::local(id.clone(), json.into(), snapshot.group()))
+    Some(ChangeItem::local(
+        id.clone(),
+        json.into(),
+        snapshot.commit_number(),
+    ))
 }

@@ -1,4 +1,4 @@
-//! `data.redb`: all rows up to one group number, the *mark*, in tables that are sorted by key.
+//! `data.redb`: all rows up to one commit number, the *mark*, in tables that are sorted by key.
 //!
 //! Invariant: one transaction writes the rows, vectors, digests, clock and mark of a flush. So the
 //! mark always fits the rows.

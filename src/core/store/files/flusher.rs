@@ -176,7 +176,7 @@ fn flush(
     publication.applied(view);
     tracing::debug!(
         rows = frozen.rows.len(),
-        group = frozen.mark.number,
+        commit = frozen.mark.number,
         elapsed_ms = elapsed.as_millis(),
         "flushed the memtable to data.redb"
     );

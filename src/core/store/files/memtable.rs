@@ -1,15 +1,15 @@
 //! A generation of the memtable: rows that are in the write-ahead log and not yet in `data.redb`.
 //!
-//! A snapshot sees two generations. New groups go into the *active* one. The *frozen* one, below
+//! A snapshot sees two generations. New commits go into the *active* one. The *frozen* one, below
 //! it, is being written to `data.redb`. Every row keeps its versions, each with the number of the
-//! group that wrote it, and a reader names the last group that it may see. So a snapshot is a
-//! pointer and a number: neither a new snapshot nor a new group copies anything. (With a persistent
+//! commit that wrote it, and a reader names the last commit that it may see. So a snapshot is a
+//! pointer and a number: neither a new snapshot nor a new commit copies anything. (With a persistent
 //! map, copying the path to each changed row took half of the CPU time of a write.)
 //!
-//! Invariants: a generation holds whole groups, and all groups between two group numbers. The
-//! versions of a row are in the order of their groups. The rows of a group go in before its number
+//! Invariants: a generation holds whole commits, and all commits between two commit numbers. The
+//! versions of a row are in the order of their commits. The rows of a commit go in before its number
 //! is published, so a reader of a published number sees all of them. A lock is held for one row,
-//! one page of a scan or the sort of one shard, never for a group.
+//! one page of a scan or the sort of one shard, never for a commit.
 
 use std::{
     collections::VecDeque,
@@ -74,12 +74,12 @@ impl Default for Generation {
 }
 
 impl Generation {
-    /// Looks up a row as a reader up to `group` sees it.
-    pub(crate) fn get(&self, table: Table, key: &[u8], group: u64) -> Lookup {
+    /// Looks up a row as a reader up to `commit` sees it.
+    pub(crate) fn get(&self, table: Table, key: &[u8], commit: u64) -> Lookup {
         let shard = self.shard(table, shard_of(key));
         let rows = shard.read().expect(NOT_POISONED);
         match rows
-            .get(key, group)
+            .get(key, commit)
             .map(|version| rows.owned_value(version))
         {
             None => Lookup::Absent,
@@ -89,18 +89,18 @@ impl Generation {
     }
 
     /// Returns the rows between the bounds in `order`, including deleted ones, as a reader up to
-    /// `group` sees them. Rows are read only when the iterator needs them.
+    /// `commit` sees them. Rows are read only when the iterator needs them.
     pub(crate) fn range(
         &self,
         table: Table,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         order: Order,
-        group: u64,
+        commit: u64,
     ) -> RangeScan<'_> {
         RangeScan {
             generation: self,
             table,
-            group,
+            commit,
             order,
             from: from.map(Bytes::copy_from_slice),
             to: to.map(Bytes::copy_from_slice),
@@ -119,8 +119,8 @@ impl Generation {
         rows.keys().any(|key| key.starts_with(prefix))
     }
 
-    /// Adds the rows of `group`, which must be newer than all groups before.
-    pub(crate) fn put(&self, rows: Vec<RowChange>, group: u64) {
+    /// Adds the rows of `commit`, which must be newer than all commits before.
+    pub(crate) fn put(&self, rows: Vec<RowChange>, commit: u64) {
         self.versions.fetch_add(rows.len(), Ordering::Relaxed);
         let mut bytes = 0;
         let mut large_bytes = 0;
@@ -134,21 +134,21 @@ impl Generation {
                 Some(RowValue::Bytes(row)) => bytes += row.len(),
                 Some(RowValue::Large(large)) => {
                     let earlier = shard
-                        .get(&key, group)
+                        .get(&key, commit)
                         .and_then(|value| shard.owned_value(value));
                     large_bytes +=
                         large.memory_bytes(earlier.as_ref().and_then(RowValue::as_large));
                 }
                 None => {}
             }
-            shard.put(&key, value, group);
+            shard.put(&key, value, commit);
         }
         self.bytes.fetch_add(bytes + large_bytes, Ordering::Relaxed);
         self.large_bytes.fetch_add(large_bytes, Ordering::Relaxed);
     }
 
     /// Calls `visit` with the newest version of every row of a table, in order. Only for a
-    /// generation that gets no more groups.
+    /// generation that gets no more commits.
     pub(crate) fn newest(
         &self,
         table: Table,
@@ -196,7 +196,7 @@ impl Generation {
     }
 }
 
-/// Locks a shard for a scan. Rows that arrive after the sort belong to later groups than the scan
+/// Locks a shard for a scan. Rows that arrive after the sort belong to later commits than the scan
 /// reads.
 fn sorted(shard: &RwLock<Shard>) -> RwLockReadGuard<'_, Shard> {
     let rows = shard.read().expect(NOT_POISONED);
@@ -218,7 +218,7 @@ fn shard_of(key: &[u8]) -> usize {
 pub(crate) struct RangeScan<'a> {
     generation: &'a Generation,
     table: Table,
-    group: u64,
+    commit: u64,
     order: Order,
     from: Bound<Bytes>,
     to: Bound<Bytes>,
@@ -239,7 +239,7 @@ impl RangeScan<'_> {
             };
             let rows = sorted(self.generation.shard(self.table, number));
             let bounds = [&self.from, &self.to].map(|bound| bound.as_ref().map(|key| &key[..]));
-            let mut left = rows.range(bounds.into(), self.group);
+            let mut left = rows.range(bounds.into(), self.commit);
             while self.page.len() < self.page_rows
                 && let Some((key, version)) = self.order.next_of(&mut left)
             {

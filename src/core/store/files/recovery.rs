@@ -1,4 +1,4 @@
-//! Opens the two files, checks that they belong together, and replays the groups that are in the
+//! Opens the two files, checks that they belong together, and replays the commits that are in the
 //! write-ahead log and not in `data.redb`.
 //!
 //! The steps are the same after a clean close, after a crash, and after an error of the storage.
@@ -202,8 +202,8 @@ impl Opener {
         let mut active: Arc<Generation> = Arc::default();
         let mut replayed: u64 = 0;
         let at = mark;
-        wal.replay(&at, |group, chain| {
-            let number = group.number;
+        wal.replay(&at, |commit, chain| {
+            let number = commit.number;
             let snapshot = Snapshot {
                 active: active.clone(),
                 ..Snapshot::from_file(view.clone(), State::default(), number)
@@ -211,7 +211,7 @@ impl Opener {
             let mut write_batch =
                 WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.schema)
                     .with_history(self.options.history);
-            write_batch.replay(group)?;
+            write_batch.replay(commit)?;
             let (_, changes) = write_batch.finish(number);
             active.put(changes.rows, number);
             state = changes.state;
@@ -232,7 +232,7 @@ impl Opener {
         })?;
         wal.rewrite_tail()?;
         tracing::debug!(
-            group = mark.number,
+            commit = mark.number,
             replayed,
             rows = active.len(),
             "opened the store"

@@ -34,10 +34,10 @@ struct Row {
     newest: Version,
 }
 
-/// The value that a group wrote to a row.
+/// The value that a commit wrote to a row.
 #[derive(Debug)]
 pub(super) struct Version {
-    group: u64,
+    commit: u64,
     value: Value,
     older: Option<Index>,
 }
@@ -66,8 +66,8 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Adds the version of `group`, which must be newer than all before. No value deletes the row.
-    pub(super) fn put(&mut self, key: &[u8], value: Option<RowValue>, group: u64) {
+    /// Adds the version of `commit`, which must be newer than all before. No value deletes the row.
+    pub(super) fn put(&mut self, key: &[u8], value: Option<RowValue>, commit: u64) {
         let value = match value {
             None => Value::Deleted,
             Some(RowValue::Bytes(value)) if value.len() <= MAX_COPIED_BYTES => {
@@ -79,7 +79,7 @@ impl Shard {
             }
         };
         let mut newest = Version {
-            group,
+            commit,
             value,
             older: None,
         };
@@ -87,7 +87,7 @@ impl Shard {
         if let Some(row) = self.find(hash, key) {
             newest.older = Some(index(self.older.len()));
             let old = core::mem::replace(&mut self.rows[row as usize].newest, newest);
-            debug_assert!(old.group < group);
+            debug_assert!(old.commit < commit);
             self.older.push(old);
         } else {
             let row = index(self.rows.len());
@@ -98,23 +98,23 @@ impl Shard {
         }
     }
 
-    /// Returns the version of a row that a reader up to `group` sees.
-    pub(super) fn get(&self, key: &[u8], group: u64) -> Option<&Version> {
+    /// Returns the version of a row that a reader up to `commit` sees.
+    pub(super) fn get(&self, key: &[u8], commit: u64) -> Option<&Version> {
         if self.rows.is_empty() {
             return None;
         }
-        self.version(self.find(self.hash(key), key)?, group)
+        self.version(self.find(self.hash(key), key)?, commit)
     }
 
-    /// Returns the sorted rows between the bounds, as a reader up to `group` sees them.
+    /// Returns the sorted rows between the bounds, as a reader up to `commit` sees them.
     pub(super) fn range(
         &self,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
-        group: u64,
+        commit: u64,
     ) -> impl DoubleEndedIterator<Item = (&[u8], &Version)> + use<'_> {
         let positions = between(&self.sorted, |row| self.key(*row), (from, to));
         let rows = self.sorted[positions].iter();
-        rows.filter_map(move |row| Some((self.key(*row), self.version(*row, group)?)))
+        rows.filter_map(move |row| Some((self.key(*row), self.version(*row, commit)?)))
     }
 
     /// Returns the keys of all rows, in no order.
@@ -164,12 +164,12 @@ impl Shard {
         }
     }
 
-    fn version(&self, row: Index, group: u64) -> Option<&Version> {
+    fn version(&self, row: Index, commit: u64) -> Option<&Version> {
         let newest = &self.rows[row as usize].newest;
         let mut versions = successors(Some(newest), |newer| {
             Some(&self.older[newer.older? as usize])
         });
-        versions.find(|version| version.group <= group)
+        versions.find(|version| version.commit <= commit)
     }
 
     fn find(&self, hash: u32, key: &[u8]) -> Option<Index> {
@@ -214,15 +214,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_reader_sees_the_rows_of_its_group_in_order(
+        fn every_reader_sees_the_rows_of_its_commit_in_order(
             writes in prop::collection::vec((0..30_u8, prop::option::of(0..2 * MAX_COPIED_BYTES), 0..5), 1..60),
         ) {
             let mut shard = Shard::default();
             let mut rows = BTreeMap::new();
             let mut seen = Vec::new();
-            for (group, (key, length, chance)) in (0..).zip(writes) {
+            for (commit, (key, length, chance)) in (0..).zip(writes) {
                 let value = length.map(|length| Bytes::from(vec![key; length]));
-                shard.put(&[key], value.clone().map(RowValue::Bytes), group);
+                shard.put(&[key], value.clone().map(RowValue::Bytes), commit);
                 rows.insert(key, value);
                 seen.push(rows.clone());
                 if chance == 0 {
@@ -231,11 +231,11 @@ mod tests {
             }
             shard.sort();
             let bytes = |version| shard.owned_value(version).map(RowValue::into_bytes);
-            for (group, rows) in (0..).zip(seen) {
-                let scanned = shard.range((Bound::Unbounded, Bound::Unbounded), group);
+            for (commit, rows) in (0..).zip(seen) {
+                let scanned = shard.range((Bound::Unbounded, Bound::Unbounded), commit);
                 let scanned = scanned.map(|(key, version)| (key[0], bytes(version)));
                 prop_assert!(scanned.eq(rows.clone()));
-                let found = (0..30).filter_map(|key| Some((key, bytes(shard.get(&[key], group)?))));
+                let found = (0..30).filter_map(|key| Some((key, bytes(shard.get(&[key], commit)?))));
                 prop_assert!(found.eq(rows));
             }
         }

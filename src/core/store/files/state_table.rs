@@ -47,14 +47,14 @@ impl RowKind {
     }
 }
 
-/// The position of `data.redb` in the sequence of groups.
+/// The position of `data.redb` in the sequence of commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Mark {
-    /// The last group whose rows the file holds; 0 before the first.
+    /// The last commit whose rows the file holds; 0 before the first.
     pub(crate) number: u64,
-    /// The chain of the write-ahead log after that group.
+    /// The chain of the write-ahead log after that commit.
     pub(crate) chain: u128,
-    /// The high-water mark of the clock after that group.
+    /// The high-water mark of the clock after that commit.
     pub(crate) clock: Timestamp,
 }
 

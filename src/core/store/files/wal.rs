@@ -1,15 +1,15 @@
-//! `wal.log`: one record for each group commit. The record is written and synced before any client or
-//! peer hears of the group.
+//! `wal.log`: one record for each commit. The record is written and synced before any client or
+//! peer hears of the commit.
 //!
 //! After its header, the file has *segments*. The file grows by whole segments of zeros, and uses
-//! each segment again as soon as `data.redb` has all groups in it. So nearly every commit
+//! each segment again as soon as `data.redb` has all commits in it. So nearly every commit
 //! overwrites allocated blocks: one write, one sync, and no change of the file's metadata.
 //!
-//! A start looks for records at every aligned position (`wal_format`). Group numbers only rise, so
+//! A start looks for records at every aligned position (`wal_format`). Commit numbers only rise, so
 //! the number shows whether a record is left over from an earlier use of its segment.
 //!
-//! A group is written only when the previous one is durable. So a crash can tear only the last
-//! record, which was never acknowledged, and the log ends before it. If a later group is readable
+//! A commit is written only when the previous one is durable. So a crash can tear only the last
+//! record, which was never acknowledged, and the log ends before it. If a later commit is readable
 //! all the same, the file is damaged, and the store refuses it.
 
 use std::ops::Range;
@@ -24,7 +24,7 @@ use super::{
         record_length, record_number,
     },
 };
-use crate::{CommitGroup, StoreError};
+use crate::{StoreError, WalEntry};
 
 /// The length of the header with its padding. The segments follow it.
 const HEADER_BYTES: usize = 4 * 1024;
@@ -44,7 +44,7 @@ pub(crate) struct Wal {
     file: Box<dyn StorageBackend>,
     store_id: Uuid,
     marker: Marker,
-    /// For each segment, the last group that has bytes in it.
+    /// For each segment, the last commit that has bytes in it.
     segments: Vec<u64>,
     /// The next record begins here if it fits. This and all other positions are counted from the
     /// end of the header.
@@ -102,17 +102,17 @@ impl Wal {
         Ok(wal)
     }
 
-    /// Appends a group, syncs the file, and returns the chain of the new record.
+    /// Appends a commit, syncs the file, and returns the chain of the new record.
     ///
-    /// `last_flushed` is the number of the last group in `data.redb`. The records up to it may be
+    /// `last_flushed` is the number of the last commit in `data.redb`. The records up to it may be
     /// overwritten.
     pub(crate) fn append(
         &mut self,
-        group: &CommitGroup,
+        commit: &WalEntry,
         previous_chain: u128,
         last_flushed: u64,
     ) -> Result<u128, StoreError> {
-        let chain = encode_record(&mut self.buffer, &self.marker, group, previous_chain)?;
+        let chain = encode_record(&mut self.buffer, &self.marker, commit, previous_chain)?;
         let start = self.free_position(self.buffer.len(), last_flushed);
         let end = start + self.buffer.len();
         if end > self.length() {
@@ -121,7 +121,7 @@ impl Wal {
         self.write(start, &self.buffer)?;
         self.file.sync_data().map_err(StoreError::storage)?;
 
-        self.mark_written(start..end, group.number);
+        self.mark_written(start..end, commit.number);
         self.buffer.clear();
         self.buffer.shrink_to(MAX_RETAINED_BYTES);
         Ok(chain)
@@ -140,7 +140,7 @@ impl Wal {
         file.sync_data()
     }
 
-    /// Erases the records from the group `first` on, durably.
+    /// Erases the records from the commit `first` on, durably.
     pub(crate) fn erase_from(&mut self, first: u64) -> Result<(), StoreError> {
         for (number, position) in self.find_records()? {
             if number >= first {
@@ -156,7 +156,7 @@ impl Wal {
         self.store_id
     }
 
-    /// Returns true if no group was ever written.
+    /// Returns true if no commit was ever written.
     pub(crate) const fn is_empty(&self) -> bool {
         self.segments.is_empty()
     }
@@ -168,31 +168,33 @@ impl Wal {
         self.record_index.iter().map(file_offset).collect()
     }
 
-    /// Calls `apply` for every group after `mark`, in order, with the chain after it. Returns an
-    /// error if a group is missing or damaged, and if one does not follow from `mark`. The next
+    /// Calls `apply` for every commit after `mark`, in order, with the chain after it. Returns an
+    /// error if a commit is missing or damaged, and if one does not follow from `mark`. The next
     /// record goes after them.
     pub(crate) fn replay(
         &mut self,
         mark: &Mark,
-        mut apply: impl FnMut(CommitGroup, u128) -> Result<(), StoreError>,
+        mut apply: impl FnMut(WalEntry, u128) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let record_index = core::mem::take(&mut self.record_index);
-        if let Some((position, record)) = self.read_group(&record_index, mark.number, |_| true)? {
+        if let Some((position, record)) = self.read_commit(&record_index, mark.number, |_| true)? {
             if record.chain != mark.chain {
-                return Err(StoreError::Diverged { group: mark.number });
+                return Err(StoreError::Diverged {
+                    commit: mark.number,
+                });
             }
-            // This group is flushed already. With the number 0, its segments may be reused.
+            // This commit is flushed already. With the number 0, its segments may be reused.
             self.mark_written(position..position + record.bytes.len(), 0);
         }
         let mut chain = mark.chain;
         let mut number = mark.number.saturating_add(1);
-        while let Some((position, record)) = self.read_group(&record_index, number, |record| {
+        while let Some((position, record)) = self.read_commit(&record_index, number, |record| {
             record.previous_chain == chain
         })? {
-            let group = record.decode()?;
+            let commit = record.decode()?;
             chain = record.chain;
             self.mark_written(position..position + record.bytes.len(), number);
-            apply(group, chain)?;
+            apply(commit, chain)?;
             number = number.saturating_add(1);
         }
         self.check_end(&record_index, number)
@@ -210,7 +212,7 @@ impl Wal {
         self.file.sync_data().map_err(StoreError::storage)
     }
 
-    /// Gives the space of all segments but one back to the file system, unless the file has a group
+    /// Gives the space of all segments but one back to the file system, unless the file has a commit
     /// after `mark`.
     pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
         for (number, position) in self.record_index.iter().rev() {
@@ -283,7 +285,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Records that the group `number` is at `range`.
+    /// Records that the commit `number` is at `range`.
     fn mark_written(&mut self, range: Range<usize>, number: u64) {
         self.segments[range.start / SEGMENT_BYTES..range.end.div_ceil(SEGMENT_BYTES)].fill(number);
         self.next_position = range.end.next_multiple_of(ALIGNMENT);
@@ -305,9 +307,9 @@ impl Wal {
         Ok(record_index)
     }
 
-    /// Reads the record of the group `number` for which `follows` is true, with its position.
-    /// Returns an error if the group has only other records: they belong to another `data.redb`.
-    fn read_group(
+    /// Reads the record of the commit `number` for which `follows` is true, with its position.
+    /// Returns an error if the commit has only other records: they belong to another `data.redb`.
+    fn read_commit(
         &self,
         record_index: &[(u64, usize)],
         number: u64,
@@ -322,7 +324,7 @@ impl Wal {
             }
         }
         if diverged {
-            return Err(StoreError::Diverged { group: number });
+            return Err(StoreError::Diverged { commit: number });
         }
         Ok(None)
     }
@@ -340,7 +342,7 @@ impl Wal {
         Ok(Record::verify(bytes))
     }
 
-    /// Returns an error if the file has a group after the missing group `expected`.
+    /// Returns an error if the file has a commit after the missing commit `expected`.
     fn check_end(&self, record_index: &[(u64, usize)], expected: u64) -> Result<(), StoreError> {
         let later = record_index.partition_point(|(number, _)| *number <= expected);
         for (number, position) in &record_index[later..] {

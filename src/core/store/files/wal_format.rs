@@ -4,7 +4,7 @@
 //! stored value can look like a record.
 //!
 //! Each record also has a *chain*: a hash over its own bytes and the chain of the previous record.
-//! `data.redb` stores the chain of its last group. So the chain proves that a record is undamaged,
+//! `data.redb` stores the chain of its last commit. So the chain proves that a record is undamaged,
 //! and that it was written on top of that state.
 
 use std::{cmp::Ordering, io::Read, ops::Range, path::Path};
@@ -13,7 +13,7 @@ use grapevine_model::short_hash;
 use grapevine_util::codec;
 use uuid::Uuid;
 
-use crate::{CommitGroup, StoreError};
+use crate::{StoreError, WalEntry};
 
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
@@ -26,7 +26,7 @@ const FORMAT: usize = MAGIC.len();
 const STORE_ID: Range<usize> = 9..25;
 const FILE_MARKER: Range<usize> = 25..41;
 
-/// The length of a record before its group.
+/// The length of a record before its commit.
 pub(super) const RECORD_HEADER_BYTES: usize = 60;
 
 // The fields of the header of a record.
@@ -57,7 +57,7 @@ impl Record {
         })
     }
 
-    pub(super) fn decode(&self) -> Result<CommitGroup, StoreError> {
+    pub(super) fn decode(&self) -> Result<WalEntry, StoreError> {
         codec::decode(&self.bytes[RECORD_HEADER_BYTES..]).map_err(|source| StoreError::Row {
             table: "wal.log",
             source,
@@ -65,7 +65,7 @@ impl Record {
     }
 }
 
-/// Returns the number of the group, if a record begins with `header`.
+/// Returns the number of the commit, if a record begins with `header`.
 pub(super) fn record_number(header: &[u8], marker: &Marker) -> Option<u64> {
     (header[MARKER] == *marker).then(|| u64::from_be_bytes(field(header, NUMBER)))
 }
@@ -75,19 +75,19 @@ pub(super) fn record_length(header: &[u8]) -> usize {
     usize::try_from(u32::from_be_bytes(field(header, LENGTH))).unwrap_or(usize::MAX)
 }
 
-/// Writes the record of `group` into `record`, and returns its chain.
+/// Writes the record of `commit` into `record`, and returns its chain.
 pub(crate) fn encode_record(
     record: &mut Vec<u8>,
     marker: &Marker,
-    group: &CommitGroup,
+    commit: &WalEntry,
     previous_chain: u128,
 ) -> Result<u128, StoreError> {
     record.clear();
     record.resize(RECORD_HEADER_BYTES, 0);
-    codec::encode_into(group, record)?;
+    codec::encode_into(commit, record)?;
     let length = u32::try_from(record.len()).map_err(|_| StoreError::Exhausted)?;
     record[MARKER].copy_from_slice(marker);
-    record[NUMBER].copy_from_slice(&group.number.to_be_bytes());
+    record[NUMBER].copy_from_slice(&commit.number.to_be_bytes());
     record[LENGTH].copy_from_slice(&length.to_be_bytes());
     record[PREVIOUS_CHAIN].copy_from_slice(&previous_chain.to_be_bytes());
     let chain = short_hash(record);

@@ -87,7 +87,7 @@ impl WriteBatch<'_> {
             return Ok(None);
         };
         let (time, version) = layout::decode_version(&row)?;
-        // A version of this group has no time yet.
+        // A version of this commit has no time yet.
         let is_retained = time == Timestamp::ZERO || time >= self.history.forgotten_before(now);
         Ok(is_retained.then_some(version))
     }
@@ -98,7 +98,7 @@ impl WriteBatch<'_> {
         self.put(Table::History, key, None);
     }
 
-    /// Deletes some versions that were already too old when this group began.
+    /// Deletes some versions that were already too old when this commit began.
     fn sweep_history(&mut self) -> Result<(), StoreError> {
         let cutoff = self.history.forgotten_before(self.start_time);
         let end = cutoff.as_u64().to_be_bytes();
@@ -117,8 +117,8 @@ impl WriteBatch<'_> {
         Ok(())
     }
 
-    /// Writes the time of this group into its new versions. This happens at the end of the group,
-    /// because a replay knows only the clock after the group.
+    /// Writes the time of this commit into its new versions. This happens at the end of the commit,
+    /// because a replay knows only the clock after the commit.
     pub(super) fn stamp_history(&mut self) {
         let now = self.state().clock();
         let mut times = Vec::new();

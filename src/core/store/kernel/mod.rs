@@ -1,9 +1,9 @@
-//! The kernel computes what a group of operations changes: rows, log, indexes, vectors, digests and
+//! The kernel computes what a batch of operations changes: rows, log, indexes, vectors, digests and
 //! GC frontiers.
 //!
 //! A [`WriteBatch`] starts from the current rows and state. It applies operations one after
-//! another, and each sees those before it. In the end it yields the [`CommitGroup`] for the
-//! write-ahead log and the [`Changes`] to publish. A replay of the logged group over the same rows
+//! another, and each sees those before it. In the end it yields the [`WalEntry`] for the
+//! write-ahead log and the [`Changes`] to publish. A replay of the logged commit over the same rows
 //! and state yields the same changes: nothing here reads a clock or draws a random number.
 //!
 //! `local_write` turns a write of this node into an operation.
@@ -14,11 +14,11 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod commit;
 mod counts;
 mod frontier;
 mod gc;
 mod gc_stats;
-mod group;
 mod history;
 mod local_write;
 mod merge;
@@ -34,10 +34,10 @@ mod weight;
 mod write_batch;
 
 pub use crate::options::HistoryLimits;
+pub use commit::{Changes, Edit, WalEntry};
 pub(crate) use counts::count_keys;
 pub use counts::has_key;
 pub use gc_stats::GcStats;
-pub use group::{Changes, CommitGroup, Edit};
 pub(super) use merge::ONLY_DELETIONS;
 pub(crate) use origin::MAX_MERGED_BYTES;
 pub use write_batch::WriteBatch;

@@ -9,7 +9,7 @@ use grapevine_model::{
 };
 
 use super::{
-    Changes, CommitGroup, GcStats, HistoryLimits,
+    Changes, GcStats, HistoryLimits, WalEntry,
     frontier::{raise_frontier, without_known_entries},
     origin::CellOrigin,
     rewrite::tick_after,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table};
 
-/// The stored rows and state, with the operations of one group on top.
+/// The stored rows and state, with the operations of one commit on top.
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
@@ -229,11 +229,11 @@ impl<'a> WriteBatch<'a> {
         self.apply(op, announced)
     }
 
-    /// Returns the operations as the group `number`, and the changes that they make.
+    /// Returns the operations as the commit `number`, and the changes that they make.
     #[must_use]
-    pub fn finish(mut self, number: u64) -> (CommitGroup, Changes) {
+    pub fn finish(mut self, number: u64) -> (WalEntry, Changes) {
         self.stamp_history();
-        let group = CommitGroup {
+        let commit = WalEntry {
             number,
             clock: self.state.clock(),
             ops: self.ops,
@@ -243,16 +243,16 @@ impl<'a> WriteBatch<'a> {
             rows.extend(dirty.into_iter().map(|(key, value)| ((table, key), value)));
         }
         let state = self.state;
-        (group, Changes { rows, state })
+        (commit, Changes { rows, state })
     }
 
-    /// Applies a group from the write-ahead log again.
-    pub fn replay(&mut self, group: CommitGroup) -> Result<(), StoreError> {
+    /// Applies a commit from the write-ahead log again.
+    pub fn replay(&mut self, commit: WalEntry) -> Result<(), StoreError> {
         self.origin = CellOrigin::Wal;
-        for op in group.ops {
+        for op in commit.ops {
             self.execute(op, None)?;
         }
-        self.state.observe(group.clock);
+        self.state.observe(commit.clock);
         Ok(())
     }
 

@@ -180,7 +180,7 @@ pub fn salvage(
     let mut files = opener.open()?;
     let RecoveredState { live, base } = match opener.recover(&mut files) {
         Err(StoreError::WalGap { expected, .. }) => {
-            let what = format!("the newest writes are lost, from group {expected} of wal.log on");
+            let what = format!("the newest writes are lost, from commit {expected} of wal.log on");
             lose(Finding::new(None, what));
             files.wal.erase_from(expected)?;
             opener.recover(&mut files)?
@@ -268,12 +268,12 @@ pub fn repair_clock(
             continue;
         }
         let number = mark.number + 1;
-        let (group, changes) = write_batch.finish(number);
-        let chain = files.wal.append(&group, mark.chain, mark.number)?;
+        let (commit, changes) = write_batch.finish(number);
+        let chain = files.wal.append(&commit, mark.chain, mark.number)?;
         mark = Mark {
             number,
             chain,
-            clock: group.clock,
+            clock: commit.clock,
         };
         state = changes.state;
         repaired.entities += changes

@@ -43,22 +43,22 @@ fn step() -> impl Strategy<Value = Step> {
 struct Node {
     rows: MemoryRows,
     state: State,
-    groups: u64,
+    commits: u64,
 }
 
 impl Node {
-    fn group(&mut self, act: impl FnOnce(&mut WriteBatch<'_>)) {
+    fn commit(&mut self, act: impl FnOnce(&mut WriteBatch<'_>)) {
         let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
         act(&mut write_batch);
-        self.groups += 1;
-        let (_, changes) = write_batch.finish(self.groups);
+        self.commits += 1;
+        let (_, changes) = write_batch.finish(self.commits);
         self.state = changes.state;
         self.rows.apply(changes.rows);
     }
 
     fn write(&mut self, number: usize, id: &EntityId, is_removal: bool) {
         let replica = ReplicaId::from_bytes([u8::try_from(number).expect("few nodes") + 1; 16]);
-        self.group(|write_batch| {
+        self.commit(|write_batch| {
             let written = write_batch.write(id, replica, 1, |edit| {
                 let value = edit.time.as_u64().to_be_bytes();
                 let stored = LwwMapView::new(edit.entity);
@@ -97,7 +97,7 @@ impl Node {
                     frontier: page.frontier.unwrap_or_default(),
                 },
             };
-            self.group(|write_batch| {
+            self.commit(|write_batch| {
                 let taken = write_batch.apply(op, clock);
                 taken.expect("rows in memory can be read");
             });

@@ -50,7 +50,7 @@ fn wal_numbers(directory: &Path) -> Result<Vec<u64>, Box<dyn std::error::Error>>
     Ok(found.into_iter().map(|(number, _)| number).collect())
 }
 
-fn remove_groups(directory: &Path, remove: impl Fn(u64) -> bool) -> TestResult {
+fn remove_commits(directory: &Path, remove: impl Fn(u64) -> bool) -> TestResult {
     let found = open_wal(directory)?.record_index();
     let path = directory.join("wal.log");
     let mut bytes = std::fs::read(&path)?;
@@ -119,7 +119,7 @@ async fn files_of_two_diverged_copies_are_refused() -> TestResult {
     // same number as the log of the second.
     let mix = mixed(second.path(), first.path())?;
     let why = refusal(mix.path())?;
-    assert!(matches!(why, StoreError::Diverged { group: 20 }), "{why}");
+    assert!(matches!(why, StoreError::Diverged { commit: 20 }), "{why}");
     live(second.path(), "more", 5).await?;
     let mix = mixed(second.path(), first.path())?;
     let why = refusal(mix.path())?;
@@ -131,14 +131,14 @@ async fn files_of_two_diverged_copies_are_refused() -> TestResult {
 }
 
 #[tokio::test]
-async fn group_numbers_continue_after_the_wal_was_emptied() -> TestResult {
+async fn commit_numbers_continue_after_the_wal_was_emptied() -> TestResult {
     let directory = tempdir()?;
     live(directory.path(), "a", 40).await?;
     let last = *wal_numbers(directory.path())?
         .last()
-        .ok_or("the last group must stay in the log")?;
+        .ok_or("the last commit must stay in the log")?;
     assert_eq!(last, 40);
-    remove_groups(directory.path(), |_| true)?;
+    remove_commits(directory.path(), |_| true)?;
     live(directory.path(), "b", 1).await?;
     assert_eq!(wal_numbers(directory.path())?, [41]);
     Ok(())
@@ -150,13 +150,13 @@ async fn the_wal_uses_its_segments_again() -> TestResult {
     live(directory.path(), "a", 150).await?;
     live(directory.path(), "b", 10).await?;
     let numbers = wal_numbers(directory.path())?;
-    assert!(numbers.len() < 100, "{} groups", numbers.len());
+    assert!(numbers.len() < 100, "{} commits", numbers.len());
     assert_eq!(numbers.last(), Some(&160));
     Ok(())
 }
 
 #[tokio::test]
-async fn a_missing_group_between_the_files_is_refused() -> TestResult {
+async fn a_missing_commit_between_the_files_is_refused() -> TestResult {
     let directory = tempdir()?;
     let store = open(StoreOptions {
         idle_apply_after_ms: 3_600_000,
@@ -167,7 +167,7 @@ async fn a_missing_group_between_the_files_is_refused() -> TestResult {
     }
     for (removed, expected, found) in [(1, 1, 2), (3, 3, 4)] {
         let copy = copy_of(directory.path())?;
-        remove_groups(copy.path(), |number| number == removed)?;
+        remove_commits(copy.path(), |number| number == removed)?;
         match refusal(copy.path())? {
             StoreError::WalGap {
                 expected: should,

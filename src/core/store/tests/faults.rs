@@ -17,8 +17,8 @@ use redb::{BackendError, Database, DatabaseError, StorageBackend, backends::File
 use tempfile::tempdir;
 
 use super::{
+    commit::hold_writer,
     fixture::{SetClock, TestResult, check_state, get, kv, options, put, register, rows, until},
-    group::hold_writer,
 };
 use crate::{Store, StoreError, StoreOptions, WriteError, files::disk::Disk};
 

@@ -20,8 +20,8 @@ use grapevine_util::{clock::WallClock, codec};
 
 use super::schema::SCHEMA;
 use crate::{
-    CommitGroup, Edit, MemoryRows, RowRange, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
-    StoreOptions, Table, WriteBatch, WriteError, entity_hash,
+    Edit, MemoryRows, RowRange, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
+    StoreOptions, Table, WalEntry, WriteBatch, WriteError, entity_hash,
     files::{
         data::Data,
         disk::{Disk, FileSystem},
@@ -151,9 +151,9 @@ pub(super) fn range(
     found
 }
 
-/// Applies one group to rows in memory. Checks the new state, and that a replay of the group gives
+/// Applies one commit to rows in memory. Checks the new state, and that a replay of the commit gives
 /// the same.
-pub(super) fn apply_group<T>(
+pub(super) fn apply_commit<T>(
     stored_rows: &mut MemoryRows,
     state: &mut State,
     take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>,
@@ -164,13 +164,13 @@ pub(super) fn apply_group<T>(
     if write_batch.is_empty() {
         return result;
     }
-    let (group, changes) = write_batch.finish(1);
-    let logged = codec::encode(&group).expect("the group can be encoded");
-    let read: CommitGroup = codec::decode(&logged).expect("the group can be decoded");
-    let again = codec::encode(&read).expect("the group can be encoded");
+    let (commit, changes) = write_batch.finish(1);
+    let logged = codec::encode(&commit).expect("the commit can be encoded");
+    let read: WalEntry = codec::decode(&logged).expect("the commit can be decoded");
+    let again = codec::encode(&read).expect("the commit can be encoded");
     assert_eq!(again, logged);
     let mut again = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
-    again.replay(read).expect("the group can be replayed");
+    again.replay(read).expect("the commit can be replayed");
     let (_, repeated) = again.finish(1);
     let mut replayed = stored_rows.clone();
     replayed.apply(repeated.rows);

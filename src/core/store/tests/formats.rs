@@ -8,7 +8,7 @@ use grapevine_model::{Claim, EntityCells, Op};
 
 use super::fixture::{TestResult, kv};
 use crate::{
-    CommitGroup, entity_hash,
+    WalEntry, entity_hash,
     files::{data::Mark, wal_format::encode_record},
     layout,
 };
@@ -64,8 +64,8 @@ fn the_stored_bytes_of_the_log_stay_the_same() {
 }
 
 #[test]
-fn the_stored_bytes_of_a_group_stay_the_same() -> TestResult {
-    let group = CommitGroup {
+fn the_stored_bytes_of_a_commit_stay_the_same() -> TestResult {
+    let commit = WalEntry {
         number: 7,
         clock: Timestamp::from_u64(0x0102_0304_0506),
         ops: vec![Op {
@@ -84,7 +84,7 @@ fn the_stored_bytes_of_a_group_stay_the_same() -> TestResult {
         }],
     };
     let mut record = Vec::new();
-    encode_record(&mut record, &[0xB2; 16], &group, 1)?;
+    encode_record(&mut record, &[0xB2; 16], &commit, 1)?;
     assert_eq!(
         hex(&record),
         "b2b2b2b2b2b2b2b2b2b2b2b2b2b2b2b200000000000000070000008700000000000000000000000000000001a6bd356a54f1c2e624238f324c9334db07fd060504030201000001d30103016b0001000176fc0403020110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000102eeff0110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2b01fb2c01"

@@ -12,7 +12,7 @@ use grapevine_model::{
 };
 use proptest::prelude::*;
 
-use super::fixture::{apply_group, rows};
+use super::fixture::{apply_commit, rows};
 use crate::{
     DeltaBudget, Edit, MemoryRows, State, StoreError, Table, WriteBatch, indexed, read_delta,
     read_entity,
@@ -77,8 +77,8 @@ impl Node {
             .unwrap_or_default()
     }
 
-    fn group<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
-        apply_group(&mut self.rows, &mut self.state, take)
+    fn commit<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
+        apply_commit(&mut self.rows, &mut self.state, take)
     }
 
     fn write(
@@ -88,7 +88,7 @@ impl Node {
         decide: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
     ) -> Option<Dot> {
         let replica = self.replica;
-        self.group(|write_batch| {
+        self.commit(|write_batch| {
             write_batch
                 .write(id, replica, now, |edit| {
                     Ok::<_, core::convert::Infallible>(decide(&edit))
@@ -108,7 +108,7 @@ impl Node {
                 ids: found.expect("rows in memory can be read"),
             },
         };
-        self.group(|write_batch| write_batch.apply(op, Timestamp::ZERO));
+        self.commit(|write_batch| write_batch.apply(op, Timestamp::ZERO));
         assert_eq!(
             self.partition_state().digest,
             digest,
@@ -140,7 +140,7 @@ impl Node {
                 .check(PARTITION, announced)
                 .expect("the cells are valid");
         }
-        self.group(|write_batch| write_batch.apply(op, announced));
+        self.commit(|write_batch| write_batch.apply(op, announced));
     }
 
     /// Takes over the whole state of `from`.
@@ -170,7 +170,7 @@ impl Node {
             entities,
             claim: Claim::Nothing,
         };
-        self.group(|write_batch| write_batch.apply(cells, announced));
+        self.commit(|write_batch| write_batch.apply(cells, announced));
         let theirs = from.partition_state();
         let rejoin = Rejoin {
             vector: theirs.vector.clone(),
@@ -186,7 +186,7 @@ impl Node {
             claim: Claim::Rejoin(Box::new(rejoin)),
         };
         let replica = self.replica;
-        self.group(|write_batch| write_batch.apply_as(op, announced, || replica));
+        self.commit(|write_batch| write_batch.apply_as(op, announced, || replica));
     }
 
     /// Merges every cell of `from` again.
@@ -210,7 +210,7 @@ impl Node {
             claim: Claim::Repair,
         };
         let announced = from.state.clock();
-        self.group(|write_batch| write_batch.apply(op, announced));
+        self.commit(|write_batch| write_batch.apply(op, announced));
     }
 
     /// Receives everything from `from`, by a pull or by a rejoin, as the GC frontiers require.

@@ -103,10 +103,10 @@ async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
     Ok(())
 }
 
-/// The write-ahead log keeps a group until `data.redb` has it. So a group without row changes must
+/// The write-ahead log keeps a commit until `data.redb` has it. So a commit without row changes must
 /// be written there too.
 #[tokio::test]
-async fn a_group_without_row_changes_is_written_to_data_redb() -> TestResult {
+async fn a_commit_without_row_changes_is_written_to_data_redb() -> TestResult {
     let directory = tempdir()?;
     let store = open(StoreOptions {
         idle_apply_after_ms: 1,
@@ -149,15 +149,15 @@ fn a_logged_operation_names_only_new_incarnations() -> TestResult {
         absorb(partition, more.clone(), collected.clone()),
         Timestamp::ZERO,
     )?;
-    let (group, changes) = write_batch.finish(2);
+    let (commit, changes) = write_batch.finish(2);
     let stored = changes.state.partition(partition);
     assert_eq!(stored.vector, more);
     assert_eq!(stored.frontier.vector, collected);
 
-    let bytes = codec::encoded_len(&group)?;
+    let bytes = codec::encoded_len(&commit)?;
     assert!(bytes < 100, "{bytes} bytes are in the write-ahead log");
     let mut write_batch = begin(&state);
-    write_batch.replay(group)?;
+    write_batch.replay(commit)?;
     assert_eq!(write_batch.finish(2).1.state, changes.state);
     Ok(())
 }

@@ -15,7 +15,7 @@ use grapevine_model::{
 use proptest::prelude::*;
 
 use super::{
-    fixture::{apply_group, rows},
+    fixture::{apply_commit, rows},
     schema::SCHEMA,
 };
 use crate::{
@@ -125,8 +125,8 @@ impl Node {
         }
     }
 
-    fn group<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
-        apply_group(&mut self.rows, &mut self.state, take)
+    fn commit<T>(&mut self, take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>) -> T {
+        apply_commit(&mut self.rows, &mut self.state, take)
     }
 
     fn write(&mut self, id: &EntityId, kind: Kind, now: u64) -> Vec<FieldCell> {
@@ -134,7 +134,7 @@ impl Node {
         let mut written = Vec::new();
         let mut needs = CausalContext::default();
         let after = self.state.partition(id.partition()).vector.get(replica);
-        let dot = self.group(|write_batch| {
+        let dot = self.commit(|write_batch| {
             write_batch
                 .write(id, replica, now, |edit| {
                     if id.collection() == Collection::Contacts {
@@ -216,7 +216,7 @@ impl Node {
                 .check(partition, announced)
                 .expect("the cells are valid");
         }
-        self.group(|write_batch| write_batch.apply(op, announced));
+        self.commit(|write_batch| write_batch.apply(op, announced));
         if !complete {
             if last {
                 pull.base = pull.began_with;
@@ -240,7 +240,7 @@ impl Node {
         } else {
             Outcome::Applied
         };
-        let outcome = self.group(|write_batch| write_batch.apply(record.into_op(), announced));
+        let outcome = self.commit(|write_batch| write_batch.apply(record.into_op(), announced));
         assert_eq!(outcome, expected);
     }
 }
@@ -490,8 +490,8 @@ fn a_unit_that_does_not_stay_changes_nothing() {
         write_batch.set_savepoint();
         write(&mut write_batch, second, 4);
         write_batch.release_savepoint();
-        let (group, changes) = write_batch.finish(1);
-        let dots = group.ops.iter().flat_map(|op| &op.entities);
+        let (commit, changes) = write_batch.finish(1);
+        let dots = commit.ops.iter().flat_map(|op| &op.entities);
         let dots = dots.flat_map(|entity| entity.cells.iter().map(|cell| cell.cell.dot));
         let partitions = changes.state.partitions();
         let vectors = partitions.map(|(_, state)| state.vector.clone());

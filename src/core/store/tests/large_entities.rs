@@ -13,7 +13,7 @@ use grapevine_model::{
 use proptest::prelude::*;
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, apply_group, check_state, open, options};
+use super::fixture::{TestResult, apply_commit, check_state, open, options};
 use crate::{
     DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError,
     large_entity::{FieldChange, LargeEntity},
@@ -33,7 +33,7 @@ fn a_delta_has_an_entity_once_however_often_a_replica_wrote_to_it() {
             let map = LwwMapView::new(edit.entity);
             Ok::<_, ()>(map.set(&field.to_string(), b"", edit.dot, edit.time))
         };
-        let written = apply_group(&mut rows, &mut state, |batch| {
+        let written = apply_commit(&mut rows, &mut state, |batch| {
             batch.write(id, REPLICA, 1, set)
         });
         written.expect("the edit refuses nothing");
@@ -82,7 +82,7 @@ fn a_delta_has_a_long_map_once_although_its_replicas_wrote_other_entities() -> T
                         .collect(),
                 )
             };
-            apply_group(&mut rows, &mut state, |batch| {
+            apply_commit(&mut rows, &mut state, |batch| {
                 batch.write(id, ReplicaId::from_bytes([start; 16]), 1, set)
             })?;
         }
@@ -135,7 +135,7 @@ fn the_slots_of_many_starts_do_not_fill_a_map_but_new_fields_do() -> TestResult 
                 .add(&name, 1)
                 .map(|(cells, _)| cells)
         };
-        apply_group(&mut rows, &mut state, |batch| {
+        apply_commit(&mut rows, &mut state, |batch| {
             Ok(batch.write(&id, ReplicaId::from_bytes([start; 16]), 1, add))
         })
     };

@@ -1,6 +1,7 @@
 //! Tests of the whole store. The name of each test says what is true when it passes.
 
 mod changes;
+mod commit;
 mod copies;
 mod crash;
 mod damage;
@@ -8,7 +9,6 @@ mod faults;
 mod fixture;
 mod formats;
 mod garbage_collection;
-mod group;
 mod history;
 mod incarnations;
 mod kernel;

@@ -11,7 +11,7 @@ use super::{
     fixture::{TestResult, check_state, get, kv, open, open_wal, options, put, until},
 };
 use crate::{
-    CommitGroup, StoreError, StoreOptions,
+    StoreError, StoreOptions, WalEntry,
     files::{
         data::Mark,
         disk::{Disk, FileSystem},
@@ -19,13 +19,13 @@ use crate::{
     },
 };
 
-/// The number of groups that `data.redb` does not have yet.
+/// The number of commits that `data.redb` does not have yet.
 const BEHIND: u64 = 4;
 
-/// Makes a group of about 300 kB. Three of them fill a segment.
-fn large_group(number: u64) -> CommitGroup {
+/// Makes a commit of about 300 kB. Three of them fill a segment.
+fn large_commit(number: u64) -> WalEntry {
     let ids = (0..17_000).map(|key| kv(&format!("{key:016}")));
-    CommitGroup {
+    WalEntry {
         number,
         clock: Timestamp::from_u64(number),
         ops: vec![Op {
@@ -55,7 +55,7 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
     for number in 1..=40_u64 {
         let applied = number.saturating_sub(BEHIND);
         let before = *chains.last().ok_or("there is a first chain")?;
-        chains.push(wal.append(&large_group(number), before, applied)?);
+        chains.push(wal.append(&large_commit(number), before, applied)?);
         drop(wal);
         wal = open_wal(directory.path())?;
         let positions: Vec<_> = wal.record_index();
@@ -63,8 +63,8 @@ fn old_records_of_a_reused_segment_are_told_from_new_ones() -> TestResult {
         went_back |= !live.is_sorted_by_key(|(_, offset)| offset);
         let mut replayed = Vec::new();
         let chain = chains[usize::try_from(applied)?];
-        wal.replay(&mark(applied, chain), |group, _| {
-            replayed.push(group.number);
+        wal.replay(&mark(applied, chain), |commit, _| {
+            replayed.push(commit.number);
             Ok(())
         })?;
         assert!(replayed.into_iter().eq(applied + 1..=number));
@@ -82,7 +82,7 @@ fn flip(path: &Path, offset: usize) -> std::io::Result<()> {
 }
 
 /// The marker, the number, the length, the chain before, the chain, the first and a later byte of
-/// the group.
+/// the commit.
 const PARTS_OF_A_RECORD: [usize; 7] = [3, 23, 27, 30, 59, 60, 100];
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn a_flipped_bit_in_any_part_of_a_record_is_found() -> TestResult {
         panic!("{found:?}");
     };
     for part in PARTS_OF_A_RECORD {
-        // Later groups show that this one was acknowledged.
+        // Later commits show that this one was acknowledged.
         let copy = copy_of(directory.path())?;
         flip(&copy.path().join("wal.log"), second + part)?;
         match refusal(copy.path())? {

@@ -1,4 +1,4 @@
-//! A batch: several writes of this node that share one group commit. They are decided one after
+//! A batch: several writes of this node that share one commit. They are decided one after
 //! another, and each sees those before it. All of them become durable together, or none does.
 //!
 //! A write that is rejected changes nothing, and the other writes of the batch still happen.
@@ -82,7 +82,7 @@ impl<'w> BatchWriter<'_, 'w> {
     }
 
     /// Returns [`StoreError::Overloaded`] if the batch has become too large. Check this before each
-    /// group of writes that belong together, so that the batch never has only a part of them.
+    /// series of writes that belong together, so that the batch never has only a part of them.
     pub fn check_space(&self) -> Result<(), StoreError> {
         if self.write_batch.bytes() - self.begun_at >= MAX_BATCH_BYTES {
             return Err(StoreError::Overloaded);

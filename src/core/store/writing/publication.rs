@@ -1,6 +1,6 @@
 //! The only place that changes and publishes the current data of the store.
 //!
-//! The writer adds groups to the active generation. The flusher freezes it, writes it to
+//! The writer adds commits to the active generation. The flusher freezes it, writes it to
 //! `data.redb`, and replaces it by a new view of that file. Both work under one lock and publish a
 //! snapshot before they release it. So a reader never misses a row that moves, and never sees an
 //! old version of it. No other code gives a view to readers.
@@ -35,11 +35,11 @@ pub(crate) struct LiveData {
 
     /// The state that includes everything.
     state: State,
-    /// The last published group.
+    /// The last published commit.
     mark: Mark,
-    /// The last group that changed data of users.
+    /// The last commit that changed data of users.
     changed: u64,
-    /// The last group that is durable in `data.redb`.
+    /// The last commit that is durable in `data.redb`.
     applied: u64,
     committed_at: Instant,
     /// If the disk is nearly full, even a small batch is written while it still fits.
@@ -72,7 +72,7 @@ pub(crate) enum Work {
 }
 
 impl LiveData {
-    /// Creates the data at `mark`. `view` holds everything up to the group `applied`, and `active`
+    /// Creates the data at `mark`. `view` holds everything up to the commit `applied`, and `active`
     /// the rest.
     pub(crate) fn new(
         active: Arc<Generation>,
@@ -97,34 +97,34 @@ impl LiveData {
         }
     }
 
-    /// Returns the last published group.
+    /// Returns the last published commit.
     pub(crate) const fn mark(&self) -> Mark {
         self.mark
     }
 
-    /// Returns true if there are groups that the flusher has not begun to write. Such a group can
-    /// be without rows: a write can advance only a vector, and the write-ahead log keeps the group
+    /// Returns true if there are commits that the flusher has not begun to write. Such a commit can
+    /// be without rows: a write can advance only a vector, and the write-ahead log keeps the commit
     /// until `data.redb` has the vector.
     fn has_unapplied(&self) -> bool {
-        self.unapplied_groups() > 0
+        self.unapplied_commits() > 0
     }
 
-    fn unapplied_groups(&self) -> u64 {
+    fn unapplied_commits(&self) -> u64 {
         let begun = self.frozen.as_ref();
         let begun = begun.map_or(self.applied, |frozen| frozen.mark.number);
         self.mark.number.saturating_sub(begun)
     }
 
-    /// Returns true if these groups are large enough to be written when no commits come.
+    /// Returns true if these commits are large enough to be written when no commits come.
     fn has_idle_batch(&self, limits: &BatchLimits) -> bool {
-        let bytes = self.active.idle_bytes() as u64 + self.unapplied_groups() * GROUP_BYTES;
+        let bytes = self.active.idle_bytes() as u64 + self.unapplied_commits() * COMMIT_BYTES;
         self.has_unapplied() && (bytes >= limits.idle_apply_bytes as u64 || !self.has_space)
     }
 
     /// Returns a snapshot of the current data.
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         Arc::new(Snapshot {
-            group: self.mark.number,
+            commit: self.mark.number,
             changed: self.changed,
             active: self.active.clone(),
             frozen: self.frozen.clone(),
@@ -185,7 +185,7 @@ impl Publication {
         self.stats.lock().expect(NOT_POISONED)
     }
 
-    /// Returns the last published group, and the last one that is durable in `data.redb`.
+    /// Returns the last published commit, and the last one that is durable in `data.redb`.
     pub(crate) fn progress(&self) -> (Mark, u64) {
         let live = self.live();
         (live.mark, live.applied)
@@ -219,8 +219,8 @@ impl Publication {
         self.send_change();
     }
 
-    /// Waits until the active generation has space for a group. While the flusher is behind, it
-    /// also makes a short pause before each group. So writes become a little slower early, and do
+    /// Waits until the active generation has space for a commit. While the flusher is behind, it
+    /// also makes a short pause before each commit. So writes become a little slower early, and do
     /// not stop later.
     pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
         let mut live = self.live();
@@ -260,7 +260,7 @@ impl Publication {
         self.live().flusher_failed.clone()
     }
 
-    /// Publishes a group that is durable in the write-ahead log.
+    /// Publishes a commit that is durable in the write-ahead log.
     pub(crate) fn publish(&self, changes: Changes, mark: Mark) {
         let mut live = self.live();
         let had_batch = live.has_idle_batch(&self.limits);
@@ -437,7 +437,7 @@ impl Publication {
     }
 }
 
-/// Returns the pause before a group while the active generation is filled to `percent` and the
+/// Returns the pause before a commit while the active generation is filled to `percent` and the
 /// frozen one is still being written. It grows slowly from a half on, and steeply near the end.
 fn pause_at(percent: usize) -> Duration {
     let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);
@@ -447,19 +447,19 @@ fn pause_at(percent: usize) -> Duration {
 
 const PAUSE_STEP: Duration = Duration::from_micros(100);
 
-/// The overhead of a group besides its rows: about the size of a record without cells.
-const GROUP_BYTES: u64 = 128;
+/// The overhead of a commit besides its rows: about the size of a record without cells.
+const COMMIT_BYTES: u64 = 128;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
 /// The shortest wait of the flusher, so that it cannot spin.
 const MIN_WAIT: Duration = Duration::from_millis(1);
 
-/// One group commit.
+/// One commit.
 #[derive(Clone, Debug)]
 pub struct Commit {
     /// The entities that gained or lost a cell, each once.
     pub ids: Arc<[EntityId]>,
-    /// The snapshot after this group and before the next.
+    /// The snapshot after this commit and before the next.
     pub snapshot: Arc<Snapshot>,
 }

@@ -1,8 +1,8 @@
 //! The queued writes: local writes and operations of peers. For each, a caller waits for the
 //! result.
 //!
-//! The writer thread decides a queued write, but answers it only when the commit of its group is
-//! durable. The decision may depend on earlier writes of the group, and the response must not
+//! The writer thread decides a queued write, but answers it only when its commit is
+//! durable. The decision may depend on earlier writes of the commit, and the response must not
 //! reveal them before they are durable.
 
 use std::time::{Duration, Instant};
@@ -95,13 +95,13 @@ impl Incarnation {
     }
 }
 
-/// The result of a group commit. The error is a function that creates a new error for each queued
+/// The result of a commit. The error is a function that creates a new error for each queued
 /// write.
 pub(crate) type CommitResult<'a> = Result<(), &'a dyn Fn() -> StoreError>;
 
 /// One write in the writer's queue.
 pub(crate) trait QueuedWrite: Send {
-    /// Decides the write against the state that includes the earlier writes of the group.
+    /// Decides the write against the state that includes the earlier writes of the commit.
     fn decide(&mut self, write_batch: &mut WriteBatch<'_>, incarnation: &mut Incarnation, now: u64);
 
     /// Returns true if this node makes the write, and false if it comes from a peer.

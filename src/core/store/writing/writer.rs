@@ -1,9 +1,9 @@
-//! The writer: it decides and commits all writes, one group at a time.
+//! The writer: it decides and commits all writes, many at a time.
 //!
-//! It takes the waiting writes from its queue as a group, and decides each one against the state
-//! that includes the writes before it. Then it appends the group to the write-ahead log as one
+//! It takes the waiting writes from its queue, and decides each one against the state
+//! that includes the writes before it. Then it appends them to the write-ahead log as one
 //! record. Only when that record is durable does it publish the changes, reply to the callers, and
-//! send the local commits to the subscribers. All writes of a group share one commit.
+//! send the local commits to the subscribers. So many writes share one sync of the disk.
 //!
 //! The module `writer_recovery` handles a commit that fails.
 
@@ -25,7 +25,7 @@ use super::{
     queued_write::{Incarnation, QueuedWrite},
 };
 use crate::{
-    Changes, Commit, CommitGroup, StoreError, Table, WriteBatch,
+    Changes, Commit, StoreError, Table, WalEntry, WriteBatch,
     error::Fault,
     files::{
         data::{Data, Mark},
@@ -37,19 +37,19 @@ use crate::{
     maintenance::watched_clock::WatchedClock,
 };
 
-/// The maximum number of writes in one group.
-const MAX_GROUP_WRITES: usize = 4_096;
+/// The maximum number of writes in one commit.
+const MAX_COMMIT_WRITES: usize = 4_096;
 
-/// A group accepts no more writes once its operations and their rows have about this many bytes.
+/// A commit accepts no more writes once its operations and their rows have about this many bytes.
 /// One write may exceed the limit, but it is never larger than a frame or a request body.
-const MAX_GROUP_BYTES: usize = 4 * 1024 * 1024;
+const MAX_COMMIT_BYTES: usize = 4 * 1024 * 1024;
 
 /// The disk counts as fast while a commit takes less than this on average.
 const FAST_COMMIT: Duration = Duration::from_millis(1);
 
 /// The state of the writer.
 pub(crate) struct Writer {
-    /// The moving average of the time that the write-ahead log needs for a group.
+    /// The moving average of the time that the write-ahead log needs for a commit.
     pub(crate) commit_time: Duration,
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Arc<WatchedClock>,
@@ -97,17 +97,17 @@ impl OpenStorage {
 
 /// The writes that share one commit.
 #[derive(Default)]
-struct WriteGroup {
+struct DecidedWrites {
     writes: Vec<Box<dyn QueuedWrite>>,
     /// For each operation that the writes made, whether it is a write of this node.
     is_local: Vec<bool>,
 }
 
-/// A group that is durable.
-struct DurableGroup {
-    group: CommitGroup,
-    /// The entities that the group changed. They are collected even if there are no watchers: one
-    /// that subscribes while the group is being published must get them.
+/// A commit that is durable.
+struct DurableCommit {
+    commit: WalEntry,
+    /// The entities that the commit changed. They are collected even if there are no watchers: one
+    /// that subscribes while the commit is being published must get them.
     ids: Vec<EntityId>,
 }
 
@@ -120,8 +120,8 @@ impl Writer {
             && !self.publication.delays_writes()
     }
 
-    /// Commits `first`, and as many writes from `queue` as fit in the group.
-    pub(super) fn commit_group(
+    /// Commits `first`, and as many writes from `queue` as fit in the commit.
+    pub(super) fn commit_writes(
         &mut self,
         first: Box<dyn QueuedWrite>,
         queue: impl Iterator<Item = Box<dyn QueuedWrite>>,
@@ -136,17 +136,17 @@ impl Writer {
             .with_history(options.history)
             .with_space(self.has_space);
 
-        let group = self.fill_batch(&mut batch, iter::once(first).chain(queue));
+        let decided = self.fill_batch(&mut batch, iter::once(first).chain(queue));
         if batch.is_empty() {
-            self.acknowledge(group.writes);
+            self.acknowledge(decided.writes);
             return;
         }
         match self.commit(batch) {
             Ok(durable) => {
-                self.acknowledge(group.writes);
-                self.announce(durable, &group.is_local);
+                self.acknowledge(decided.writes);
+                self.announce(durable, &decided.is_local);
             }
-            Err(error) => self.fail(group.writes, &error),
+            Err(error) => self.fail(decided.writes, &error),
         }
     }
 
@@ -156,19 +156,19 @@ impl Writer {
         &mut self,
         batch: &mut WriteBatch<'_>,
         queue: impl Iterator<Item = Box<dyn QueuedWrite>>,
-    ) -> WriteGroup {
+    ) -> DecidedWrites {
         let now_ms = self.read_clock();
-        let mut group = WriteGroup::default();
-        for mut write in queue.take(MAX_GROUP_WRITES) {
+        let mut decided = DecidedWrites::default();
+        for mut write in queue.take(MAX_COMMIT_WRITES) {
             batch.observe(self.clock.observed());
             write.decide(batch, &mut self.incarnation, now_ms);
-            group.is_local.resize(batch.op_count(), write.is_local());
-            group.writes.push(write);
-            if batch.bytes() >= MAX_GROUP_BYTES {
+            decided.is_local.resize(batch.op_count(), write.is_local());
+            decided.writes.push(write);
+            if batch.bytes() >= MAX_COMMIT_BYTES {
                 break;
             }
         }
-        self.publication.stats().steps += group.writes.len() as u64;
+        self.publication.stats().steps += decided.writes.len() as u64;
         let clashes = batch.clashes();
         if clashes > 0 {
             self.publication.stats().clashes += clashes;
@@ -177,7 +177,7 @@ impl Writer {
                 "a peer sent cells that differ from stored cells with the same dot"
             );
         }
-        group
+        decided
     }
 
     /// Returns the time in milliseconds since 1970.
@@ -196,31 +196,31 @@ impl Writer {
         now_ms
     }
 
-    /// Makes the group durable and then visible. After an error it is not visible, and may or may
+    /// Makes the commit durable and then visible. After an error it is not visible, and may or may
     /// not be durable.
-    fn commit(&mut self, batch: WriteBatch<'_>) -> Result<DurableGroup, StoreError> {
+    fn commit(&mut self, batch: WriteBatch<'_>) -> Result<DurableCommit, StoreError> {
         let Storage::Open(storage) = &mut self.storage else {
             return Err(StoreError::Closed);
         };
         let (previous, last_flushed) = self.publication.progress();
         let gc_stats = batch.collected();
-        let (group, changes) = batch.finish(previous.number + 1);
+        let (commit, changes) = batch.finish(previous.number + 1);
 
         let start = Instant::now();
-        let append = || storage.wal.append(&group, previous.chain, last_flushed);
+        let append = || storage.wal.append(&commit, previous.chain, last_flushed);
         let chain = self.publication.disk.time(append)?;
-        self.record_commit_time(start.elapsed(), group.ops.len());
+        self.record_commit_time(start.elapsed(), commit.ops.len());
 
         let mark = Mark {
-            number: group.number,
+            number: commit.number,
             chain,
-            clock: group.clock,
+            clock: commit.clock,
         };
         let ids = changed_ids(&changes);
         self.publication.publish(changes, mark);
         self.publication.stats().commits += 1;
         self.publication.stats().collected += gc_stats;
-        Ok(DurableGroup { group, ids })
+        Ok(DurableCommit { commit, ids })
     }
 
     fn record_commit_time(&mut self, duration: Duration, op_count: usize) {
@@ -241,13 +241,13 @@ impl Writer {
 
     /// Sends the commit to the watchers, and its local writes to the subscribers. The sync engine
     /// is a subscriber.
-    fn announce(&self, durable: DurableGroup, is_local: &[bool]) {
+    fn announce(&self, durable: DurableCommit, is_local: &[bool]) {
         self.publication.send_to_watchers(&Commit {
             ids: durable.ids.into(),
             snapshot: self.publication.snapshot(),
         });
         self.publication
-            .send_to_subscribers(|| local_records(durable.group, is_local));
+            .send_to_subscribers(|| local_records(durable.commit, is_local));
         self.publication.send_change();
     }
 
@@ -258,7 +258,7 @@ impl Writer {
         for write in writes {
             write.complete(Err(&|| fault.to_commit_error()));
         }
-        // A group that cannot be encoded never reaches the files.
+        // A commit that cannot be encoded never reaches the files.
         if !matches!(error, StoreError::Codec(_)) {
             self.end_incarnation();
             self.recover(fault);
@@ -283,11 +283,11 @@ impl Writer {
     }
 }
 
-/// Returns the local writes of a group: one record for each unbroken run of writes by one replica
+/// Returns the local writes of a commit: one record for each unbroken run of writes by one replica
 /// to one partition, in order. A rejoin writes under the same replica id, but is not pushed to
 /// peers.
-fn local_records(group: CommitGroup, is_local: &[bool]) -> Arc<[CommitRecord]> {
-    let mut local_ops: Vec<_> = iter::zip(group.ops, is_local)
+fn local_records(commit: WalEntry, is_local: &[bool]) -> Arc<[CommitRecord]> {
+    let mut local_ops: Vec<_> = iter::zip(commit.ops, is_local)
         .filter_map(|(op, is_local)| is_local.then_some(op))
         .collect();
     local_ops.sort_by_cached_key(|op| op.partition);

@@ -1,6 +1,6 @@
 //! The writer's handling of a failed or full disk.
 //!
-//! If a commit fails, no write of its group is acknowledged, and a new incarnation begins. The
+//! If a commit fails, none of its writes is acknowledged, and a new incarnation begins. The
 //! writer reopens the files and replays the log, as after a crash. It does that at once, unless it
 //! would only fail again, for example because the disk is full. Then it waits before it tries.
 //! Meanwhile, writes are refused, and reads continue.
@@ -34,7 +34,7 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
 const REPLACED_FILE_LIFETIME: Duration = Duration::from_secs(10);
 
 impl Writer {
-    /// Waits until a group can be committed, or returns the reason why none can.
+    /// Waits until a commit can be made, or returns the reason why none can.
     pub(super) fn prepare_commit(&mut self) -> Result<(), Fault> {
         Arc::clone(&self.publication).disk.time(|| {
             self.prepare_storage()?;

@@ -17,7 +17,7 @@ use crate::StoreError;
 
 /// An entry of the queue.
 pub(crate) enum Job {
-    /// A write for the next group.
+    /// A write for the next commit.
     QueuedWrite(Box<dyn QueuedWrite>),
     /// Wakes the writer, so that it checks the alarm for failed files.
     Wake,
@@ -53,7 +53,7 @@ impl WriterThread {
             && let Ok(mut guard) = shared.try_lock()
             && let Some(writer) = guard.as_mut().filter(|writer| writer.commits_quickly())
         {
-            let commit = AssertUnwindSafe(|| writer.commit_group(write, iter::empty()));
+            let commit = AssertUnwindSafe(|| writer.commit_writes(write, iter::empty()));
             if catch_unwind(commit).is_err() {
                 // The store ends, as after a panic on the writer thread.
                 writer.opener.alarm.raise();
@@ -73,7 +73,7 @@ fn run(shared: &Mutex<Option<Writer>>, mut queue: mpsc::Receiver<Job>) {
         };
         match job {
             Job::QueuedWrite(write) => {
-                writer.commit_group(write, iter::from_fn(|| next_write(&mut queue)));
+                writer.commit_writes(write, iter::from_fn(|| next_write(&mut queue)));
             }
             Job::Wake => {}
             Job::Probe => writer.probe_disk(),

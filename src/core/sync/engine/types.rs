@@ -121,7 +121,7 @@ pub enum Event {
     PeerDown(ReplicaId),
     /// A message other than `Hello` arrived from a peer that is up.
     Received(ReplicaId, Message),
-    /// A group commit with local writes is durable.
+    /// A commit with local writes is durable.
     Committed(Arc<[CommitRecord]>),
     /// An operation is durable.
     Applied(Ticket, Outcome),

@@ -106,12 +106,12 @@ impl Channel {
     }
 
     /// Sends changes to their listeners, and returns the number of these. Listeners that began at
-    /// the commit `group` or later skip them.
-    pub(crate) fn send(&self, group: u64, changes: Changes) -> usize {
+    /// `commit` or later skip them.
+    pub(crate) fn send(&self, commit: u64, changes: Changes) -> usize {
         let mut listeners = lock(&self.listeners);
         let ids = changes.items.iter().map(|item| &item.id);
         let receivers = listeners.index.listeners(ids);
-        let event = self.keep(group, changes);
+        let event = self.keep(commit, changes);
         for id in &receivers {
             listeners.queues[id].push(&event);
         }
@@ -119,21 +119,21 @@ impl Channel {
         receivers.len()
     }
 
-    /// Announces the position of the commit `group`. All changes up to it must have been sent.
-    pub(crate) fn send_position(&self, group: u64, position: String) {
+    /// Announces the position of `commit`. All changes up to it must have been sent.
+    pub(crate) fn send_position(&self, commit: u64, position: String) {
         let mut listeners = lock(&self.listeners);
-        let event = self.keep_position(group, position.clone());
+        let event = self.keep_position(commit, position.clone());
         for id in mem::take(&mut listeners.active) {
             listeners.queues[&id].push(&event);
         }
-        listeners.position = Some((group, position));
+        listeners.position = Some((commit, position));
     }
 
     /// Sends a heartbeat to all listeners, and before it the position if that has changed.
     pub(super) fn beat(&self) {
         let mut listeners = lock(&self.listeners);
         let position = listeners.position.take();
-        let position = position.map(|(group, position)| self.keep_position(group, position));
+        let position = position.map(|(commit, position)| self.keep_position(commit, position));
         let beat = lock(&self.waiting).keep(u64::MAX, Event::Heartbeat);
         for queue in listeners.queues.values() {
             if let Some(position) = &position {
@@ -143,12 +143,12 @@ impl Channel {
         }
     }
 
-    fn keep_position(&self, group: u64, position: String) -> Arc<WaitingEvent> {
-        self.keep(group, Changes::new(Vec::new(), Some(position)))
+    fn keep_position(&self, commit: u64, position: String) -> Arc<WaitingEvent> {
+        self.keep(commit, Changes::new(Vec::new(), Some(position)))
     }
 
-    fn keep(&self, group: u64, changes: Changes) -> Arc<WaitingEvent> {
-        lock(&self.waiting).keep(group, Event::Changes(Arc::new(changes)))
+    fn keep(&self, commit: u64, changes: Changes) -> Arc<WaitingEvent> {
+        lock(&self.waiting).keep(commit, Event::Changes(Arc::new(changes)))
     }
 }
 
@@ -218,7 +218,7 @@ mod tests {
     /// Takes the waiting events, and returns the numbers of their commits.
     fn received(subscription: &mut Subscription) -> Vec<Result<u64, RecvError>> {
         let events = std::iter::from_fn(|| subscription.recv().now_or_never());
-        events.map(|event| Ok(event?.group)).collect()
+        events.map(|event| Ok(event?.commit)).collect()
     }
 
     #[test]
@@ -240,8 +240,8 @@ mod tests {
     fn a_listener_learns_of_a_gap_before_any_later_event() {
         let channel = Channel::new(2, &Arc::default());
         let mut ann = channel.subscribe(KeyRanges::with_prefix(None, ""));
-        for group in 1..=3 {
-            channel.send(group, change("a"));
+        for commit in 1..=3 {
+            channel.send(commit, change("a"));
         }
         assert_eq!(received(&mut ann), [Err(RecvError::Lagged)]);
         channel.send(4, change("a"));

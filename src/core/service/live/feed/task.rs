@@ -253,7 +253,7 @@ impl FeedTask {
         for (topic, messages) in topics {
             if let Some(channel) = channels.topics.get(&topic) {
                 let position = position_at(&self.positions, snapshot);
-                channel.send(snapshot.group(), Changes::new(messages, position));
+                channel.send(snapshot.commit_number(), Changes::new(messages, position));
             }
         }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
@@ -264,13 +264,13 @@ impl FeedTask {
     /// Sends the changes to the clients that watch them. If they are many, a pause begins, in which
     /// further changes gather.
     fn send_changes(&mut self) {
-        let Some(group) = self.unsent.last().map(|last| last.group) else {
+        let Some(commit) = self.unsent.last().map(|last| last.commit) else {
             return;
         };
         let changes = Changes::new(std::mem::take(&mut self.unsent), None);
         self.unsent_bytes = 0;
         if let Some(channels) = &*lock(&self.channels) {
-            let watchers = channels.watchers.send(group, changes);
+            let watchers = channels.watchers.send(commit, changes);
             self.paused_until = Instant::now() + pause_for(watchers);
         }
     }
@@ -284,7 +284,9 @@ impl FeedTask {
             && channels.watchers.listener_count() > 0
             && let Some(position) = position_at(&self.positions, &snapshot)
         {
-            channels.watchers.send_position(snapshot.group(), position);
+            channels
+                .watchers
+                .send_position(snapshot.commit_number(), position);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The input and the output of a group commit.
+//! The input and the output of a commit.
 
 use grapevine_crdt::raw::{Dot, Entity, Timestamp, VersionVector};
 use grapevine_model::{Collection, Frontier, Op};
@@ -6,28 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{RowChange, Rows, State, Table, layout};
 
-/// The content of one row in the write-ahead log: everything that a group commit applied.
+/// The content of one row in the write-ahead log: everything that a commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommitGroup {
-    /// The group number. Numbers are contiguous in the write-ahead log.
+pub struct WalEntry {
+    /// The commit number. Numbers are contiguous in the write-ahead log.
     pub number: u64,
-    /// The high-water mark of the clock after the group.
+    /// The high-water mark of the clock after the commit.
     pub clock: Timestamp,
     /// The operations, in order.
     pub ops: Vec<Op>,
 }
 
-/// The changes of a group.
+/// The changes of a commit.
 #[derive(Debug)]
 pub struct Changes {
     /// The changed rows, each key once, in the order of the keys.
     pub rows: Vec<RowChange>,
-    /// The state after the group.
+    /// The state after the commit.
     pub state: State,
 }
 
 impl Changes {
-    /// Returns true if the group changes an entity of a collection that users write.
+    /// Returns true if the commit changes an entity of a collection that users write.
     #[must_use]
     pub(crate) fn is_of_users(&self) -> bool {
         let mut rows = self.rows.iter();

@@ -1,4 +1,4 @@
-//! Group commits: which writes see each other, the responses to callers, and that the writer never
+//! Commits: which writes see each other, the responses to callers, and that the writer never
 //! blocks itself.
 
 use std::{
@@ -18,7 +18,7 @@ use super::fixture::{
 use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
 
 /// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the
-/// meantime are in the same group.
+/// meantime are in the same commit.
 pub(super) async fn hold_writer(
     store: &Store,
 ) -> (JoinHandle<Result<(), WriteError<String>>>, Sender<()>) {
@@ -55,7 +55,7 @@ async fn increment(store: &Store, key: &str) -> Result<u64, WriteError<String>> 
 }
 
 #[tokio::test]
-async fn writes_of_a_group_see_each_other_and_share_commits() -> TestResult {
+async fn concurrent_writes_see_each_other_and_share_commits() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
     let (blocker, release) = hold_writer(&store).await;
@@ -104,9 +104,9 @@ async fn pushes_have_no_gaps_and_lack_no_cells() -> TestResult {
     drop(store);
     let mut partitions = BTreeSet::new();
     while let Some(records) = commits.recv().await {
-        let in_group: BTreeSet<_> = records.iter().map(|record| record.partition).collect();
+        let in_commit: BTreeSet<_> = records.iter().map(|record| record.partition).collect();
         assert_eq!(
-            in_group.len(),
+            in_commit.len(),
             records.len(),
             "one record for each partition"
         );
