@@ -14,7 +14,7 @@ use uuid::Uuid;
 pub(crate) struct MemberRecords(&'static str);
 
 impl MemberRecords {
-    /// The last group of voters that each member has proposed.
+    /// The last ensemble that each member has proposed.
     pub(crate) const PROPOSALS: Self = Self("\tproposals");
     /// An empty record for each member that was on the lists of all others.
     pub(crate) const KNOWN: Self = Self("\tknown");

@@ -1,20 +1,20 @@
-//! The rules by which a group of voters begins. They are pure; `voters` sends the messages.
+//! The rules by which an ensemble begins. They are pure; `voters` sends the messages.
 //!
 //! 1. The command asks all members for their [`NodeState`]. [`plan`] makes all checks on the
 //!    responses, so a command that it refuses has changed nothing.
 //! 2. The members accept the proposal ([`NodeState::accept`]). A member declines if it knows a
-//!    group or a proposal that this one does not replace. If it accepts, it stops voting in others.
-//! 3. If [`Quorum::check`] holds for those that accepted, the group is founded. All nodes learn it
+//!    ensemble or a proposal that this one does not replace. If it accepts, it stops voting in others.
+//! 3. If [`Quorum::check`] holds for those that accepted, the ensemble is founded. All nodes learn it
 //!    from each other ([`NodeState::learn`]), and its voters begin.
-//! 4. Before a group changes its voters, most of them store the pending change as a revision
+//! 4. Before an ensemble changes its voters, most of them store the pending change as a revision
 //!    ([`NodeState::prepare`]). So each later proposal hears of it, and has to stop both sets.
 //!
-//! Invariant: one set of members can found several groups, but at most one of them has a working
+//! Invariant: one set of members can found several ensembles, but at most one of them has a working
 //! majority. The reason is that a proposal succeeds in only two cases:
 //!
-//! * Most voters of each earlier group accept it. If that group was changed or replaced, at least
+//! * Most voters of each earlier ensemble accept it. If that ensemble was changed or replaced, at least
 //!   one of them has stored that, so the proposal cannot miss it.
-//! * All members accept it. Then no member is left to vote in another group.
+//! * All members accept it. Then no member is left to vote in another ensemble.
 //!
 //! This assumes that removed members have stopped.
 
@@ -28,16 +28,16 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::group::{VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters};
+use super::ensemble::{Ensemble, EnsembleId, Ensembles, VoterId, Voters};
 use crate::{data::Fences, token::FencingToken};
 
-/// The right of a node to vote in one group, under one id. It is valid only with the Raft log in
+/// The right of a node to vote in one ensemble, under one id. It is valid only with the Raft log in
 /// the lease file: a node that loses the log also loses the seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Seat {
-    pub(super) group: VoterGroupId,
+    pub(super) ensemble: EnsembleId,
     pub(super) id: VoterId,
-    /// A new voter gets its seat before the group lists it. So revisions up to this one may lack
+    /// A new voter gets its seat before the ensemble lists it. So revisions up to this one may lack
     /// the voter, and only a later revision without it ends the seat. 0 for the first voters.
     pub(super) since: u64,
 }
@@ -45,55 +45,58 @@ pub(super) struct Seat {
 /// A node's record of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct NodeState {
-    /// The groups that were founded, and those that they replace.
-    pub(super) groups: VoterGroups,
-    /// The group that this node has accepted, with those that it replaces, until it is founded.
-    pub(super) proposal: Option<VoterGroups>,
+    /// The ensembles that were founded, and those that they replace.
+    pub(super) ensembles: Ensembles,
+    /// The ensemble that this node has accepted, with those that it replaces, until it is founded.
+    pub(super) proposal: Option<Ensembles>,
     pub(super) seat: Option<Seat>,
 }
 
 impl NodeState {
-    /// Returns the seat of this node if it is in the current group. The node may still be a
+    /// Returns the seat of this node if it is in the current ensemble. The node may still be a
     /// learner.
     pub(super) fn active_seat(&self) -> Option<Seat> {
-        let current = self.groups.current_id();
-        self.seat.filter(|seat| Some(seat.group) == current)
+        let current = self.ensembles.current_id();
+        self.seat.filter(|seat| Some(seat.ensemble) == current)
     }
 
-    /// Adds the groups that another node knows.
-    pub(super) fn learn(&mut self, groups: &VoterGroups) {
-        self.groups.merge(groups);
-        let Some(current) = self.groups.current() else {
+    /// Adds the ensembles that another node knows.
+    pub(super) fn learn(&mut self, ensembles: &Ensembles) {
+        self.ensembles.merge(ensembles);
+        let Some(current) = self.ensembles.current() else {
             return;
         };
         self.proposal
             .take_if(|proposal| !is_later(proposal, current.id));
-        let proposed = self.proposal.as_ref().and_then(VoterGroups::current_id);
+        let proposed = self.proposal.as_ref().and_then(Ensembles::current_id);
         self.seat = self.seat.filter(|seat| {
             let is_named = current.voter(&seat.id).is_some() || current.revision <= seat.since;
-            Some(seat.group) == proposed || (seat.group == current.id && is_named)
+            Some(seat.ensemble) == proposed || (seat.ensemble == current.id && is_named)
         });
     }
 
     /// Accepts a proposal, as the node with the store `store`. Returns false if it declines.
-    pub(super) fn accept(&mut self, store: Uuid, proposal: &VoterGroups) -> bool {
-        let Some(group) = proposal.current() else {
+    pub(super) fn accept(&mut self, store: Uuid, proposal: &Ensembles) -> bool {
+        let Some(ensemble) = proposal.current() else {
             return false;
         };
-        let own = self.proposal.as_ref().unwrap_or(&self.groups);
-        if own.current_id() == Some(group.id) {
+        let own = self.proposal.as_ref().unwrap_or(&self.ensembles);
+        if own.current_id() == Some(ensemble.id) {
             return true;
         }
-        // This node may have accepted a proposal that lost, because another group of the same or a
+        // This node may have accepted a proposal that lost, because another ensemble of the same or a
         // later epoch was founded. The new proposal need not replace such a failed one.
-        let has_beaten = |other: &VoterGroup| other.revision > 0 && !is_later(own, other.id);
+        let has_beaten = |other: &Ensemble| other.revision > 0 && !is_later(own, other.id);
         let replaces_own = proposal.includes(own) || proposal.former().any(has_beaten);
-        if !replaces_own || !proposal.includes(&self.groups) {
+        if !replaces_own || !proposal.includes(&self.ensembles) {
             return false;
         }
-        let voter = group.voters.iter().find(|(_, voter)| voter.store == store);
+        let voter = ensemble
+            .voters
+            .iter()
+            .find(|(_, voter)| voter.store == store);
         self.seat = voter.map(|(id, _)| Seat {
-            group: group.id,
+            ensemble: ensemble.id,
             id: *id,
             since: 0,
         });
@@ -102,18 +105,18 @@ impl NodeState {
     }
 
     /// Learns of a pending change. Returns false unless this node still votes as `voter`.
-    pub(super) fn prepare(&mut self, groups: &VoterGroups, voter: VoterId) -> bool {
-        self.learn(groups);
+    pub(super) fn prepare(&mut self, ensembles: &Ensembles, voter: VoterId) -> bool {
+        self.learn(ensembles);
         self.active_seat().is_some_and(|seat| seat.id == voter)
     }
 
-    /// Takes a seat that the leader of the current group offers. Returns false if it declines.
+    /// Takes a seat that the leader of the current ensemble offers. Returns false if it declines.
     ///
     /// `expected` is the seat that the leader last saw on this node. If the node has another one by
     /// now, the offer is out of date, and the node declines it.
     pub(super) fn join(&mut self, seat: Seat, expected: Option<Seat>) -> bool {
         let may_join = self.proposal.is_none()
-            && self.groups.current_id() == Some(seat.group)
+            && self.ensembles.current_id() == Some(seat.ensemble)
             && self.seat == expected;
         if may_join {
             self.seat = Some(seat);
@@ -122,7 +125,7 @@ impl NodeState {
     }
 }
 
-fn is_later(proposal: &VoterGroups, than: VoterGroupId) -> bool {
+fn is_later(proposal: &Ensembles, than: EnsembleId) -> bool {
     let proposed = proposal.current_id();
     proposed.is_some_and(|id| id.epoch > than.epoch)
 }
@@ -130,9 +133,9 @@ fn is_later(proposal: &VoterGroups, than: VoterGroupId) -> bool {
 /// The request of the operator.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    /// The voters, with the ids that they get if the group is new.
+    /// The voters, with the ids that they get if the ensemble is new.
     pub(super) voters: Voters,
-    /// The id that the group gets if it is new.
+    /// The id that the ensemble gets if it is new.
     pub(super) uuid: Uuid,
     pub(super) anew: bool,
     pub(super) min_token: FencingToken,
@@ -147,12 +150,12 @@ pub(super) struct Survey {
     pub(super) possible_voters: BTreeMap<Uuid, String>,
     /// The states of those that responded.
     pub(super) states: BTreeMap<Uuid, NodeState>,
-    /// The groups that give out leases now.
-    pub(super) serving: BTreeSet<VoterGroupId>,
-    /// The groups that have a voter which knows the leases of all former groups.
-    pub(super) complete: BTreeSet<VoterGroupId>,
-    /// The former voters that have not handed over their leases yet, each with its group.
-    pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
+    /// The ensembles that give out leases now.
+    pub(super) serving: BTreeSet<EnsembleId>,
+    /// The ensembles that have a voter which knows the leases of all former ensembles.
+    pub(super) complete: BTreeSet<EnsembleId>,
+    /// The former voters that have not handed over their leases yet, each with its ensemble.
+    pub(super) handovers: BTreeMap<VoterId, EnsembleId>,
     pub(super) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
     pub(super) now_ms: u64,
@@ -175,7 +178,7 @@ impl Survey {
 pub(super) struct Quorum {
     members: BTreeSet<Uuid>,
     possible_voters: BTreeMap<Uuid, String>,
-    /// The voters that still have their state, and so can report each change of their group that
+    /// The voters that still have their state, and so can report each change of their ensemble that
     /// they stored. A node whose lease file was lost or copied is not among them.
     witnesses: BTreeSet<VoterId>,
 }
@@ -184,11 +187,11 @@ impl Quorum {
     /// Checks that the members with the stores `acceptors` are enough to found `proposal`.
     pub(super) fn check(
         &self,
-        proposal: &VoterGroups,
+        proposal: &Ensembles,
         acceptors: &BTreeSet<Uuid>,
     ) -> Result<(), String> {
-        let group = proposal.current().ok_or("there are no voters")?;
-        check_voters(&group.voters, acceptors)?;
+        let ensemble = proposal.current().ok_or("there are no voters")?;
+        check_voters(&ensemble.voters, acceptors)?;
         let missing = self
             .possible_voters
             .iter()
@@ -215,15 +218,15 @@ impl Quorum {
     }
 
     /// Some members have not agreed, and unknown voters could run there. Returns true if that is
-    /// impossible: each former group is already replaced, or most of its voters agree and are
-    /// witnesses. Returns false if no group was founded before.
+    /// impossible: each former ensemble is already replaced, or most of its voters agree and are
+    /// witnesses. Returns false if no ensemble was founded before.
     ///
     /// A removed voter does not count, because it may have been the only one that knew of a change.
-    fn rules_out_other_voters(&self, proposal: &VoterGroups, acceptors: &BTreeSet<Uuid>) -> bool {
-        let founded = || proposal.former().filter(|group| group.revision > 0);
-        let stops = |group: &VoterGroup| {
-            founded().any(|later| later.replaces.contains(&group.id))
-                || group.has_majority(|id, voter| {
+    fn rules_out_other_voters(&self, proposal: &Ensembles, acceptors: &BTreeSet<Uuid>) -> bool {
+        let founded = || proposal.former().filter(|ensemble| ensemble.revision > 0);
+        let stops = |ensemble: &Ensemble| {
+            founded().any(|later| later.replaces.contains(&ensemble.id))
+                || ensemble.has_majority(|id, voter| {
                     self.witnesses.contains(id) && acceptors.contains(&voter.store)
                 })
         };
@@ -234,52 +237,52 @@ impl Quorum {
 /// The work of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Plan {
-    /// Ask the leader of the current group to change its voters.
+    /// Ask the leader of the current ensemble to change its voters.
     Reconfigure,
-    /// Ask the members to accept this group.
-    Propose(VoterGroups),
+    /// Ask the members to accept this ensemble.
+    Propose(Ensembles),
 }
 
 /// Decides what a command does. The error says why it is refused.
 pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     let responders = survey.states.keys().copied().collect();
     check_voters(&request.voters, &responders)?;
-    let mut groups = VoterGroups::default();
+    let mut ensembles = Ensembles::default();
     for state in survey.states.values() {
-        groups.merge(&state.groups);
+        ensembles.merge(&state.ensembles);
     }
-    let founded_id = groups.current_id();
+    let founded_id = ensembles.current_id();
     let proposals = survey
         .states
         .values()
         .filter_map(|state| state.proposal.as_ref());
     for proposal in proposals.filter(|proposal| founded_id.is_none_or(|id| is_later(proposal, id)))
     {
-        groups.merge(proposal);
+        ensembles.merge(proposal);
     }
-    let proposal = match groups.current() {
-        None => proposal(request, survey, &groups)?,
-        Some(group) => {
-            let is_same = stores(&group.voters) == stores(&request.voters);
-            let is_serving = survey.serving.contains(&group.id);
-            let is_founded = Some(group.id) == founded_id;
-            let is_complete = groups
+    let proposal = match ensembles.current() {
+        None => proposal(request, survey, &ensembles)?,
+        Some(ensemble) => {
+            let is_same = stores(&ensemble.voters) == stores(&request.voters);
+            let is_serving = survey.serving.contains(&ensemble.id);
+            let is_founded = Some(ensemble.id) == founded_id;
+            let is_complete = ensembles
                 .former()
-                .all(|former| group.replaces.contains(&former.id));
+                .all(|former| ensemble.replaces.contains(&former.id));
             if is_founded && (!request.anew || (is_serving && is_same)) {
                 return Ok(Plan::Reconfigure);
             } else if is_serving {
-                let names = group.names();
+                let names = ensemble.names();
                 return Err(format!(
                     "the voters {names} still work; replace them without --anew"
                 ));
-            } else if !is_founded && is_same && is_complete && group.above >= request.min_token {
-                groups.clone()
+            } else if !is_founded && is_same && is_complete && ensemble.above >= request.min_token {
+                ensembles.clone()
             } else if request.anew {
-                check_survivors(survey, &groups)?;
-                proposal(request, survey, &groups)?
+                check_survivors(survey, &ensembles)?;
+                proposal(request, survey, &ensembles)?
             } else {
-                let names = group.names();
+                let names = ensemble.names();
                 return Err(format!(
                     "a command that named the voters {names} has not finished; repeat it, or add \
                      --anew"
@@ -291,19 +294,19 @@ pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     Ok(Plan::Propose(proposal))
 }
 
-/// The current group may still wait for the leases of former voters. A group that replaces it would
+/// The current ensemble may still wait for the leases of former voters. An ensemble that replaces it would
 /// not wait for those that do not respond now. So this fails if such a voter is still a member and
 /// has not responded.
-fn check_survivors(survey: &Survey, groups: &VoterGroups) -> Result<(), String> {
-    if groups
+fn check_survivors(survey: &Survey, ensembles: &Ensembles) -> Result<(), String> {
+    if ensembles
         .current_id()
         .is_some_and(|id| survey.complete.contains(&id))
     {
         return Ok(());
     }
-    let voters = groups
+    let voters = ensembles
         .survivors()
-        .filter_map(|(id, group)| groups.get(*group)?.voter(id));
+        .filter_map(|(id, ensemble)| ensembles.get(*ensemble)?.voter(id));
     let mut members = voters.filter(|voter| survey.members.contains(&voter.store));
     match members.find(|voter| !survey.states.contains_key(&voter.store)) {
         Some(missing) => Err(format!(
@@ -315,20 +318,24 @@ fn check_survivors(survey: &Survey, groups: &VoterGroups) -> Result<(), String> 
     }
 }
 
-/// Returns the token floor of a new group that replaces all of `groups`. All fencing tokens
-/// of the new group are greater than its floor.
-fn floor(request: &Request, survey: &Survey, groups: &VoterGroups) -> Result<FencingToken, String> {
+/// Returns the token floor of a new ensemble that replaces all of `ensembles`. All fencing tokens
+/// of the new ensemble are greater than its floor.
+fn floor(
+    request: &Request,
+    survey: &Survey,
+    ensembles: &Ensembles,
+) -> Result<FencingToken, String> {
     let fence = Some(survey.fences.greatest).filter(|token| *token > FencingToken::default());
     // A holder that makes no fenced write leaves no fence. So greater tokens than the known ones
-    // may exist, and the new group skips a margin.
-    let floor = groups
+    // may exist, and the new ensemble skips a margin.
+    let floor = ensembles
         .floor()
         .max(fence)
-        .map_or(Some(FencingToken::default()), FencingToken::after_group);
+        .map_or(Some(FencingToken::default()), FencingToken::after_ensemble);
     let floor = floor
         .ok_or("this cluster has used up its fencing tokens")?
         .max(request.min_token);
-    if groups.current().is_some() {
+    if ensembles.current().is_some() {
         return Ok(floor);
     }
     match survey.fences.after_restore(survey.now_ms) {
@@ -341,16 +348,16 @@ fn floor(request: &Request, survey: &Survey, groups: &VoterGroups) -> Result<Fen
     }
 }
 
-/// Makes a group that replaces all in `groups`.
+/// Makes an ensemble that replaces all in `ensembles`.
 fn proposal(
     request: &Request,
     survey: &Survey,
-    groups: &VoterGroups,
-) -> Result<VoterGroups, String> {
+    ensembles: &Ensembles,
+) -> Result<Ensembles, String> {
     let seats = survey.states.values().filter_map(NodeState::active_seat);
-    let group = VoterGroup {
-        id: VoterGroupId {
-            epoch: groups
+    let ensemble = Ensemble {
+        id: EnsembleId {
+            epoch: ensembles
                 .current_id()
                 .map_or(0, |id| id.epoch.saturating_add(1)),
             uuid: Reverse(request.uuid),
@@ -358,25 +365,25 @@ fn proposal(
         revision: 0,
         voters: request.voters.clone(),
         pending: Vec::new(),
-        above: floor(request, survey, groups)?,
-        replaces: groups.ids(),
+        above: floor(request, survey, ensembles)?,
+        replaces: ensembles.ids(),
         survivors: seats
-            .map(|seat| (seat.id, seat.group))
+            .map(|seat| (seat.id, seat.ensemble))
             .chain(survey.handovers.clone())
             .collect(),
     };
-    let mut proposal = groups.clone();
-    proposal.insert(&group);
+    let mut proposal = ensembles.clone();
+    proposal.insert(&ensemble);
     Ok(proposal)
 }
 
-/// Returns `proposal` as a founded group.
-pub(super) fn found(proposal: &VoterGroups) -> VoterGroups {
+/// Returns `proposal` as a founded ensemble.
+pub(super) fn found(proposal: &Ensembles) -> Ensembles {
     let mut founded = proposal.clone();
-    if let Some(group) = proposal.current() {
-        founded.insert(&VoterGroup {
+    if let Some(ensemble) = proposal.current() {
+        founded.insert(&Ensemble {
             revision: 1,
-            ..group.clone()
+            ..ensemble.clone()
         });
     }
     founded

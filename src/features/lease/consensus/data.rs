@@ -12,7 +12,7 @@ const MAX_LEASES_WITHOUT_ROOM: usize = 100;
 /// How far a correct clock may be behind a write of another member.
 const MAX_CLOCK_BEHIND_MS: u64 = 5_000;
 
-/// The proposals of groups that members have recorded, each with the store of that member.
+/// The proposals of ensembles that members have recorded, each with the store of that member.
 pub type ProposalRecords = Vec<(Uuid, Vec<u8>)>;
 
 /// The data of this node.
@@ -110,7 +110,7 @@ impl Fences {
         let bound = u64::try_from(bound + i128::from(TOKENS_PER_RESTORE)).ok();
         let token = bound
             .map(FencingToken::new)
-            .and_then(FencingToken::after_group);
+            .and_then(FencingToken::after_ensemble);
         token.ok_or("the margin for the age of the data leaves no room below 2^53")
     }
 }

@@ -3,7 +3,7 @@
 //! Invariants: before the leader responds, more than half of the voters have confirmed that it
 //! still leads, after the request arrived. So a leader that was replaced without knowing it gives
 //! no response. A renewal needs no write to a disk: a later leader gives every lease its full time
-//! again. While it waits for the leases of a former group, it serves no client.
+//! again. While it waits for the leases of a former ensemble, it serves no client.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::{
     Leasing,
     board::HeldLease,
-    group::VoterGroup,
+    ensemble::Ensemble,
     leases::{AcquireRequest, Change, Outcome},
     messages::{Acquisition, CommandError, Handover, LeaderCommand, Reply},
     running_voter::{QUORUM_TIMEOUT, RunningVoter},
@@ -60,7 +60,7 @@ impl RunningVoter {
                 token,
                 session,
             } => {
-                // A holder from a former group may have the same token as a holder in this group.
+                // A holder from a former ensemble may have the same token as a holder in this ensemble.
                 // Before the handover, its release would end the lease of that other holder.
                 self.check_not_paused()?;
                 let release = Change::Release {
@@ -120,7 +120,7 @@ impl RunningVoter {
                     let change = Change::Acquire {
                         acquisition: acquisition.clone(),
                         now_ms: self.context.clock.unix_ms(),
-                        above: self.group()?.above,
+                        above: self.ensemble()?.above,
                     };
                     match self.write(change).await? {
                         Outcome::Granted(lease) => {
@@ -162,9 +162,9 @@ impl RunningVoter {
             .read(|leases| leases.released(name).map(str::to_owned))
     }
 
-    pub(super) fn group(&self) -> Result<VoterGroup, CommandError> {
-        let group = self.groups().get(self.seat().group).cloned();
-        group.ok_or(CommandError::OtherGroups)
+    pub(super) fn ensemble(&self) -> Result<Ensemble, CommandError> {
+        let ensemble = self.ensembles().get(self.seat().ensemble).cloned();
+        ensemble.ok_or(CommandError::OtherEnsembles)
     }
 
     /// Gives a lease its full time from `requested_ms` on, unless it has ended or is ending.
@@ -218,7 +218,7 @@ impl RunningVoter {
         let _timed_out = timeout_at(until, change).await;
     }
 
-    /// Checks that this voter is still the leader, and that it waits for no former group.
+    /// Checks that this voter is still the leader, and that it waits for no former ensemble.
     async fn confirm(&self) -> Result<(), CommandError> {
         self.confirm_leading().await?;
         self.note_contact(false);
@@ -227,7 +227,7 @@ impl RunningVoter {
 
     fn check_not_paused(&self) -> Result<(), CommandError> {
         let awaited = self.awaited().pop_first();
-        awaited.map_or(Ok(()), |group| Err(CommandError::Paused(group)))
+        awaited.map_or(Ok(()), |ensemble| Err(CommandError::Paused(ensemble)))
     }
 
     /// Makes the voters agree on `change`.
@@ -266,20 +266,20 @@ impl RunningVoter {
         }
     }
 
-    /// Blocks the leases that a former group has given out, and continues above its tokens.
+    /// Blocks the leases that a former ensemble has given out, and continues above its tokens.
     async fn take_over(&self, handover: Handover) -> Result<Reply, CommandError> {
         self.confirm_leading().await?;
-        let groups = self.groups();
-        let group = self.group()?;
-        let former = groups.get(handover.group);
+        let ensembles = self.ensembles();
+        let ensemble = self.ensemble()?;
+        let former = ensembles.get(handover.ensemble);
         let is_complete = self.board.read(|leases| {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
         });
         // A voter that was declared lost may start again weeks later. Taking over its old leases
         // would end those of the current holders. So they are ignored, unless it has had a leader
         // since its start.
-        let is_awaited = !groups.is_replaced(handover.group)
-            || groups.survivors().any(|(id, _)| *id == handover.voter);
+        let is_awaited = !ensembles.is_replaced(handover.ensemble)
+            || ensembles.survivors().any(|(id, _)| *id == handover.voter);
         let (leases, earlier) = if !is_complete && (is_awaited || handover.had_leader) {
             (handover.leases, handover.taken_over)
         } else {
@@ -291,7 +291,7 @@ impl RunningVoter {
             earlier,
             leases,
             now_ms: self.context.clock.unix_ms(),
-            above: group.above.max(former_above).max(handover.last_token),
+            above: ensemble.above.max(former_above).max(handover.last_token),
         };
         self.write(change).await.map(|_| Reply::Done)
     }

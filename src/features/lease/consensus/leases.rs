@@ -18,13 +18,13 @@ use std::{
 use grapevine_model::TOKEN_LIMIT;
 use serde::{Deserialize, Serialize};
 
-use super::group::VoterId;
+use super::ensemble::VoterId;
 use crate::token::{FENCE_LIMIT, FencingToken};
 
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
 
-/// The holder of a lease that is blocked, because another group of voters gave it out.
+/// The holder of a lease that is blocked, because another ensemble gave it out.
 const FORMER_HOLDER: &str = "(a holder from former voters)";
 
 /// A lease that somebody holds.
@@ -92,12 +92,12 @@ pub(super) enum Change {
     },
     /// Makes all later tokens greater than this one.
     Raise(FencingToken),
-    /// Takes over the leases that a voter of another group knows. Their holders may still work, so
-    /// each lease is blocked for its TTL. A holder of the same lease in this group loses it,
+    /// Takes over the leases that a voter of another ensemble knows. Their holders may still work, so
+    /// each lease is blocked for its TTL. A holder of the same lease in this ensemble loses it,
     /// because the two holders may have equal tokens.
     TakeOver {
         voter: VoterId,
-        /// The voters of still earlier groups whose leases that voter had taken over.
+        /// The voters of still earlier ensembles whose leases that voter had taken over.
         earlier: BTreeSet<VoterId>,
         /// The names of the leases, with their times in milliseconds.
         leases: Vec<(String, u64)>,
@@ -138,7 +138,7 @@ pub(super) struct Leases {
     by_name: BTreeMap<String, Lease>,
     /// The session token of the last release of each lease, for the latest [`MAX_LEASES`] of them.
     released: BTreeMap<String, (FencingToken, String)>,
-    /// The voters of other groups that have handed over their leases.
+    /// The voters of other ensembles that have handed over their leases.
     taken_over: BTreeSet<VoterId>,
 }
 
@@ -173,12 +173,12 @@ impl Leases {
         self.released.get(name).map(|(_, session)| session.as_str())
     }
 
-    /// Returns true if this voter of another group has handed over its leases.
+    /// Returns true if this voter of another ensemble has handed over its leases.
     pub(super) fn has_taken_over(&self, voter: &VoterId) -> bool {
         self.taken_over.contains(voter)
     }
 
-    /// Returns the voters of other groups that have handed over their leases.
+    /// Returns the voters of other ensembles that have handed over their leases.
     pub(super) const fn taken_over(&self) -> &BTreeSet<VoterId> {
         &self.taken_over
     }
@@ -395,7 +395,7 @@ mod tests {
         let last = granted(&mut leases, fenced("b", FENCE_LIMIT));
         assert_eq!(last.token, FencingToken(TOKEN_LIMIT - 1));
         assert_eq!(acquire(&mut leases, fenced("c", 0)), Outcome::NoRoom);
-        assert_eq!(last.token.after_group(), None);
+        assert_eq!(last.token.after_ensemble(), None);
     }
 
     #[test]

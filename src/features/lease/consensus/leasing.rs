@@ -24,7 +24,7 @@ use super::{
     LeaseError, LeaseFileError,
     board::HeldLease,
     data::LocalData,
-    group::{Voter, VoterGroup},
+    ensemble::{Ensemble, Voter},
     leases::{AcquireRequest, Leases},
     messages::{Acquisition, LeaderCommand, LeaseCall, Reply, Response},
     participant::Participant,
@@ -35,12 +35,12 @@ use crate::{
     token::FencingToken,
 };
 
-/// How long the metrics show that two groups have met.
+/// How long the metrics show that two ensembles have met.
 const CONFLICT_VISIBLE_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// The settings and parts of a node that [`Leasing::start`] needs.
 pub struct LeaseOptions {
-    /// The path of the lease file. It is created when the node first learns of a group.
+    /// The path of the lease file. It is created when the node first learns of an ensemble.
     pub file: PathBuf,
     /// The name of the node.
     pub name: String,
@@ -188,7 +188,7 @@ impl Leasing {
     /// Returns the session token that the last release of a lease has recorded. Returns `None` also
     /// if no leader responds within 2 s.
     pub async fn last_release(&self, name: String) -> Option<String> {
-        self.0.participant.record().state.groups.current()?;
+        self.0.participant.record().state.ensembles.current()?;
         match timeout(
             QUERY_TIMEOUT,
             self.command(LeaderCommand::LastRelease { name }),
@@ -247,7 +247,11 @@ impl Leasing {
         let participant = &self.0.participant;
         let report = participant.report();
         let voter = participant.voter();
-        let voters = report.state.groups.current().map(|group| &group.voters);
+        let voters = report
+            .state
+            .ensembles
+            .current()
+            .map(|ensemble| &ensemble.voters);
         let voters = || voters.into_iter().flat_map(|voters| voters.values());
         let help = "1 if this node is named as a voter for leases";
         let is_named = voters().any(|voter| voter.store == self.0.ours.store);
@@ -295,9 +299,9 @@ impl Leasing {
     }
 
     pub(super) fn unexpected_reply(&self) -> LeaseError {
-        let groups = self.0.participant.groups();
+        let ensembles = self.0.participant.ensembles();
         LeaseError::NoMajority {
-            voters: groups.current().map(VoterGroup::names).unwrap_or_default(),
+            voters: ensembles.current().map(Ensemble::names).unwrap_or_default(),
             missing: Vec::new(),
         }
     }
@@ -314,9 +318,9 @@ impl Handler<LeaseCall> for Leasing {
         let store = self.0.ours.store;
         let data = || self.0.data.get().ok_or("the node is starting");
         Ok(match call {
-            LeaseCall::Exchange(groups, handovers) => {
+            LeaseCall::Exchange(ensembles, handovers) => {
                 participant.expect(&handovers);
-                participant.learn(&groups).await;
+                participant.learn(&ensembles).await;
                 Response::Report(Box::new(participant.settled_report().await))
             }
             LeaseCall::Fences => Response::Fences(data()?.fences().await?),
@@ -329,17 +333,17 @@ impl Handler<LeaseCall> for Leasing {
                     participant.update(move |record| record.state.accept(store, &proposal));
                 Response::Accepted(accepted.await.map_err(|error| error.to_string())?)
             }
-            LeaseCall::Prepare(groups, voter) => {
+            LeaseCall::Prepare(ensembles, voter) => {
                 let prepared =
-                    participant.update(move |record| record.state.prepare(&groups, voter));
+                    participant.update(move |record| record.state.prepare(&ensembles, voter));
                 Response::Accepted(prepared.await.map_err(|error| error.to_string())?)
             }
             LeaseCall::Join {
-                groups,
+                ensembles,
                 seat,
                 expected,
             } => {
-                participant.learn(&groups).await;
+                participant.learn(&ensembles).await;
                 let joined = participant.update(move |record| record.state.join(seat, expected));
                 Response::Accepted(joined.await.map_err(|error| error.to_string())?)
             }
@@ -354,10 +358,10 @@ impl Handler<LeaseCall> for Leasing {
                 voter.handle_raft(*call, &min_indexes, has_quorum).await?
             }
             LeaseCall::LeaderCommand {
-                groups,
+                ensembles,
                 command,
                 may_relay,
-            } => self.handle_command(groups, command, may_relay).await,
+            } => self.handle_command(ensembles, command, may_relay).await,
         })
     }
 }

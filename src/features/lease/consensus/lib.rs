@@ -7,25 +7,25 @@
 //!
 //! Terms in this crate:
 //!
-//! * A *group* is one Raft cluster of voters. It is first *proposed*, and is *founded* when enough
+//! * An *ensemble* is one Raft cluster of voters. It is first *proposed*, and is *founded* when enough
 //!   members have accepted it.
-//! * A *token* is a fencing token, unless the text says session token. All new tokens of a group
+//! * A *token* is a fencing token, unless the text says session token. All new tokens of an ensemble
 //!   are greater than its *token floor*.
-//! * In a *handover*, a voter of a stopped group sends its leases to the current group.
+//! * In a *handover*, a voter of a stopped ensemble sends its leases to the current ensemble.
 //! * The *store* of a member is the id of its database. It identifies the member across restarts.
 //!
 //! Modules:
 //!
 //! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
 //!   holds them in memory.
-//! * `group` says who the voters are, and `bootstrap` how a group begins. Both are pure. `voters`
-//!   shows and sets the voters. Before a new group begins, `seeds` and `proposers` look for groups
+//! * `ensemble` says who the voters are, and `bootstrap` how an ensemble begins. Both are pure. `voters`
+//!   shows and sets the voters. Before a new ensemble begins, `seeds` and `proposers` look for ensembles
 //!   that this node may not know. `participant` stores the state of this node.
 //! * `raft` connects `openraft` with the lease file and the network.
 //! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
-//!   the voters of a working group.
+//!   the voters of a working ensemble.
 //! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
-//!   `maintenance` spreads the groups to all members.
+//!   `maintenance` spreads the ensembles to all members.
 //! * `members` chooses other nodes and calls them, and `messages` has what they say.
 //!
 //! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
@@ -35,8 +35,8 @@ mod board;
 mod bootstrap;
 mod data;
 mod deadlines;
+mod ensemble;
 mod error;
-mod group;
 mod leader;
 mod leases;
 mod leasing;
@@ -57,10 +57,10 @@ mod wait_queue;
 
 pub use board::HeldLease;
 pub use data::{Fences, LocalData, ProposalRecords};
+pub use ensemble::{VOTER_COUNTS, Voter};
 pub use error::LeaseError;
-pub use group::{VOTER_COUNTS, Voter};
 pub use leases::{AcquireRequest, Lease, MAX_LEASES};
 pub use leasing::{LeaseOptions, Leasing};
 pub use raft::LeaseFileError;
 pub use token::FencingToken;
-pub use voters::{RivalStatus, VoterGroupStatus, VoterStatus};
+pub use voters::{EnsembleStatus, RivalStatus, VoterStatus};

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Leasing,
-    group::{Voter, VoterGroups},
+    ensemble::{Ensembles, Voter},
     members::stores_without_leases,
     messages::{LeaderCommand, Reply},
 };
@@ -35,7 +35,7 @@ impl Leasing {
 
     /// Stores the token floor in the data, because backups lack the lease file.
     pub(super) async fn record_floor(&self) -> Result<(), String> {
-        let Some(floor) = self.0.participant.groups().floor() else {
+        let Some(floor) = self.0.participant.ensembles().floor() else {
             return Ok(());
         };
         let data = self.0.data.get().ok_or("the node is starting")?;
@@ -55,29 +55,30 @@ impl Leasing {
         }
     }
 
-    /// Tells each connected member the groups, once after each change. So all nodes come to know
-    /// the same groups, also those that were away or belonged to another cluster.
+    /// Tells each connected member the ensembles, once after each change. So all nodes come to know
+    /// the same ensembles, also those that were away or belonged to another cluster.
     async fn announce(&self) {
         if self.0.peers.is_metered() {
-            // A metered node learns the groups when it uses a lease.
+            // A metered node learns the ensembles when it uses a lease.
             return;
         }
-        let mut notified: BTreeMap<ReplicaId, VoterGroups> = BTreeMap::new();
+        let mut notified: BTreeMap<ReplicaId, Ensembles> = BTreeMap::new();
         let mut record = self.0.participant.changes();
         let mut peers = self.0.driver.up_changes();
         let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
-            let groups = self.0.participant.groups();
+            let ensembles = self.0.participant.ensembles();
             let mut connected = self.connected().await;
-            if groups.current().is_some() {
+            if ensembles.current().is_some() {
                 let without_leases =
                     stores_without_leases(&self.read_member_list().await.unwrap_or_default());
                 connected.retain(|_, member| !without_leases.contains(&member.store));
             }
-            notified.retain(|replica, known| connected.contains_key(replica) && *known == groups);
+            notified
+                .retain(|replica, known| connected.contains_key(replica) && *known == ensembles);
             let mut exchanges = Vec::new();
             for (replica, member) in &connected {
-                if groups.current().is_some() && !notified.contains_key(replica) {
+                if ensembles.current().is_some() && !notified.contains_key(replica) {
                     exchanges.push(self.notify(*replica, member));
                 }
             }
@@ -87,7 +88,7 @@ impl Leasing {
                 responses
                     .into_iter()
                     .flatten()
-                    .map(|store| (store, groups.clone())),
+                    .map(|store| (store, ensembles.clone())),
             );
             tokio::select! {
                 Ok(()) = record.changed() => backoff.reset(),
@@ -102,14 +103,15 @@ impl Leasing {
         self.exchange(member).await.map(|_| replica)
     }
 
-    /// Hands the leases of stopped groups to the current one.
+    /// Hands the leases of stopped ensembles to the current one.
     async fn hand_over(&self) {
         let mut changes = self.0.participant.changes();
         loop {
             let record = changes.borrow_and_update().clone();
-            let current = record.state.groups.current_id();
+            let current = record.state.ensembles.current_id();
             let mut handovers = record.handovers.iter();
-            let Some(handover) = handovers.find(|handover| Some(handover.group) < current) else {
+            let Some(handover) = handovers.find(|handover| Some(handover.ensemble) < current)
+            else {
                 let _never_closed = changes.changed().await;
                 continue;
             };
@@ -131,7 +133,7 @@ impl Leasing {
         let participant = &self.0.participant;
         let mut changes = participant.changes();
         loop {
-            if participant.groups().current().is_none() && participant.voter().is_none() {
+            if participant.ensembles().current().is_none() && participant.voter().is_none() {
                 let _unchanged = timeout(IDLE_CHECK_PERIOD, changes.changed()).await;
             }
             sleep(CHECK_PERIOD).await;
@@ -147,10 +149,10 @@ impl Leasing {
                 if let Err(error) = participant.give_up(voter.seat()).await {
                     tracing::warn!(%error, "cannot store that this node has given up its vote");
                 }
-            } else if let Some(group) = voter.committed_group() {
-                let mut groups = participant.groups();
-                groups.insert(&group);
-                participant.learn(&groups).await;
+            } else if let Some(ensemble) = voter.committed_ensemble() {
+                let mut ensembles = participant.ensembles();
+                ensembles.insert(&ensemble);
+                participant.learn(&ensembles).await;
             }
         }
     }

@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::{
     LeaseError, Leasing,
     bootstrap::Survey,
-    group::{Voter, VoterGroup, Voters},
+    ensemble::{Ensemble, Voter, Voters},
     messages::{LeaseCall, QUERY_TIMEOUT, Report, Response},
 };
 
@@ -137,7 +137,7 @@ impl Leasing {
     ///
     /// For example, Ann is disconnected while Joe and Kim join and become two of three voters. If
     /// the members that Ann knows are then lost, `--anew` on Ann would not wait for Joe and Kim.
-    /// Two groups would give out leases.
+    /// Two ensembles would give out leases.
     ///
     /// If all members respond, this records the members that all of them list, for later commands.
     pub(super) async fn check_known_voters(
@@ -209,11 +209,11 @@ impl Leasing {
         join_all(checks).await.into_iter().collect()
     }
 
-    /// Returns true if the current group or a former one names the node with this store.
+    /// Returns true if the current ensemble or a former one names the node with this store.
     pub(super) fn is_voter(&self, store: Uuid) -> bool {
-        let groups = self.0.participant.groups();
-        let all = groups.current().into_iter().chain(groups.former());
-        let mut voters = all.flat_map(VoterGroup::all_voters);
+        let ensembles = self.0.participant.ensembles();
+        let all = ensembles.current().into_iter().chain(ensembles.former());
+        let mut voters = all.flat_map(Ensemble::all_voters);
         voters.any(|(_, voter)| voter.store == store)
     }
 
@@ -257,19 +257,19 @@ impl Leasing {
         })
     }
 
-    /// Tells a node the groups that this one knows, and learns those that it knows.
+    /// Tells a node the ensembles that this one knows, and learns those that it knows.
     pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
         let record = self.0.participant.record();
-        let call = LeaseCall::Exchange(record.state.groups.clone(), record.pending_handovers());
+        let call = LeaseCall::Exchange(record.state.ensembles.clone(), record.pending_handovers());
         let Ok(Response::Report(report)) = self.call(node, call, self.query_timeout()).await else {
             return None;
         };
         self.0.participant.expect(&report.handovers);
-        self.0.participant.learn(&report.state.groups).await;
+        self.0.participant.learn(&report.state.ensembles).await;
         Some(*report)
     }
 
-    /// Exchanges the groups with several nodes at once. Returns the reports by their stores.
+    /// Exchanges the ensembles with several nodes at once. Returns the reports by their stores.
     pub(super) async fn exchange_all<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a Voter>,

@@ -16,7 +16,7 @@ use super::{
     board::HeldLease,
     bootstrap::{NodeState, Seat},
     data::{Fences, ProposalRecords},
-    group::{Voter, VoterGroup, VoterGroupId, VoterGroups, VoterId},
+    ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId},
     leases::AcquireRequest,
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
 };
@@ -28,17 +28,17 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum LeaseCall {
-    /// Learn these groups, expect the leases of these former voters, and report your state.
-    Exchange(VoterGroups, BTreeMap<VoterId, VoterGroupId>),
+    /// Learn these ensembles, expect the leases of these former voters, and report your state.
+    Exchange(Ensembles, BTreeMap<VoterId, EnsembleId>),
     /// Which fences are in your data?
     Fences,
     /// Accept this proposal.
-    Accept(VoterGroups),
-    /// Store these groups with their pending change, if you still vote under this id.
-    Prepare(VoterGroups, VoterId),
-    /// Take this seat in the current group of `groups`, and receive its log as a Raft learner.
+    Accept(Ensembles),
+    /// Store these ensembles with their pending change, if you still vote under this id.
+    Prepare(Ensembles, VoterId),
+    /// Take this seat in the current ensemble of `ensembles`, and receive its log as a Raft learner.
     Join {
-        groups: VoterGroups,
+        ensembles: Ensembles,
         seat: Seat,
         /// The seat that the node had when the leader decided this.
         expected: Option<Seat>,
@@ -53,8 +53,8 @@ pub(super) enum LeaseCall {
     },
     /// Something that only the leader can do.
     LeaderCommand {
-        /// The groups that the caller knows. The leader must know the same.
-        groups: BTreeSet<VoterGroupId>,
+        /// The ensembles that the caller knows. The leader must know the same.
+        ensembles: BTreeSet<EnsembleId>,
         command: LeaderCommand,
         /// A follower may pass it on to its leader.
         may_relay: bool,
@@ -65,7 +65,7 @@ pub(super) enum LeaseCall {
     Proposals,
     /// Which voting hubs does the node list?
     Members,
-    /// Store the token floor of your groups in your data.
+    /// Store the token floor of your ensembles in your data.
     RecordFloor,
 }
 
@@ -119,36 +119,36 @@ pub(super) struct Report {
     pub(super) voter: Option<VoterId>,
     /// The leader, if this voter is in contact with one that has a majority.
     pub(super) leader: Option<VoterId>,
-    /// The former groups for whose leases this voter still waits.
-    pub(super) awaited: BTreeSet<VoterGroupId>,
+    /// The former ensembles for whose leases this voter still waits.
+    pub(super) awaited: BTreeSet<EnsembleId>,
     /// The former voter ids of this node whose leases it has not handed over yet, with their
-    /// groups.
-    pub(super) handovers: BTreeMap<VoterId, VoterGroupId>,
+    /// ensembles.
+    pub(super) handovers: BTreeMap<VoterId, EnsembleId>,
 }
 
 impl Report {
-    /// Returns the group in which the node votes, if that waits for no former group.
-    pub(super) fn complete(&self) -> Option<VoterGroupId> {
+    /// Returns the ensemble in which the node votes, if that waits for no former ensemble.
+    pub(super) fn complete(&self) -> Option<EnsembleId> {
         let is_complete = self.voter.is_some() && self.awaited.is_empty();
-        self.state.groups.current_id().filter(|_| is_complete)
+        self.state.ensembles.current_id().filter(|_| is_complete)
     }
 
-    /// Returns the group in which the node votes, if that gives out leases now.
-    pub(super) fn serving(&self) -> Option<VoterGroupId> {
+    /// Returns the ensemble in which the node votes, if that gives out leases now.
+    pub(super) fn serving(&self) -> Option<EnsembleId> {
         self.leader.and(self.complete())
     }
 }
 
-/// The state of a voter when its group was stopped.
+/// The state of a voter when its ensemble was stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Handover {
-    pub(super) group: VoterGroupId,
+    pub(super) ensemble: EnsembleId,
     pub(super) voter: VoterId,
     /// The greatest token in its log.
     pub(super) last_token: FencingToken,
     /// The leases that may still be held, with the longest time that they last, in milliseconds.
     pub(super) leases: Vec<(String, u64)>,
-    /// The voters of still earlier groups whose leases are among these.
+    /// The voters of still earlier ensembles whose leases are among these.
     pub(super) taken_over: BTreeSet<VoterId>,
     /// False if the voter had no leader since its start. Then the leases may be very old.
     pub(super) had_leader: bool,
@@ -190,7 +190,7 @@ pub(super) enum LeaderCommand {
         voters: Vec<Voter>,
         above: FencingToken,
     },
-    /// Takes over the leases of a former group.
+    /// Takes over the leases of a former ensemble.
     TakeOver(Handover),
 }
 
@@ -216,7 +216,7 @@ pub(super) enum Reply {
     /// A page of leases.
     Page(Vec<HeldLease>),
     /// The new voters.
-    Voters(VoterGroup),
+    Voters(Ensemble),
     /// The change of the voters did not finish.
     Interrupted(String),
 }
@@ -226,10 +226,10 @@ pub(super) enum Reply {
 pub(super) enum CommandError {
     /// It does not lead, or too few voters respond to it.
     NoLeader,
-    /// It knows other groups than the caller.
-    OtherGroups,
-    /// It waits for the leases of this former group.
-    Paused(VoterGroupId),
+    /// It knows other ensembles than the caller.
+    OtherEnsembles,
+    /// It waits for the leases of this former ensemble.
+    Paused(EnsembleId),
 }
 
 pub(crate) fn milliseconds(duration: Duration) -> u64 {

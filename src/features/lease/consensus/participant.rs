@@ -1,11 +1,11 @@
-//! The part of this node in the groups of voters: its durable state, and its voter if it has one.
+//! The part of this node in the ensembles: its durable state, and its voter if it has one.
 //!
 //! Invariants:
 //!
 //! * A voter runs only while the state has an active seat for it.
 //! * When the node loses that seat, it stops the voter before it stores the new state.
-//! * If the whole group stops, the same write stores the leases of the voter as a handover. The
-//!   handover stays until the current group has taken it over.
+//! * If the whole ensemble stops, the same write stores the leases of the voter as a handover. The
+//!   handover stays until the current ensemble has taken it over.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,7 +26,7 @@ use tokio::{
 use super::{
     LeaseFileError,
     bootstrap::{NodeState, Seat},
-    group::{VoterGroupId, VoterGroups, VoterId},
+    ensemble::{EnsembleId, Ensembles, VoterId},
     messages::{Handover, Report},
     raft::{LeaseFile, Record, blocking},
     running_voter::{RunningVoter, VoterContext},
@@ -42,7 +42,7 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(3);
 /// How long after its last contact with this voter a leader may have confirmed a renewal.
 const CONTACT_MARGIN: Duration = Duration::from_secs(2);
 
-/// The part of this node in the groups of voters.
+/// The part of this node in the ensembles.
 pub(super) struct Participant {
     path: PathBuf,
     context: VoterContext,
@@ -50,7 +50,7 @@ pub(super) struct Participant {
     storage: tokio::sync::Mutex<Storage>,
     record: watch::Sender<Arc<Record>>,
     voter: ArcSwapOption<RunningVoter>,
-    /// When this node last saw two groups meet.
+    /// When this node last saw two ensembles meet.
     last_conflict: Mutex<Option<Instant>>,
     /// The former voters whose leases are on their way, each with the end of the wait for them.
     expected: Mutex<VecDeque<(VoterId, Instant)>>,
@@ -105,8 +105,8 @@ impl Participant {
         self.record.borrow().clone()
     }
 
-    pub(super) fn groups(&self) -> VoterGroups {
-        self.record.borrow().state.groups.clone()
+    pub(super) fn ensembles(&self) -> Ensembles {
+        self.record.borrow().state.ensembles.clone()
     }
 
     /// Returns a channel that changes with the record.
@@ -150,7 +150,7 @@ impl Participant {
     }
 
     /// Notes that these former voters are about to hand over their leases.
-    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, VoterGroupId>) {
+    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, EnsembleId>) {
         let mut expected = lock(&self.expected);
         for id in handovers.keys() {
             if expected.iter().all(|(known, _)| known != id) {
@@ -162,7 +162,7 @@ impl Participant {
 
     /// Waits until `voter` has the handovers that were announced, at most `HANDOVER_WAIT` for each.
     ///
-    /// A new group does not pause for voters that were declared lost. If such a voter returns, its
+    /// A new ensemble does not pause for voters that were declared lost. If such a voter returns, its
     /// holders may still work. The wait lets it block their leases before a new holder gets one.
     pub(super) async fn wait_for_handovers(&self, voter: &RunningVoter) {
         let expected = lock(&self.expected).clone();
@@ -177,22 +177,22 @@ impl Participant {
         }
     }
 
-    /// Adds the groups that another node knows.
-    pub(super) async fn learn(self: &Arc<Self>, groups: &VoterGroups) {
+    /// Adds the ensembles that another node knows.
+    pub(super) async fn learn(self: &Arc<Self>, ensembles: &Ensembles) {
         let before = self.record();
-        let conflict = self.find_conflict(&before.state.groups, groups);
+        let conflict = self.find_conflict(&before.state.ensembles, ensembles);
         let mut after = before.state.clone();
-        after.learn(groups);
+        after.learn(ensembles);
         if after == before.state {
             self.raise_alarm(conflict);
             return;
         }
         let participant = self.clone();
-        let groups = groups.clone();
-        // Storing the groups can pause the leases, and the alarm explains why. A separate task does
+        let ensembles = ensembles.clone();
+        // Storing the ensembles can pause the leases, and the alarm explains why. A separate task does
         // both, so the alarm is raised even if the caller is cancelled.
         let _panicked = tokio::spawn(async move {
-            let update = participant.update(move |record| record.state.learn(&groups));
+            let update = participant.update(move |record| record.state.learn(&ensembles));
             if let Err(error) = update.await {
                 tracing::warn!(%error, "cannot store the voters for leases");
             }
@@ -215,9 +215,9 @@ impl Participant {
         }
     }
 
-    /// Two nodes may have different current groups that both gave out leases. In that case, returns
-    /// the voter names of the group that continues, and of the group that stops.
-    fn find_conflict(&self, ours: &VoterGroups, theirs: &VoterGroups) -> Option<[String; 2]> {
+    /// Two nodes may have different current ensembles that both gave out leases. In that case, returns
+    /// the voter names of the ensemble that continues, and of the ensemble that stops.
+    fn find_conflict(&self, ours: &Ensembles, theirs: &Ensembles) -> Option<[String; 2]> {
         let ours = ours.current()?;
         let theirs = theirs.current()?;
         let (winner, loser) = if ours.id < theirs.id {
@@ -237,7 +237,7 @@ impl Participant {
         self.update(give_up).await.map(drop)
     }
 
-    /// Forgets leases that the current group has taken over.
+    /// Forgets leases that the current ensemble has taken over.
     pub(super) async fn forget_handover(
         self: &Arc<Self>,
         voter: VoterId,
@@ -326,10 +326,10 @@ impl Participant {
     }
 }
 
-/// Returns true if the group of `seat` must stop: this node has accepted a proposal, or another
-/// group is current.
+/// Returns true if the ensemble of `seat` must stop: this node has accepted a proposal, or another
+/// ensemble is current.
 fn is_stopped(seat: Seat, state: &NodeState) -> bool {
-    state.proposal.is_some() || state.groups.current_id() != Some(seat.group)
+    state.proposal.is_some() || state.ensembles.current_id() != Some(seat.ensemble)
 }
 
 /// Builds the handover of a stopped voter from its log. `silence` is the time since its last
@@ -349,7 +349,7 @@ fn handover(
     let live_leases =
         live_leases.filter(|(_, lease)| Duration::from_millis(lease.ttl_ms) > min_elapsed);
     Ok(Handover {
-        group: seat.group,
+        ensemble: seat.ensemble,
         voter: seat.id,
         last_token: leases.last_token(),
         leases: live_leases

@@ -1,12 +1,12 @@
-//! Prevents two groups of voters in a cluster where some members lack the feature `lease`.
+//! Prevents two ensembles in a cluster where some members lack the feature `lease`.
 //!
 //! `bootstrap` assumes that any two proposals reach a common member. But a member without the
 //! feature is not asked, and a restart can add or remove the feature. For example, only Ann has it
-//! and founds a group. Later only Bob has it, and no member tells him about that group.
+//! and founds an ensemble. Later only Bob has it, and no member tells him about that ensemble.
 //!
 //! A member without the feature still replicates data. So a node records each proposal in the data,
 //! and continues only when most of all members have the record. A later command finds the record.
-//! If it knows neither that group nor a later one, it needs the consent of the earlier proposer.
+//! If it knows neither that ensemble nor a later one, it needs the consent of the earlier proposer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::{
     LeaseError, Leasing,
     data::{LocalData, ProposalRecords},
-    group::{Voter, VoterGroupId, VoterGroups},
+    ensemble::{EnsembleId, Ensembles, Voter},
     messages::{LeaseCall, QUERY_TIMEOUT, Response},
 };
 
@@ -26,7 +26,7 @@ impl Leasing {
     /// `all_members` includes those without the feature, and `has_others` says if there are any.
     pub(super) async fn record_proposal(
         &self,
-        proposal: &VoterGroups,
+        proposal: &Ensembles,
         (all_members, has_others): (&BTreeMap<Uuid, Voter>, bool),
         responders: &[&Voter],
     ) -> Result<Vec<Voter>, LeaseError> {
@@ -103,20 +103,20 @@ impl Leasing {
     }
 }
 
-/// Returns the members that may have founded a group which `proposal` overlooks. Such a member has
-/// proposed a group, and `proposal` replaces neither that group nor one of a later epoch.
+/// Returns the members that may have founded an ensemble which `proposal` overlooks. Such a member has
+/// proposed an ensemble, and `proposal` replaces neither that ensemble nor one of a later epoch.
 fn unknown_proposers(
     records: &ProposalRecords,
-    proposal: &VoterGroups,
+    proposal: &Ensembles,
     all_members: &BTreeMap<Uuid, Voter>,
 ) -> Vec<Voter> {
-    let is_known = |id: VoterGroupId| {
+    let is_known = |id: EnsembleId| {
         proposal
             .former()
-            .any(|group| group.id == id || group.id.epoch > id.epoch)
+            .any(|ensemble| ensemble.id == id || ensemble.id.epoch > id.epoch)
     };
     let unknown = records.iter().filter(|(_, record)| {
-        let id: Option<VoterGroupId> = codec::decode(record).ok().flatten();
+        let id: Option<EnsembleId> = codec::decode(record).ok().flatten();
         !id.is_some_and(is_known)
     });
     unknown

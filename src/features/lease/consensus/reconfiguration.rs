@@ -1,4 +1,4 @@
-//! The leader replaces the voters of its group.
+//! The leader replaces the voters of its ensemble.
 //!
 //! Invariant: a new set of voters enters the log only after most old and most new voters have
 //! stored it as pending. A voter that has stopped voting does not count. So a later bootstrap
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{
     Leasing,
     bootstrap::Seat,
-    group::{Voter, VoterGroup, VoterId, Voters},
+    ensemble::{Ensemble, Voter, VoterId, Voters},
     leases::Change,
     messages::{LeaseCall, Reply, Response},
     running_voter::RunningVoter,
@@ -85,7 +85,7 @@ impl RunningVoter {
         node: &Leasing,
         next: Voters,
         above: FencingToken,
-    ) -> Result<VoterGroup, String> {
+    ) -> Result<Ensemble, String> {
         let raised = self.raft.client_write(Change::Raise(above)).await;
         let raised = raised.map_err(|error| error.to_string())?.log_id;
         let config = self.metrics(|metrics| metrics.membership_config.clone());
@@ -95,13 +95,13 @@ impl RunningVoter {
             voters.map(|(id, voter)| (*id, voter.clone())).collect()
         };
         let mut sets = membership.get_joint_config().iter().map(voters_of);
-        let group = self.group().map_err(|_| REPLACED)?;
-        let pending = VoterGroup {
+        let ensemble = self.ensemble().map_err(|_| REPLACED)?;
+        let pending = Ensemble {
             revision: raised.index + 1,
             voters: sets.next().ok_or(REPLACED)?,
             pending: sets.chain([next.clone()]).collect(),
-            above: group.above.max(above),
-            ..group
+            above: ensemble.above.max(above),
+            ..ensemble
         };
         self.prepare(node, &pending).await?;
         // Another leader, or another change, may have made the pending revision obsolete.
@@ -118,7 +118,7 @@ impl RunningVoter {
             .raft
             .change_membership_if(change, false, preconditions)
             .await;
-        Ok(VoterGroup {
+        Ok(Ensemble {
             revision: result.map_err(|error| error.to_string())?.log_id.index + 1,
             voters: next,
             pending: Vec::new(),
@@ -127,14 +127,14 @@ impl RunningVoter {
     }
 
     /// Lets the voters store a pending change. Fails unless most of each set do.
-    async fn prepare(&self, node: &Leasing, pending: &VoterGroup) -> Result<(), String> {
-        let mut groups = self.groups();
-        groups.insert(pending);
+    async fn prepare(&self, node: &Leasing, pending: &Ensemble) -> Result<(), String> {
+        let mut ensembles = self.ensembles();
+        ensembles.insert(pending);
         let mut calls = FuturesUnordered::new();
         for (id, voter) in pending.all_voters() {
             let call = node.call(
                 voter,
-                LeaseCall::Prepare(groups.clone(), *id),
+                LeaseCall::Prepare(ensembles.clone(), *id),
                 STORE_TIMEOUT,
             );
             calls.push(call.map(move |response| (*id, response)));
@@ -159,13 +159,13 @@ impl RunningVoter {
         since: u64,
     ) -> Result<VoterId, String> {
         let seat = Seat {
-            group: self.seat().group,
+            ensemble: self.seat().ensemble,
             id: Uuid::now_v7(),
             since,
         };
         let failed = |reason: String| format!("{} cannot become a voter: {reason}", voter.name);
         let join = LeaseCall::Join {
-            groups: self.groups(),
+            ensembles: self.ensembles(),
             seat,
             expected,
         };
@@ -177,7 +177,7 @@ impl RunningVoter {
         let added = self.raft.add_learner(seat.id, voter.clone(), false).await;
         let added = added.map_err(|error| failed(error.to_string()))?.log_id;
         // A voter without the log cannot help to commit. If the learner became a voter and never
-        // caught up, the group could lose its majority for good.
+        // caught up, the ensemble could lose its majority for good.
         let wait = self.raft.wait(Some(RECONFIGURE_TIMEOUT));
         let caught_up = wait.metrics(
             |metrics| {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     LeaseError, Leasing,
-    group::{Voter, VoterGroup, VoterGroupId},
+    ensemble::{Ensemble, EnsembleId, Voter},
     messages::{CommandError, LeaderCommand, LeaseCall, Reply, Response},
     reconfiguration::RECONFIGURE_TIMEOUT,
 };
@@ -31,14 +31,14 @@ impl Leasing {
         command: LeaderCommand,
     ) -> BoxFuture<'_, Result<Reply, LeaseError>> {
         Box::pin(async move {
-            self.current_group().await.ok_or(LeaseError::NoVoters)?;
+            self.current_ensemble().await.ok_or(LeaseError::NoVoters)?;
             let wait_deadline = Instant::now() + command.wait();
             let mut deadline = Instant::now() + LEADER_TIMEOUT;
             let mut paused_by = None;
             while let Ok(voter) = timeout_at(deadline, self.route()).await {
                 let wait = wait_deadline.saturating_duration_since(Instant::now());
                 let call = LeaseCall::LeaderCommand {
-                    groups: self.0.participant.groups().ids(),
+                    ensembles: self.0.participant.ensembles().ids(),
                     command: command.clone().with_wait(wait),
                     may_relay: true,
                 };
@@ -46,11 +46,11 @@ impl Leasing {
                 paused_by = None;
                 match self.call(&voter, call, RESPONSE_TIMEOUT + wait).await {
                     Ok(Response::Done(reply)) => return Ok(reply),
-                    Ok(Response::CommandError(CommandError::Paused(group))) => {
-                        paused_by = Some(group);
+                    Ok(Response::CommandError(CommandError::Paused(ensemble))) => {
+                        paused_by = Some(ensemble);
                     }
-                    // Search for the leader again. The search exchanges the groups, so it also
-                    // resolves `CommandError::OtherGroups`.
+                    // Search for the leader again. The search exchanges the ensembles, so it also
+                    // resolves `CommandError::OtherEnsembles`.
                     Ok(_) | Err(_) => *lock(&self.0.route) = None,
                 }
                 // A command may wait at the leader, for example for a free lease. That time does
@@ -63,8 +63,8 @@ impl Leasing {
                     break;
                 }
             }
-            let groups = self.0.participant.groups();
-            Err(match paused_by.and_then(|id| groups.get(id)) {
+            let ensembles = self.0.participant.ensembles();
+            Err(match paused_by.and_then(|id| ensembles.get(id)) {
                 Some(former) => LeaseError::Paused(former.names()),
                 None => self.no_majority().await,
             })
@@ -74,12 +74,12 @@ impl Leasing {
     /// Runs a command if this node leads, or relays it.
     pub(super) async fn handle_command(
         &self,
-        groups: BTreeSet<VoterGroupId>,
+        ensembles: BTreeSet<EnsembleId>,
         command: LeaderCommand,
         may_relay: bool,
     ) -> Response {
-        if groups != self.0.participant.record().state.groups.ids() {
-            return Response::CommandError(CommandError::OtherGroups);
+        if ensembles != self.0.participant.record().state.ensembles.ids() {
+            return Response::CommandError(CommandError::OtherEnsembles);
         }
         let no_leader = Response::CommandError(CommandError::NoLeader);
         let Some(voter) = self.0.participant.voter() else {
@@ -93,7 +93,7 @@ impl Leasing {
             Some((_, leader)) if may_relay && self.0.peers.is_open(leader.store) => {
                 let timeout = RESPONSE_TIMEOUT + command.wait();
                 let call = LeaseCall::LeaderCommand {
-                    groups,
+                    ensembles,
                     command,
                     may_relay: false,
                 };
@@ -104,9 +104,17 @@ impl Leasing {
         }
     }
 
-    /// Returns the current group. Asks the other members if this node knows none.
-    pub(super) async fn current_group(&self) -> Option<VoterGroup> {
-        let current = || self.0.participant.record().state.groups.current().cloned();
+    /// Returns the current ensemble. Asks the other members if this node knows none.
+    pub(super) async fn current_ensemble(&self) -> Option<Ensemble> {
+        let current = || {
+            self.0
+                .participant
+                .record()
+                .state
+                .ensembles
+                .current()
+                .cloned()
+        };
         if current().is_none() {
             self.exchange_all(&self.neighbours().await).await;
         }
@@ -141,10 +149,10 @@ impl Leasing {
     /// Asks all voters until one knows a leader. Returns `None` if the voters change meanwhile.
     async fn find_route(&self) -> Option<Route> {
         let mut changes = self.0.participant.changes();
-        let group = self.0.participant.groups().current()?.clone();
+        let ensemble = self.0.participant.ensembles().current()?.clone();
         let mut polls = Vec::new();
-        for (_, voter) in group.all_voters() {
-            polls.push(Box::pin(self.poll_for_leader(voter, group.id)));
+        for (_, voter) in ensemble.all_voters() {
+            polls.push(Box::pin(self.poll_for_leader(voter, ensemble.id)));
         }
         tokio::select! {
             (route, ..) = select_all(polls) => Some(route),
@@ -152,12 +160,13 @@ impl Leasing {
         }
     }
 
-    async fn poll_for_leader(&self, via: &Voter, group: VoterGroupId) -> Route {
+    async fn poll_for_leader(&self, via: &Voter, ensemble: EnsembleId) -> Route {
         loop {
             if let Some(report) = self.exchange(via).await
-                && let (Some(id), Some(group)) = (report.leader, report.state.groups.get(group))
+                && let (Some(id), Some(ensemble)) =
+                    (report.leader, report.state.ensembles.get(ensemble))
             {
-                let leader = group.voter(&id).unwrap_or(via).clone();
+                let leader = ensemble.voter(&id).unwrap_or(via).clone();
                 let via = via.clone();
                 return Route { leader, via };
             }

@@ -28,7 +28,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     board::Board,
     bootstrap::Seat,
-    group::{Voter, VoterGroup, VoterGroupId, VoterGroups, VoterId, Voters},
+    ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId, Voters},
     leases::Leases,
     messages::{CommandError, RaftCall, RaftResponse, Response},
     raft::{
@@ -61,7 +61,7 @@ const CHANGES_RETAINED: u64 = 1_000;
 
 /// How long the leader tries to get the agreement of the other voters.
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the voters of a new group wait for the first of them to begin. If all began at once,
+/// How long the voters of a new ensemble wait for the first of them to begin. If all began at once,
 /// their elections would disturb each other.
 const INITIALIZE_AFTER: Duration = Duration::from_secs(3);
 /// How often the leader looks for leases whose time is over.
@@ -175,8 +175,8 @@ impl RunningVoter {
         self.network.witness.reverted.is_cancelled()
     }
 
-    pub(super) fn groups(&self) -> VoterGroups {
-        self.record.borrow().state.groups.clone()
+    pub(super) fn ensembles(&self) -> Ensembles {
+        self.record.borrow().state.ensembles.clone()
     }
 
     pub(super) fn metrics<T>(&self, read: impl FnOnce(&RaftMetrics<Types>) -> T) -> T {
@@ -234,15 +234,20 @@ impl RunningVoter {
             .map(|contact_at| contact_at.elapsed())
     }
 
-    /// Returns the former groups for whose leases this group waits.
-    pub(super) fn awaited(&self) -> BTreeSet<VoterGroupId> {
+    /// Returns the former ensembles for whose leases this ensemble waits.
+    pub(super) fn awaited(&self) -> BTreeSet<EnsembleId> {
         let record = self.record.borrow().clone();
-        let awaited = |leases: &Leases| record.state.groups.awaited(|id| leases.has_taken_over(id));
+        let awaited = |leases: &Leases| {
+            record
+                .state
+                .ensembles
+                .awaited(|id| leases.has_taken_over(id))
+        };
         self.board.read(awaited)
     }
 
-    /// Returns the group with the voters that are committed, unless they are being changed.
-    pub(super) fn committed_group(&self) -> Option<VoterGroup> {
+    /// Returns the ensemble with the voters that are committed, unless they are being changed.
+    pub(super) fn committed_ensemble(&self) -> Option<Ensemble> {
         let stored = self.metrics(|metrics| metrics.committed_membership_config.clone());
         let membership = stored.membership();
         if membership.get_joint_config().len() > 1
@@ -251,11 +256,11 @@ impl RunningVoter {
             return None;
         }
         let voters = membership.nodes().map(|(id, voter)| (*id, voter.clone()));
-        Some(VoterGroup {
+        Some(Ensemble {
             revision: stored.log_id().as_ref()?.index + 1,
             voters: voters.collect(),
             pending: Vec::new(),
-            ..self.groups().get(self.seat.group)?.clone()
+            ..self.ensembles().get(self.seat.ensemble)?.clone()
         })
     }
 
@@ -342,12 +347,12 @@ impl RunningVoter {
     }
 }
 
-/// Begins the log of a new group, unless another voter has.
+/// Begins the log of a new ensemble, unless another voter has.
 async fn initialize(voter: &Weak<RunningVoter>) {
     let first_voters = |voter: &RunningVoter| -> Option<Voters> {
-        let groups = voter.groups();
-        let group = groups.get(voter.seat.group)?;
-        (voter.seat.since == 0 && group.revision == 1).then(|| group.voters.clone())
+        let ensembles = voter.ensembles();
+        let ensemble = ensembles.get(voter.seat.ensemble)?;
+        (voter.seat.since == 0 && ensemble.revision == 1).then(|| ensemble.voters.clone())
     };
     let Some((voters, id)) = voter
         .upgrade()

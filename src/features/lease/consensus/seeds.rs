@@ -1,4 +1,4 @@
-//! Checks that a node has reached its seeds, before it founds the first group of voters. Their
+//! Checks that a node has reached its seeds, before it founds the first ensemble. Their
 //! cluster may have one already.
 
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -8,7 +8,7 @@ use grapevine_cluster::calls::Channel;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
-use super::{LeaseError, Leasing, group::Voter};
+use super::{LeaseError, Leasing, ensemble::Voter};
 use crate::messages::QUERY_TIMEOUT;
 
 impl Leasing {

@@ -1,4 +1,4 @@
-//! Shows and sets the voters. `bootstrap` has the rules for a new group.
+//! Shows and sets the voters. `bootstrap` has the rules for a new ensemble.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,7 +13,7 @@ use super::{
     LeaseError, Leasing,
     bootstrap::{self, Plan, Quorum, Request, Survey},
     data::Fences,
-    group::{VOTER_COUNTS, Voter, VoterGroups},
+    ensemble::{Ensembles, VOTER_COUNTS, Voter},
     members::{check_voting_hubs, ephemeral_stores, stores_without_leases},
     messages::{LeaderCommand, LeaseCall, Reply, Report, Response},
     proposers::check_proposers,
@@ -25,14 +25,14 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The voters, as this node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct VoterGroupStatus {
-    /// The id of the group; `None` until somebody has named voters.
+pub struct EnsembleStatus {
+    /// The id of the ensemble; `None` until somebody has named voters.
     pub id: Option<Uuid>,
     /// The voters, in the order of their names.
     pub voters: Vec<VoterStatus>,
     /// True if a leader with a majority serves this node.
     pub is_working: bool,
-    /// The other groups that this one has met.
+    /// The other ensembles that this one has met.
     pub rivals: Vec<RivalStatus>,
 }
 
@@ -49,7 +49,7 @@ pub struct VoterStatus {
     pub is_leading: bool,
 }
 
-/// A group that has to stop, because it has met the current one.
+/// An ensemble that has to stop, because it has met the current one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RivalStatus {
     /// The sorted names of its voters.
@@ -61,22 +61,22 @@ pub struct RivalStatus {
 impl Leasing {
     /// Asks the voters for their state.
     #[must_use = "futures do nothing unless they are awaited"]
-    pub fn status(&self) -> BoxFuture<'_, VoterGroupStatus> {
+    pub fn status(&self) -> BoxFuture<'_, EnsembleStatus> {
         Box::pin(async move {
-            let Some(known) = self.current_group().await else {
-                return VoterGroupStatus::default();
+            let Some(known) = self.current_ensemble().await else {
+                return EnsembleStatus::default();
             };
             let mut reports = self
                 .exchange_all(known.all_voters().map(|(_, voter)| voter))
                 .await;
-            let groups = self.0.participant.groups();
-            let group = groups.current().unwrap_or(&known);
-            if *group != known {
+            let ensembles = self.0.participant.ensembles();
+            let ensemble = ensembles.current().unwrap_or(&known);
+            if *ensemble != known {
                 reports = self
-                    .exchange_all(group.all_voters().map(|(_, voter)| voter))
+                    .exchange_all(ensemble.all_voters().map(|(_, voter)| voter))
                     .await;
             }
-            let voters = group.all_voters().map(|(id, voter)| {
+            let voters = ensemble.all_voters().map(|(id, voter)| {
                 let report = reports.get(&voter.store);
                 let leads = |report: &Report| report.leader == Some(*id);
                 VoterStatus {
@@ -88,18 +88,18 @@ impl Leasing {
             });
             let mut voters: Vec<VoterStatus> = voters.collect();
             voters.sort_by(|one, other| one.name.cmp(&other.name));
-            let rivals = groups.rivals().map(|rival| RivalStatus {
+            let rivals = ensembles.rivals().map(|rival| RivalStatus {
                 voters: rival.sorted_names(),
                 has_stopped: reports
                     .values()
                     .any(|report| report.voter.is_some() && !report.awaited.contains(&rival.id)),
             });
-            VoterGroupStatus {
-                id: Some(group.id.uuid.0),
+            EnsembleStatus {
+                id: Some(ensemble.id.uuid.0),
                 voters,
                 is_working: reports
                     .values()
-                    .any(|report| report.serving() == Some(group.id)),
+                    .any(|report| report.serving() == Some(ensemble.id)),
                 rivals: rivals.collect(),
             }
         })
@@ -108,7 +108,7 @@ impl Leasing {
     /// Makes the members with these names the voters. All later tokens are greater than `min_token`
     /// and than the fences of the members. Returns the leases whose fences leave no room for that.
     ///
-    /// With `anew`, a new group replaces one that has lost its majority for good.
+    /// With `anew`, a new ensemble replaces one that has lost its majority for good.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn set_voters<'a>(
         &'a self,
@@ -185,12 +185,12 @@ impl Leasing {
                         .await?;
                 }
             }
-            // The first voter starts an election as soon as it learns of a new group. It is
+            // The first voter starts an election as soon as it learns of a new ensemble. It is
             // notified last, so that the other voters are already running.
-            let groups = self.0.participant.groups();
-            let first = groups
+            let ensembles = self.0.participant.ensembles();
+            let first = ensembles
                 .current()
-                .and_then(|group| group.voters.values().next());
+                .and_then(|ensemble| ensemble.voters.values().next());
             let others = responders
                 .iter()
                 .copied()
@@ -202,7 +202,7 @@ impl Leasing {
                 .map_err(|error| interrupted(&error))?;
             self.share_floor(&responders).await?;
             let mut blocked = fences.without_room;
-            blocked.retain(|_, fence| Some(*fence) > groups.floor());
+            blocked.retain(|_, fence| Some(*fence) > ensembles.floor());
             Ok(blocked.into_keys().collect())
         })
     }
@@ -239,7 +239,7 @@ impl Leasing {
     /// Asks the members to accept `proposal`, and founds it if enough do, with all `proposers`.
     async fn propose(
         &self,
-        proposal: &VoterGroups,
+        proposal: &Ensembles,
         quorum: &Quorum,
         proposers: &[Voter],
         responders: &[&Voter],
@@ -274,7 +274,7 @@ impl Leasing {
         Ok(())
     }
 
-    /// Asks the leader of the current group to change the voters.
+    /// Asks the leader of the current ensemble to change the voters.
     async fn reconfigure(&self, request: Request, above: FencingToken) -> Result<(), LeaseError> {
         self.wait_for_leader().await?;
         let voters = request.voters.into_values().collect();
@@ -282,10 +282,10 @@ impl Leasing {
             .command(LeaderCommand::Reconfigure { voters, above })
             .await;
         match reply.map_err(|error| interrupted(&error))? {
-            Reply::Voters(group) => {
-                let mut groups = self.0.participant.groups();
-                groups.insert(&group);
-                self.0.participant.learn(&groups).await;
+            Reply::Voters(ensemble) => {
+                let mut ensembles = self.0.participant.ensembles();
+                ensembles.insert(&ensemble);
+                self.0.participant.learn(&ensembles).await;
                 Ok(())
             }
             Reply::Interrupted(reason) => Err(LeaseError::Interrupted(reason)),
@@ -360,7 +360,7 @@ fn survey(
         states: states.collect(),
         serving: reports.values().filter_map(Report::serving).collect(),
         complete: reports.values().filter_map(Report::complete).collect(),
-        handovers: handovers.map(|(id, group)| (*id, *group)).collect(),
+        handovers: handovers.map(|(id, ensemble)| (*id, *ensemble)).collect(),
         fences,
         now_ms,
     }

@@ -1,7 +1,7 @@
 //! The rules of the bootstrap in every interleaving, checked with `stateright`.
 //!
 //! Operators run commands at any time. A command hears from any set of members, reaches them in any
-//! order, and may never end. Nodes learn a founded group at any time, or never. Raft is not modelled:
+//! order, and may never end. Nodes learn a founded ensemble at any time, or never. Raft is not modelled:
 //! a prepared change of the voters takes effect at any time. A node can be lost at any time, in
 //! each way of [`Loss`].
 
@@ -10,13 +10,13 @@ use std::ops::Range;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::group::Voter;
+use crate::ensemble::Voter;
 
 const NODES: usize = 4;
 /// The number of members, unless a test needs all [`NODES`].
 const MEMBERS: usize = 3;
-const ONE_GROUP: &str = "at most one group works";
-/// Three voters become one, and the other two begin a new group.
+const ONE_ENSEMBLE: &str = "at most one ensemble works";
+/// Three voters become one, and the other two begin a new ensemble.
 const SHRINK_AND_REPLACE: [CommandLine; 3] = [(&[0, 1, 2], false), (&[2], false), (&[0], true)];
 
 /// The voters that a command names, and whether it has `--anew`.
@@ -24,7 +24,7 @@ type CommandLine = (&'static [usize], bool);
 
 #[derive(Clone, Debug, Default)]
 struct Bootstrap {
-    /// The voters of a group that all nodes know at the start.
+    /// The voters of an ensemble that all nodes know at the start.
     voters: &'static [usize],
     commands: Vec<CommandLine>,
     /// The loss that node 0 can have.
@@ -60,18 +60,18 @@ enum Progress {
     NotStarted,
     /// The proposal, and the stores that have accepted it. The flag is true if node 0 has lost
     /// its file since the survey.
-    Proposing(VoterGroups, Quorum, BTreeSet<Uuid>, bool),
-    /// The groups with a pending change of the voters, and the voters that have stored it.
-    Preparing(VoterGroups, BTreeSet<VoterId>),
-    /// The group was founded, or its voters were changed.
-    Founded(VoterGroups),
+    Proposing(Ensembles, Quorum, BTreeSet<Uuid>, bool),
+    /// The ensembles with a pending change of the voters, and the voters that have stored it.
+    Preparing(Ensembles, BTreeSet<VoterId>),
+    /// The ensemble was founded, or its voters were changed.
+    Founded(Ensembles),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [NodeState; NODES],
-    /// The seats in which each node has stopped for another group.
-    handovers: [BTreeMap<VoterId, VoterGroupId>; NODES],
+    /// The seats in which each node has stopped for another ensemble.
+    handovers: [BTreeMap<VoterId, EnsembleId>; NODES],
     members: Range<usize>,
     loss_is_due: bool,
     commands: Vec<Progress>,
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// No group is reported as serving: the checks must hold while its voters elect a leader.
+    /// No ensemble is reported as serving: the checks must hold while its voters elect a leader.
     fn survey(&self, responders: u8) -> Survey {
         let nodes = self
             .members
@@ -154,48 +154,50 @@ impl World {
         }
     }
 
-    /// Returns the groups in which a majority votes, each with the voters that are in charge.
-    fn working(&self) -> BTreeMap<VoterGroupId, VoterGroup> {
+    /// Returns the ensembles in which a majority votes, each with the voters that are in charge.
+    fn working(&self) -> BTreeMap<EnsembleId, Ensemble> {
         let votes = |id: &VoterId, _: &Voter| {
             let mut seats = self.nodes.iter().filter_map(NodeState::active_seat);
             seats.any(|seat| seat.id == *id)
         };
-        let mut all = VoterGroups::default();
-        self.nodes.iter().for_each(|node| all.merge(&node.groups));
-        for progress in &self.commands {
-            if let Progress::Founded(groups) = progress {
-                all.merge(groups);
-            }
-        }
-        let groups = all.current().into_iter().chain(all.former());
-        let groups = groups.map(|group| VoterGroup {
-            pending: Vec::new(),
-            ..group.clone()
-        });
-        let working = groups.filter(|group| group.has_majority(votes));
-        working.map(|group| (group.id, group)).collect()
-    }
-
-    /// Returns the newest groups that the nodes know, with a pending change to `voters`. Returns
-    /// `None` unless the voters are in charge, and no other change has begun.
-    fn pending(&self, voters: &Voters) -> Option<VoterGroups> {
-        let mut groups = VoterGroups::default();
+        let mut all = Ensembles::default();
         self.nodes
             .iter()
-            .for_each(|node| groups.merge(&node.groups));
-        let group = self.working().remove(&groups.current_id()?)?;
+            .for_each(|node| all.merge(&node.ensembles));
+        for progress in &self.commands {
+            if let Progress::Founded(ensembles) = progress {
+                all.merge(ensembles);
+            }
+        }
+        let ensembles = all.current().into_iter().chain(all.former());
+        let ensembles = ensembles.map(|ensemble| Ensemble {
+            pending: Vec::new(),
+            ..ensemble.clone()
+        });
+        let working = ensembles.filter(|ensemble| ensemble.has_majority(votes));
+        working.map(|ensemble| (ensemble.id, ensemble)).collect()
+    }
+
+    /// Returns the newest ensembles that the nodes know, with a pending change to `voters`. Returns
+    /// `None` unless the voters are in charge, and no other change has begun.
+    fn pending(&self, voters: &Voters) -> Option<Ensembles> {
+        let mut ensembles = Ensembles::default();
+        self.nodes
+            .iter()
+            .for_each(|node| ensembles.merge(&node.ensembles));
+        let ensemble = self.working().remove(&ensembles.current_id()?)?;
         let is_changing = |progress: &Progress| matches!(progress, Progress::Preparing(..));
-        (group.revision == 1 && !self.commands.iter().any(is_changing)).then_some(())?;
+        (ensemble.revision == 1 && !self.commands.iter().any(is_changing)).then_some(())?;
         let keep_id = |(id, voter): (&VoterId, &Voter)| {
-            let seated = group.voters.iter().find(|(_, other)| *other == voter);
+            let seated = ensemble.voters.iter().find(|(_, other)| *other == voter);
             (*seated.map_or(id, |(id, _)| id), voter.clone())
         };
-        groups.insert(&VoterGroup {
+        ensembles.insert(&Ensemble {
             revision: 2,
             pending: vec![voters.iter().map(keep_id).collect()],
-            ..group
+            ..ensemble
         });
-        Some(groups)
+        Some(ensembles)
     }
 
     fn succeeds(&self, command: CommandLine) -> bool {
@@ -216,7 +218,7 @@ impl World {
             node.learn(&found(&proposal));
         }
         let working = self.working();
-        let voters = working.values().map(|group| stores(&group.voters));
+        let voters = working.values().map(|ensemble| stores(&ensemble.voters));
         all_accept && voters.eq([stores(&request.voters)])
     }
 }
@@ -228,11 +230,11 @@ impl Bootstrap {
         if self.fault == Some(Fault::CountsLostVoters) {
             let is_gone =
                 |store| survey.states.contains_key(&store) || !survey.members.contains(&store);
-            let mut groups = survey
+            let mut ensembles = survey
                 .states
                 .values()
-                .filter_map(|state| state.groups.current());
-            if groups.all(|group| group.has_majority(|_, voter| is_gone(voter.store))) {
+                .filter_map(|state| state.ensembles.current());
+            if ensembles.all(|ensemble| ensemble.has_majority(|_, voter| is_gone(voter.store))) {
                 survey
                     .possible_voters
                     .retain(|store, _| survey.states.contains_key(store));
@@ -258,11 +260,11 @@ impl Bootstrap {
         checker.assert_properties();
     }
 
-    fn assert_two_groups_with(mut self, fault: Fault) {
+    fn assert_two_ensembles_with(mut self, fault: Fault) {
         self.fault = Some(fault);
-        let violated = HasDiscoveries::AllOf([ONE_GROUP].into());
+        let violated = HasDiscoveries::AllOf([ONE_ENSEMBLE].into());
         let checker = self.checker().finish_when(violated).spawn_dfs().join();
-        let history = checker.assert_any_discovery(ONE_GROUP).into_actions();
+        let history = checker.assert_any_discovery(ONE_ENSEMBLE).into_actions();
         println!("{:?}: {history:?}", checker.model());
     }
 }
@@ -328,7 +330,7 @@ impl Model for Bootstrap {
                 let state = &mut world.nodes[node];
                 match self.fault {
                     Some(Fault::ForgetsProposals) => state.proposal = None,
-                    Some(Fault::IgnoresRevisions) => state.groups = VoterGroups::default(),
+                    Some(Fault::IgnoresRevisions) => state.ensembles = Ensembles::default(),
                     Some(Fault::SkipsPreparation | Fault::CountsLostVoters) | None => {}
                 }
                 state.accept(store(node), proposal).then_some(())?;
@@ -336,40 +338,42 @@ impl Model for Bootstrap {
                 let stopped = before.nodes[node]
                     .active_seat()
                     .filter(|_| state.proposal.is_some());
-                world.handovers[node].extend(stopped.map(|seat| (seat.id, seat.group)));
+                world.handovers[node].extend(stopped.map(|seat| (seat.id, seat.ensemble)));
             }
             (Action::Found(_), Progress::Proposing(proposal, quorum, agreeing, _)) => {
                 quorum.check(proposal, agreeing).ok()?;
                 *progress = Progress::Founded(found(proposal));
             }
-            (Action::Accept(_, node), Progress::Preparing(groups, prepared)) => {
+            (Action::Accept(_, node), Progress::Preparing(ensembles, prepared)) => {
                 let state = &mut world.nodes[node];
-                let group = groups.current()?;
-                let (id, _) = group
+                let ensemble = ensembles.current()?;
+                let (id, _) = ensemble
                     .all_voters()
                     .find(|(_, voter)| voter.store == store(node))?;
-                if !group.voters.contains_key(id) {
-                    state.learn(groups);
+                if !ensemble.voters.contains_key(id) {
+                    state.learn(ensembles);
                     let seat = Seat {
-                        group: group.id,
+                        ensemble: ensemble.id,
                         id: *id,
                         since: 1,
                     };
                     state.join(seat, None);
                 }
-                if state.prepare(groups, *id) {
+                if state.prepare(ensembles, *id) {
                     prepared.insert(*id);
                 }
             }
-            (Action::Found(_), Progress::Preparing(groups, prepared)) => {
-                let mut group = groups.current()?.clone();
+            (Action::Found(_), Progress::Preparing(ensembles, prepared)) => {
+                let mut ensemble = ensembles.current()?.clone();
                 let skips = self.fault == Some(Fault::SkipsPreparation);
-                (skips || group.has_majority(|id, _| prepared.contains(id))).then_some(())?;
-                (group.revision, group.voters) = (3, group.pending.pop()?);
-                groups.insert(&group);
-                *progress = Progress::Founded(groups.clone());
+                (skips || ensemble.has_majority(|id, _| prepared.contains(id))).then_some(())?;
+                (ensemble.revision, ensemble.voters) = (3, ensemble.pending.pop()?);
+                ensembles.insert(&ensemble);
+                *progress = Progress::Founded(ensembles.clone());
             }
-            (Action::Learn(_, node), Progress::Founded(groups)) => world.nodes[node].learn(groups),
+            (Action::Learn(_, node), Progress::Founded(ensembles)) => {
+                world.nodes[node].learn(ensembles);
+            }
             _ => return None,
         }
         Some(world)
@@ -377,7 +381,7 @@ impl Model for Bootstrap {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONE_GROUP, |_, world: &World| world.working().len() <= 1),
+            Property::always(ONE_ENSEMBLE, |_, world: &World| world.working().len() <= 1),
             Property::always("--anew ends every mess", |model: &Self, world: &World| {
                 model.fault.is_some() || world.succeeds((&[1], true))
             }),
@@ -390,7 +394,7 @@ impl Model for Bootstrap {
                 let is_interrupted = matches!(all[0], Progress::Proposing(..));
                 !(is_alone && is_interrupted) || world.succeeds(commands[0])
             }),
-            Property::sometimes("a group replaces another", |_, world: &World| {
+            Property::sometimes("an ensemble replaces another", |_, world: &World| {
                 world.working().keys().any(|id| id.epoch > 0)
             }),
         ]
@@ -415,7 +419,7 @@ fn lost_witness(voters: &'static [usize], loss: Loss) -> Bootstrap {
     }
 }
 
-/// Node 2 was one of three voters, or it never voted, or its group is the first one.
+/// Node 2 was one of three voters, or it never voted, or its ensemble is the first one.
 const EARLIER_VOTERS: [&[usize]; 3] = [&[0, 1, 2], &[0], &[]];
 
 #[test]
@@ -424,8 +428,8 @@ fn a_lost_disk_hides_no_voters() {
 }
 
 #[test]
-fn the_model_finds_two_groups_if_a_lost_disk_counts_as_a_witness() {
-    lost_witness(&[0], Loss::Disk).assert_two_groups_with(Fault::CountsLostVoters);
+fn the_model_finds_two_ensembles_if_a_lost_disk_counts_as_a_witness() {
+    lost_witness(&[0], Loss::Disk).assert_two_ensembles_with(Fault::CountsLostVoters);
 }
 
 #[test]
@@ -434,9 +438,9 @@ fn no_loss_of_a_node_hides_voters_unless_it_counts_as_a_witness() {
     for loss in [Loss::Disk, Loss::LeaseFile, Loss::Node] {
         for voters in EARLIER_VOTERS {
             lost_witness(voters, loss).assert_safe();
-            // It takes two removals to hide a first group that three of four members accepted.
+            // It takes two removals to hide a first ensemble that three of four members accepted.
             if loss != Loss::Node || !voters.is_empty() {
-                lost_witness(voters, loss).assert_two_groups_with(Fault::CountsLostVoters);
+                lost_witness(voters, loss).assert_two_ensembles_with(Fault::CountsLostVoters);
             }
         }
     }
@@ -453,7 +457,7 @@ fn most_former_voters_begin_anew_without_a_silent_member_unless_they_have_lost_t
 }
 
 #[test]
-fn two_commands_never_leave_two_working_groups() {
+fn two_commands_never_leave_two_working_ensembles() {
     for first in [&[0][..], &[0, 1, 2]] {
         for second in [&[0][..], &[2], &[0, 1, 2]] {
             check(&[(first, false), (second, true)]);
@@ -463,7 +467,7 @@ fn two_commands_never_leave_two_working_groups() {
 
 #[test]
 #[ignore = "takes minutes: .ci/nightly leases runs it"]
-fn three_commands_never_leave_two_working_groups() {
+fn three_commands_never_leave_two_working_ensembles() {
     check(&[(&[0], false), (&[2], true), (&[2], true)]);
     check(&[(&[0, 1, 2], false), (&[1], false), (&[2], true)]);
     check(&[(&[0], false), (&[1], true), (&[2], true)]);
@@ -472,23 +476,23 @@ fn three_commands_never_leave_two_working_groups() {
 }
 
 #[test]
-fn the_model_finds_two_groups_if_nodes_forget_what_they_accepted() {
+fn the_model_finds_two_ensembles_if_nodes_forget_what_they_accepted() {
     let model = Bootstrap {
         commands: vec![(&[0], false), (&[2], false)],
         ..Bootstrap::default()
     };
-    model.assert_two_groups_with(Fault::ForgetsProposals);
+    model.assert_two_ensembles_with(Fault::ForgetsProposals);
 }
 
 #[test]
 #[ignore = "takes minutes: .ci/nightly leases runs it"]
-fn the_model_finds_two_groups_if_a_bootstrap_can_overlook_a_change_of_the_voters() {
+fn the_model_finds_two_ensembles_if_a_bootstrap_can_overlook_a_change_of_the_voters() {
     for fault in [Fault::SkipsPreparation, Fault::IgnoresRevisions] {
         let model = Bootstrap {
             commands: SHRINK_AND_REPLACE.to_vec(),
             ..Bootstrap::default()
         };
-        model.assert_two_groups_with(fault);
+        model.assert_two_ensembles_with(fault);
     }
 }
 
@@ -504,7 +508,7 @@ fn anew_is_refused_while_a_member_that_still_has_to_hand_over_its_leases_is_away
     let mut has_taken_over = survey.clone();
     has_taken_over
         .complete
-        .extend(world.nodes[1].groups.current_id());
+        .extend(world.nodes[1].ensembles.current_id());
     survey.members.remove(&store(0));
     assert!(plan(&again, &has_taken_over).is_ok() && plan(&again, &survey).is_ok());
 }

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     bootstrap::NodeState,
-    group::{VoterGroupId, VoterId},
+    ensemble::{EnsembleId, VoterId},
     messages::Handover,
 };
 
@@ -50,16 +50,16 @@ fn file_error(error: impl Into<redb::Error>) -> LeaseFileError {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) state: NodeState,
-    /// The leases of former groups that the current group has not taken over yet.
+    /// The leases of former ensembles that the current ensemble has not taken over yet.
     pub(crate) handovers: Vec<Handover>,
 }
 
 impl Record {
-    /// Returns the voter id and the group of each pending handover.
-    pub(crate) fn pending_handovers(&self) -> BTreeMap<VoterId, VoterGroupId> {
+    /// Returns the voter id and the ensemble of each pending handover.
+    pub(crate) fn pending_handovers(&self) -> BTreeMap<VoterId, EnsembleId> {
         self.handovers
             .iter()
-            .map(|handover| (handover.voter, handover.group))
+            .map(|handover| (handover.voter, handover.ensemble))
             .collect()
     }
 }
@@ -231,7 +231,7 @@ mod tests {
         let copy = directory.path().join("two");
         let (file, mut record) = LeaseFile::open(&path).expect("a new file");
         let seat = Seat {
-            group: VoterGroupId {
+            ensemble: EnsembleId {
                 epoch: 0,
                 uuid: Reverse(Uuid::nil()),
             },

@@ -19,7 +19,7 @@ use openraft::{
 
 use super::{Snapshot, Types, Vote, Witness};
 use crate::{
-    group::{Voter, VoterId},
+    ensemble::{Voter, VoterId},
     messages::{LeaseCall, RaftCall, RaftResponse, Response},
 };
 
@@ -30,7 +30,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// which is too short for a slow disk or many entries. A dead connection ends the call sooner.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reaches the voters of one group.
+/// Reaches the voters of one ensemble.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: CallClient,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use openraft::type_config::alias;
 
 use crate::{
-    group::{Voter, VoterId},
+    ensemble::{Voter, VoterId},
     leases::{Change, Outcome},
 };
 

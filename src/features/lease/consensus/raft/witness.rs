@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 use tokio_util::sync::CancellationToken;
 
 use super::{LeaseFile, Vote, types::MinIndexes};
-use crate::{group::VoterId, mutex::lock};
+use crate::{ensemble::VoterId, mutex::lock};
 
 /// One voter's record of the logs of all voters.
 pub(crate) struct Witness {
@@ -82,7 +82,7 @@ impl Witness {
         !self.reverted.is_cancelled()
     }
 
-    /// Forgets the voters that have left the group.
+    /// Forgets the voters that have left the ensemble.
     pub(crate) fn retain(&self, is_member: impl Fn(&VoterId) -> bool) {
         let Indexes { min, acknowledged } = &mut *lock(&self.indexes);
         min.retain(|voter, _| is_member(voter));
