@@ -21,7 +21,7 @@ const CHECK_PERIOD: Duration = Duration::from_millis(50);
 const SETTLE_WITHIN: Duration = Duration::from_millis(500);
 
 /// Waits at most `within`. The error has the live members that have not passed. It can be empty if
-/// this node has not met its cluster, or if no member is left for a handover.
+/// this node has not met its cluster, or if no member is left for a departure.
 pub(super) async fn wait(
     node: &NodeContext,
     view: &dyn ClusterView,
@@ -81,10 +81,10 @@ pub(super) async fn wait_at_hub(
                 .collect();
             if is_ready && status.is_complete && pending.is_empty() {
                 return match kind {
-                    BarrierKind::Handover(leaver) if !has_receiver(&members, leaver) => {
+                    BarrierKind::Departure(leaver) if !has_receiver(&members, leaver) => {
                         Err(pending)
                     }
-                    BarrierKind::Handover(_) | BarrierKind::Convergence => Ok(()),
+                    BarrierKind::Departure(_) | BarrierKind::Convergence => Ok(()),
                 };
             }
             if is_late {
@@ -130,7 +130,7 @@ async fn wait_at_leaf(
                 let is_alone = hubs.is_empty() && (was_offline || is_late);
                 match kind {
                     BarrierKind::Convergence if is_alone && is_ready => return Ok(()),
-                    BarrierKind::Convergence | BarrierKind::Handover(_) => hubs,
+                    BarrierKind::Convergence | BarrierKind::Departure(_) => hubs,
                 }
             }
         };

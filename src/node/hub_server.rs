@@ -67,7 +67,7 @@ impl Handler<BarrierCall> for HubServer {
         let _permit = self.acquire().await?;
         let kind = call
             .leaver
-            .map_or(BarrierKind::Convergence, BarrierKind::Handover);
+            .map_or(BarrierKind::Convergence, BarrierKind::Departure);
         let within = call.within.min(MAX_WAIT);
         Ok(barrier::wait_at_hub(&self.node, &*self.view, kind, within).await)
     }

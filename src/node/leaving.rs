@@ -37,12 +37,12 @@ impl NodeContext {
         }
         let attempt = LeaveAttempt(&self.leaving);
         let deadline = Instant::now() + wait;
-        self.wait_for_handover(view, deadline).await?;
+        self.wait_for_departure(view, deadline).await?;
         let replica = self.store.replica().ok_or(LeaveError::Alone)?;
         let removed = self.member_list.remove(replica).await;
         removed.map_err(|error| LeaveError::MemberList(error.to_string()))?;
         // If this fails, `membership` adds the entry again.
-        self.wait_for_handover(view, deadline).await?;
+        self.wait_for_departure(view, deadline).await?;
         // The node has left, so the flag stays set.
         std::mem::forget(attempt);
         self.driver.shutdown().await;
@@ -70,7 +70,7 @@ impl NodeContext {
     }
 
     /// Waits until every live hub has the writes that this node has now.
-    async fn wait_for_handover(
+    async fn wait_for_departure(
         &self,
         view: &dyn ClusterView,
         deadline: Instant,
@@ -80,7 +80,7 @@ impl NodeContext {
             return Err(LeaveError::Alone);
         }
         let within = deadline.saturating_duration_since(Instant::now());
-        match barrier::wait(self, view, BarrierKind::Handover(replica), within).await {
+        match barrier::wait(self, view, BarrierKind::Departure(replica), within).await {
             Ok(()) => self.check_partitions(),
             Err(behind) if behind.is_empty() => Err(LeaveError::Alone),
             Err(behind) => Err(LeaveError::Behind(

@@ -113,21 +113,21 @@ fn a_barrier_finds_different_digests_while_other_partitions_change() {
 }
 
 #[test]
-fn a_handover_waits_only_for_the_writes_that_the_leaver_has() {
+fn a_departure_waits_only_for_the_writes_that_the_leaver_has() {
     let mut world = three_nodes(None);
-    let kind = BarrierKind::Handover(world.nodes[0].incarnation);
+    let kind = BarrierKind::Departure(world.nodes[0].incarnation);
     world.write_durably(0, &id(), Change::Put(1));
     assert!(!world.passes(kind, has_data));
     assert!(world.passes(kind, |packet| packet.from != 0 && has_data(packet)));
 }
 
 #[test]
-fn a_silent_leaf_delays_no_handover() {
+fn a_silent_leaf_delays_no_departure() {
     let mut settings = Settings::directed(3);
     settings.leaves.insert(2);
     let mut world = World::new(7, Some(settings), None);
     world.gather();
-    let kind = BarrierKind::Handover(world.nodes[0].incarnation);
+    let kind = BarrierKind::Departure(world.nodes[0].incarnation);
     world.write_durably(0, &id(), Change::Put(1));
     assert!(world.passes(kind, |packet| packet.to == 2));
     assert!(!world.passes(BarrierKind::Convergence, |packet| packet.to == 2));

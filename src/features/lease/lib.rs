@@ -4,24 +4,24 @@
 //!   crate in the folder `consensus`.
 //! * `requests` has [`Leases`], which checks and answers the requests of clients. `http` has their
 //!   routes.
-//! * `handover` makes a new holder observe the writes of the last one, and `sharded_handover` does
+//! * `succession` makes a new holder observe the writes of the last one, and `sharded_succession` does
 //!   the same in a cluster with a layout.
 //! * `floors` stores the token floors, so that a restored cluster repeats no fencing token.
 //!
 //! Fences are a part of the core, because every node must merge the data that holders have written.
 
 mod floors;
-mod handover;
 #[cfg(feature = "http")]
 pub mod http;
 mod member_records;
 mod requests;
-mod sharded_handover;
+mod sharded_succession;
 mod start;
+mod succession;
 
 pub use grapevine_lease_consensus::{
     FencingToken, LeaseFileError, LeaseOptions, Leasing, VOTER_COUNTS,
 };
-pub use handover::service_hook;
 pub use requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 pub use start::start;
+pub use succession::service_hook;

@@ -14,7 +14,7 @@ use grapevine_service::{
 };
 use tokio::time::sleep;
 
-use crate::handover::{Handover, StoredData};
+use crate::succession::{StoredData, Succession};
 
 /// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
 const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;
@@ -134,7 +134,7 @@ impl Leases {
         let last_release = acquired.last_release;
         let name = active.name.clone();
         let token = active.lease.token;
-        // The TTL is already running, and the handover can wait 2 s for a member that hangs. The
+        // The TTL is already running, and the succession can wait 2 s for a member that hangs. The
         // client does not have its fencing token yet, so this node renews the lease meanwhile.
         let renewal_loop = async {
             loop {
@@ -145,9 +145,9 @@ impl Leases {
                 }
             }
         };
-        let handover = self.handover();
+        let succession = self.succession();
         let session = tokio::select! {
-            session = handover.session_of_new_holder(caller, session, last_release.clone()) => {
+            session = succession.session_of_new_holder(caller, session, last_release.clone()) => {
                 session
             }
             error = renewal_loop => return Err(error),
@@ -189,9 +189,9 @@ impl Leases {
         check_lease(caller, Role::Write, &name)?;
         let audit = caller.begin(Role::Write, "leases release");
         let session_token = session.token.unwrap_or_default();
-        let handover = self.handover();
+        let succession = self.succession();
         let result = async {
-            let release_session = handover
+            let release_session = succession
                 .session_of_release(caller, &name, &session_token)
                 .await?;
             let result = self.leasing.release(name, token, release_session).await;
@@ -302,8 +302,8 @@ impl Leases {
         })
     }
 
-    fn handover(&self) -> Handover<'_> {
-        Handover {
+    fn succession(&self) -> Succession<'_> {
+        Succession {
             service: &self.service,
             leasing: &self.leasing,
         }

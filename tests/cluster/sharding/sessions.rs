@@ -1,4 +1,4 @@
-//! Sessions and the handover of leases, through coordinators that do not have the partition.
+//! Sessions and the succession of leases, through coordinators that do not have the partition.
 
 use futures_util::future::join_all;
 use grapevine_model::SessionToken;

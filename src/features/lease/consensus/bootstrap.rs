@@ -155,7 +155,7 @@ pub(super) struct Survey {
     /// The ensembles that have a voter which knows the leases of all former ensembles.
     pub(super) complete: BTreeSet<EnsembleId>,
     /// The former voters that have not handed over their leases yet, each with its ensemble.
-    pub(super) handovers: BTreeMap<VoterId, EnsembleId>,
+    pub(super) migrations: BTreeMap<VoterId, EnsembleId>,
     pub(super) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
     pub(super) now_ms: u64,
@@ -164,7 +164,7 @@ pub(super) struct Survey {
 impl Survey {
     pub(super) fn quorum(&self) -> Quorum {
         let seats = self.states.values().filter_map(|state| state.seat);
-        let former_voters = self.handovers.keys().copied();
+        let former_voters = self.migrations.keys().copied();
         Quorum {
             members: self.members.clone(),
             possible_voters: self.possible_voters.clone(),
@@ -369,7 +369,7 @@ fn proposal(
         replaces: ensembles.ids(),
         survivors: seats
             .map(|seat| (seat.id, seat.ensemble))
-            .chain(survey.handovers.clone())
+            .chain(survey.migrations.clone())
             .collect(),
     };
     let mut proposal = ensembles.clone();

@@ -18,7 +18,7 @@ use super::{
     board::HeldLease,
     ensemble::Ensemble,
     leases::{AcquireRequest, Change, Outcome},
-    messages::{Acquisition, CommandError, Handover, LeaderCommand, Reply},
+    messages::{Acquisition, CommandError, LeaderCommand, Migration, Reply},
     running_voter::{QUORUM_TIMEOUT, RunningVoter},
 };
 use crate::token::FencingToken;
@@ -44,7 +44,7 @@ impl RunningVoter {
                 acquisition,
                 wait_ms,
             } => {
-                node.0.participant.wait_for_handovers(self).await;
+                node.0.participant.wait_for_migrations(self).await;
                 self.acquire(acquisition, wait_ms).await
             }
             LeaderCommand::Renew { name, token } => {
@@ -61,7 +61,7 @@ impl RunningVoter {
                 session,
             } => {
                 // A holder from a former ensemble may have the same token as a holder in this ensemble.
-                // Before the handover, its release would end the lease of that other holder.
+                // Before the migration, its release would end the lease of that other holder.
                 self.check_not_paused()?;
                 let release = Change::Release {
                     name,
@@ -93,7 +93,7 @@ impl RunningVoter {
                 self.confirm().await?;
                 Ok(self.reconfigure(node, voters, above).await)
             }
-            LeaderCommand::TakeOver(handover) => self.take_over(handover).await,
+            LeaderCommand::TakeOver(migration) => self.take_over(migration).await,
         }
     }
 
@@ -267,31 +267,31 @@ impl RunningVoter {
     }
 
     /// Blocks the leases that a former ensemble has given out, and continues above its tokens.
-    async fn take_over(&self, handover: Handover) -> Result<Reply, CommandError> {
+    async fn take_over(&self, migration: Migration) -> Result<Reply, CommandError> {
         self.confirm_leading().await?;
         let ensembles = self.ensembles();
         let ensemble = self.ensemble()?;
-        let former = ensembles.get(handover.ensemble);
+        let former = ensembles.get(migration.ensemble);
         let is_complete = self.board.read(|leases| {
             former.is_none_or(|former| former.has_majority(|id, _| leases.has_taken_over(id)))
         });
         // A voter that was declared lost may start again weeks later. Taking over its old leases
         // would end those of the current holders. So they are ignored, unless it has had a leader
         // since its start.
-        let is_awaited = !ensembles.is_replaced(handover.ensemble)
-            || ensembles.survivors().any(|(id, _)| *id == handover.voter);
-        let (leases, earlier) = if !is_complete && (is_awaited || handover.had_leader) {
-            (handover.leases, handover.taken_over)
+        let is_awaited = !ensembles.is_replaced(migration.ensemble)
+            || ensembles.survivors().any(|(id, _)| *id == migration.voter);
+        let (leases, earlier) = if !is_complete && (is_awaited || migration.had_leader) {
+            (migration.leases, migration.taken_over)
         } else {
             Default::default()
         };
         let former_above = former.map(|former| former.above).unwrap_or_default();
         let change = Change::TakeOver {
-            voter: handover.voter,
+            voter: migration.voter,
             earlier,
             leases,
             now_ms: self.context.clock.unix_ms(),
-            above: ensemble.above.max(former_above).max(handover.last_token),
+            above: ensemble.above.max(former_above).max(migration.last_token),
         };
         self.write(change).await.map(|_| Reply::Done)
     }

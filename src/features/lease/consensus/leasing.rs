@@ -318,8 +318,8 @@ impl Handler<LeaseCall> for Leasing {
         let store = self.0.ours.store;
         let data = || self.0.data.get().ok_or("the node is starting");
         Ok(match call {
-            LeaseCall::Exchange(ensembles, handovers) => {
-                participant.expect(&handovers);
+            LeaseCall::Exchange(ensembles, migrations) => {
+                participant.expect(&migrations);
                 participant.learn(&ensembles).await;
                 Response::Report(Box::new(participant.settled_report().await))
             }

@@ -11,7 +11,7 @@
 //!   members have accepted it.
 //! * A *token* is a fencing token, unless the text says session token. All new tokens of an ensemble
 //!   are greater than its *token floor*.
-//! * In a *handover*, a voter of a stopped ensemble sends its leases to the current ensemble.
+//! * In a *migration*, a voter of a stopped ensemble sends its leases to the current ensemble.
 //! * The *store* of a member is the id of its database. It identifies the member across restarts.
 //!
 //! Modules:

@@ -109,18 +109,18 @@ impl Leasing {
         loop {
             let record = changes.borrow_and_update().clone();
             let current = record.state.ensembles.current_id();
-            let mut handovers = record.handovers.iter();
-            let Some(handover) = handovers.find(|handover| Some(handover.ensemble) < current)
+            let mut migrations = record.migrations.iter();
+            let Some(migration) = migrations.find(|migration| Some(migration.ensemble) < current)
             else {
                 let _never_closed = changes.changed().await;
                 continue;
             };
             let reply = self
-                .command(LeaderCommand::TakeOver(handover.clone()))
+                .command(LeaderCommand::TakeOver(migration.clone()))
                 .await;
             let participant = &self.0.participant;
             if !matches!(reply, Ok(Reply::Done))
-                || participant.forget_handover(handover.voter).await.is_err()
+                || participant.forget_migration(migration.voter).await.is_err()
             {
                 let _timed_out = timeout(MIN_RETRY_PAUSE, changes.changed()).await;
             }

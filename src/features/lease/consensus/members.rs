@@ -260,11 +260,11 @@ impl Leasing {
     /// Tells a node the ensembles that this one knows, and learns those that it knows.
     pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
         let record = self.0.participant.record();
-        let call = LeaseCall::Exchange(record.state.ensembles.clone(), record.pending_handovers());
+        let call = LeaseCall::Exchange(record.state.ensembles.clone(), record.pending_migrations());
         let Ok(Response::Report(report)) = self.call(node, call, self.query_timeout()).await else {
             return None;
         };
-        self.0.participant.expect(&report.handovers);
+        self.0.participant.expect(&report.migrations);
         self.0.participant.learn(&report.state.ensembles).await;
         Some(*report)
     }

@@ -123,7 +123,7 @@ pub(super) struct Report {
     pub(super) awaited: BTreeSet<EnsembleId>,
     /// The former voter ids of this node whose leases it has not handed over yet, with their
     /// ensembles.
-    pub(super) handovers: BTreeMap<VoterId, EnsembleId>,
+    pub(super) migrations: BTreeMap<VoterId, EnsembleId>,
 }
 
 impl Report {
@@ -141,7 +141,7 @@ impl Report {
 
 /// The state of a voter when its ensemble was stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Handover {
+pub(super) struct Migration {
     pub(super) ensemble: EnsembleId,
     pub(super) voter: VoterId,
     /// The greatest token in its log.
@@ -191,7 +191,7 @@ pub(super) enum LeaderCommand {
         above: FencingToken,
     },
     /// Takes over the leases of a former ensemble.
-    TakeOver(Handover),
+    TakeOver(Migration),
 }
 
 /// The reply of the leader to a [`LeaderCommand`].

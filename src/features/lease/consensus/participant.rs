@@ -4,8 +4,8 @@
 //!
 //! * A voter runs only while the state has an active seat for it.
 //! * When the node loses that seat, it stops the voter before it stores the new state.
-//! * If the whole ensemble stops, the same write stores the leases of the voter as a handover. The
-//!   handover stays until the current ensemble has taken it over.
+//! * If the whole ensemble stops, the same write stores the leases of the voter as a migration. The
+//!   migration stays until the current ensemble has taken it over.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -27,18 +27,18 @@ use super::{
     LeaseFileError,
     bootstrap::{NodeState, Seat},
     ensemble::{EnsembleId, Ensembles, VoterId},
-    messages::{Handover, Report},
+    messages::{Migration, Report},
     raft::{LeaseFile, Record, blocking},
     running_voter::{RunningVoter, VoterContext},
 };
 use crate::mutex::lock;
 
-/// Maximum number of handovers that wait. Only failed bootstraps in a row make more than one.
-const MAX_HANDOVERS: usize = 16;
-/// Maximum number of former voters whose announced handovers are remembered.
+/// Maximum number of migrations that wait. Only failed bootstraps in a row make more than one.
+const MAX_MIGRATIONS: usize = 16;
+/// Maximum number of former voters whose announced migrations are remembered.
 const MAX_EXPECTED: usize = 64;
-/// The maximum wait of new holders for an announced handover.
-const HANDOVER_WAIT: Duration = Duration::from_secs(3);
+/// The maximum wait of new holders for an announced migration.
+const MIGRATION_WAIT: Duration = Duration::from_secs(3);
 /// How long after its last contact with this voter a leader may have confirmed a renewal.
 const CONTACT_MARGIN: Duration = Duration::from_secs(2);
 
@@ -130,7 +130,7 @@ impl Participant {
             voter: voter.map(|voter| voter.seat().id),
             leader: voter.and_then(|voter| voter.leader()).map(|(id, _)| id),
             awaited: voter.map(|voter| voter.awaited()).unwrap_or_default(),
-            handovers: record.pending_handovers(),
+            migrations: record.pending_migrations(),
         }
     }
 
@@ -150,21 +150,21 @@ impl Participant {
     }
 
     /// Notes that these former voters are about to hand over their leases.
-    pub(super) fn expect(&self, handovers: &BTreeMap<VoterId, EnsembleId>) {
+    pub(super) fn expect(&self, migrations: &BTreeMap<VoterId, EnsembleId>) {
         let mut expected = lock(&self.expected);
-        for id in handovers.keys() {
+        for id in migrations.keys() {
             if expected.iter().all(|(known, _)| known != id) {
-                expected.push_front((*id, Instant::now() + HANDOVER_WAIT));
+                expected.push_front((*id, Instant::now() + MIGRATION_WAIT));
                 expected.truncate(MAX_EXPECTED);
             }
         }
     }
 
-    /// Waits until `voter` has the handovers that were announced, at most `HANDOVER_WAIT` for each.
+    /// Waits until `voter` has the migrations that were announced, at most `MIGRATION_WAIT` for each.
     ///
     /// A new ensemble does not pause for voters that were declared lost. If such a voter returns, its
     /// holders may still work. The wait lets it block their leases before a new holder gets one.
-    pub(super) async fn wait_for_handovers(&self, voter: &RunningVoter) {
+    pub(super) async fn wait_for_migrations(&self, voter: &RunningVoter) {
         let expected = lock(&self.expected).clone();
         let mut changes = voter.board.changes();
         for (id, deadline) in expected
@@ -238,12 +238,16 @@ impl Participant {
     }
 
     /// Forgets leases that the current ensemble has taken over.
-    pub(super) async fn forget_handover(
+    pub(super) async fn forget_migration(
         self: &Arc<Self>,
         voter: VoterId,
     ) -> Result<(), LeaseFileError> {
-        self.update(move |record| record.handovers.retain(|handover| handover.voter != voter))
-            .await
+        self.update(move |record| {
+            record
+                .migrations
+                .retain(|migration| migration.voter != voter);
+        })
+        .await
     }
 
     /// Changes the record, stores it, and starts or stops the voter. It runs to its end even if the
@@ -267,7 +271,7 @@ impl Participant {
     async fn save(&self, storage: &mut Storage, mut record: Record) -> Result<(), LeaseFileError> {
         let before = self.record();
         let is_same =
-            record.state == before.state && record.handovers.len() == before.handovers.len();
+            record.state == before.state && record.migrations.len() == before.migrations.len();
         if is_same && !self.is_dirty.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -288,8 +292,10 @@ impl Participant {
         let stopped_seat = stopped_seat.filter(|seat| is_stopped(*seat, &record.state));
         let saved = blocking(move || {
             if let Some(seat) = stopped_seat {
-                record.handovers.insert(0, handover(&file, seat, silence)?);
-                record.handovers.truncate(MAX_HANDOVERS);
+                record
+                    .migrations
+                    .insert(0, migration(&file, seat, silence)?);
+                record.migrations.truncate(MAX_MIGRATIONS);
             }
             file.save(&record, clears_log).map(|()| record)
         });
@@ -332,23 +338,23 @@ fn is_stopped(seat: Seat, state: &NodeState) -> bool {
     state.proposal.is_some() || state.ensembles.current_id() != Some(seat.ensemble)
 }
 
-/// Builds the handover of a stopped voter from its log. `silence` is the time since its last
+/// Builds the migration of a stopped voter from its log. `silence` is the time since its last
 /// contact with a leader.
 ///
 /// If the silence is longer than the TTL of a lease plus a margin, that lease is left out. It may
 /// have been renewed without this voter. But a renewal needs a majority, so in any majority of the
 /// voters at least one still hands it over.
-fn handover(
+fn migration(
     file: &LeaseFile,
     seat: Seat,
     silence: Option<Duration>,
-) -> Result<Handover, LeaseFileError> {
+) -> Result<Migration, LeaseFileError> {
     let leases = file.replay()?;
     let min_elapsed = silence.unwrap_or_default().saturating_sub(CONTACT_MARGIN);
     let live_leases = leases.after("");
     let live_leases =
         live_leases.filter(|(_, lease)| Duration::from_millis(lease.ttl_ms) > min_elapsed);
-    Ok(Handover {
+    Ok(Migration {
         ensemble: seat.ensemble,
         voter: seat.id,
         last_token: leases.last_token(),

@@ -353,14 +353,14 @@ fn survey(
     let states = reports
         .iter()
         .map(|(store, report)| (*store, report.state.clone()));
-    let handovers = reports.values().flat_map(|report| &report.handovers);
+    let migrations = reports.values().flat_map(|report| &report.migrations);
     Survey {
         members: members.keys().copied().collect(),
         possible_voters,
         states: states.collect(),
         serving: reports.values().filter_map(Report::serving).collect(),
         complete: reports.values().filter_map(Report::complete).collect(),
-        handovers: handovers.map(|(id, ensemble)| (*id, *ensemble)).collect(),
+        migrations: migrations.map(|(id, ensemble)| (*id, *ensemble)).collect(),
         fences,
         now_ms,
     }

@@ -38,17 +38,17 @@ pub enum BarrierKind {
     /// Those that any node has.
     Convergence,
     /// Those that this node has, because it leaves. Digests are not compared.
-    Handover(ReplicaId),
+    Departure(ReplicaId),
 }
 
 impl BarrierKind {
-    /// Returns true if the barrier waits for a reachable node. A handover needs only the hubs, so
+    /// Returns true if the barrier waits for a reachable node. A departure needs only the hubs, so
     /// that a silent leaf keeps nobody from leaving.
     #[must_use]
     pub fn waits_for(self, node: ReplicaId, is_leaf: bool) -> bool {
         match self {
             Self::Convergence => true,
-            Self::Handover(leaver) => !is_leaf || node == leaver,
+            Self::Departure(leaver) => !is_leaf || node == leaver,
         }
     }
 }
@@ -202,7 +202,7 @@ impl Barrier {
             self.update_target(cluster, view, &nodes);
             let mut passed = self.covering_nodes(cluster, view, &nodes);
             match self.kind {
-                BarrierKind::Handover(_) => {}
+                BarrierKind::Departure(_) => {}
                 BarrierKind::Convergence if passed == nodes && self.scope.is_some() => {
                     self.verify_replicas(cluster, view, &mut passed);
                 }
@@ -406,6 +406,6 @@ fn has_our_vectors(cluster: &ClusterState, view: &dyn View, node: ReplicaId) -> 
 const fn source_for(kind: BarrierKind, node: ReplicaId) -> ReplicaId {
     match kind {
         BarrierKind::Convergence => node,
-        BarrierKind::Handover(leaver) => leaver,
+        BarrierKind::Departure(leaver) => leaver,
     }
 }

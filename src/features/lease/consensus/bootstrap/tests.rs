@@ -71,7 +71,7 @@ enum Progress {
 struct World {
     nodes: [NodeState; NODES],
     /// The seats in which each node has stopped for another ensemble.
-    handovers: [BTreeMap<VoterId, EnsembleId>; NODES],
+    migrations: [BTreeMap<VoterId, EnsembleId>; NODES],
     members: Range<usize>,
     loss_is_due: bool,
     commands: Vec<Progress>,
@@ -111,7 +111,7 @@ impl World {
     fn new(members: usize) -> Self {
         Self {
             nodes: Default::default(),
-            handovers: Default::default(),
+            migrations: Default::default(),
             members: 0..members,
             loss_is_due: false,
             commands: Vec::new(),
@@ -119,7 +119,7 @@ impl World {
     }
 
     fn lose(&mut self, loss: Loss) {
-        (self.nodes[0], self.handovers[0], self.loss_is_due) = Default::default();
+        (self.nodes[0], self.migrations[0], self.loss_is_due) = Default::default();
         if loss != Loss::LeaseFile {
             self.members = 1..NODES;
         }
@@ -147,8 +147,8 @@ impl World {
                 .collect(),
             members: members.collect(),
             states: states.collect(),
-            handovers: nodes
-                .flat_map(|node| self.handovers[node].clone())
+            migrations: nodes
+                .flat_map(|node| self.migrations[node].clone())
                 .collect(),
             ..Survey::default()
         }
@@ -338,7 +338,7 @@ impl Model for Bootstrap {
                 let stopped = before.nodes[node]
                     .active_seat()
                     .filter(|_| state.proposal.is_some());
-                world.handovers[node].extend(stopped.map(|seat| (seat.id, seat.ensemble)));
+                world.migrations[node].extend(stopped.map(|seat| (seat.id, seat.ensemble)));
             }
             (Action::Found(_), Progress::Proposing(proposal, quorum, agreeing, _)) => {
                 quorum.check(proposal, agreeing).ok()?;

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     bootstrap::NodeState,
     ensemble::{EnsembleId, VoterId},
-    messages::Handover,
+    messages::Migration,
 };
 
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v2");
@@ -51,15 +51,15 @@ fn file_error(error: impl Into<redb::Error>) -> LeaseFileError {
 pub(crate) struct Record {
     pub(crate) state: NodeState,
     /// The leases of former ensembles that the current ensemble has not taken over yet.
-    pub(crate) handovers: Vec<Handover>,
+    pub(crate) migrations: Vec<Migration>,
 }
 
 impl Record {
-    /// Returns the voter id and the ensemble of each pending handover.
-    pub(crate) fn pending_handovers(&self) -> BTreeMap<VoterId, EnsembleId> {
-        self.handovers
+    /// Returns the voter id and the ensemble of each pending migration.
+    pub(crate) fn pending_migrations(&self) -> BTreeMap<VoterId, EnsembleId> {
+        self.migrations
             .iter()
-            .map(|handover| (handover.voter, handover.ensemble))
+            .map(|migration| (migration.voter, migration.ensemble))
             .collect()
     }
 }

@@ -3,7 +3,7 @@
 //! A new holder must observe the writes of the last one. This node finds them in two sources: the
 //! session token that the last release recorded, and its neighbours (the unmetered members with a
 //! direct connection). It asks the neighbours for the version vectors that differ from its own.
-//! With a layout, it asks the replicas: see `sharded_handover`.
+//! With a layout, it asks the replicas: see `sharded_succession`.
 //!
 //! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
@@ -32,7 +32,7 @@ use uuid::Uuid;
 use crate::{
     floors,
     member_records::MemberRecords,
-    sharded_handover::{gather_for_new_holder, writes_of_earlier_holders},
+    sharded_succession::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
 /// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
@@ -199,8 +199,8 @@ impl LeaseHook for ServiceHook {
                 .wait_until(caller, |snapshot| earlier.lacking(snapshot))
                 .await;
         }
-        let handover = Handover { service, leasing };
-        let earlier = handover.earlier_writes(partitions, released).await.all();
+        let succession = Succession { service, leasing };
+        let earlier = succession.earlier_writes(partitions, released).await.all();
         service
             .wait_until(caller, |snapshot| {
                 service.lacking_in(&earlier, partitions, snapshot)
@@ -214,12 +214,12 @@ impl LeaseHook for ServiceHook {
 }
 
 /// Finds the writes of earlier holders.
-pub(super) struct Handover<'a> {
+pub(super) struct Succession<'a> {
     pub(super) service: &'a Service,
     pub(super) leasing: &'a Leasing,
 }
 
-impl Handover<'_> {
+impl Succession<'_> {
     /// Returns the session token for a new holder. It covers `session`, and what the last holder
     /// wrote.
     pub(super) async fn session_of_new_holder(

@@ -1,4 +1,4 @@
-//! The handover of a lease in a cluster with a layout.
+//! The succession of a lease in a cluster with a layout.
 //!
 //! A new holder must see the writes of the earlier ones, which may be on any replica. So this node
 //! asks all replicas that it has a connection to. Other members may be alive, but reachable only
