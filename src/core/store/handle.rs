@@ -26,7 +26,7 @@ use super::{
         disk::{Disk, FileSystem},
         disk_reads::DiskReads,
         flusher::Flusher,
-        recovery::{DATA, Files, Opener, RecoveredState, WAL},
+        opener::{DATA, Files, Opener, ReplayedState, WAL},
     },
     maintenance::{alarm::Alarm, watched_clock::WatchedClock},
     writing::{
@@ -116,7 +116,7 @@ impl Store {
             disk,
             alarm: alarm.clone(),
         };
-        let (Files { wal, data }, RecoveredState { live, base }) = opener.start()?;
+        let (Files { wal, data }, ReplayedState { live, base }) = opener.start()?;
         if opener.options.renew_id {
             data.renew_id()?;
         }

@@ -27,7 +27,7 @@ counters! {
         /// The sum of the durations of those reads.
         pub disk_read_time: Duration,
         /// Times that the files were opened again after an error.
-        pub recoveries: u64 => "grapevine_store_recoveries",
+        pub reopens: u64 => "grapevine_store_reopens",
         /// Times that `data.redb` was damaged, and was rebuilt. More than 0 is an alarm.
         pub corruptions: u64,
         /// Cells of peers that differ from a stored cell with the same dot. More than 0 is an

@@ -63,7 +63,7 @@ impl EventLoop {
             sources.all(|(info, _)| self.engine.has_caught_up_with(info.replica))
         };
         if self.disk.update(&self.shared.store, has_caught_up) {
-            self.step(Event::DiskRecovered);
+            self.step(Event::DiskHealthy);
         }
         let condition = self.disk.condition(*self.shared.phase.borrow());
         if std::mem::replace(&mut self.condition, condition) == condition {

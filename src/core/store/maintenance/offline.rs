@@ -19,10 +19,8 @@ use crate::{
         data::{Data, Mark},
         disk::{FileSystem, WAL},
         memtable::Generation,
+        opener::{Opener, ReplayedState, STORE_FILES, check_same_store, close_damaged, is_intact},
         rebuild::{Losses, find_damage},
-        recovery::{
-            Opener, RecoveredState, STORE_FILES, check_same_store, close_damaged, is_intact,
-        },
         wal::Wal,
     },
     integrity::catch_corruption,
@@ -178,14 +176,14 @@ pub fn salvage(
     }
     drop(wal);
     let mut files = opener.open()?;
-    let RecoveredState { live, base } = match opener.recover(&mut files) {
+    let ReplayedState { live, base } = match opener.replay(&mut files) {
         Err(StoreError::WalGap { expected, .. }) => {
             let what = format!("the newest writes are lost, from commit {expected} of wal.log on");
             lose(Finding::new(None, what));
             files.wal.erase_from(expected)?;
-            opener.recover(&mut files)?
+            opener.replay(&mut files)?
         }
-        recovered => recovered?,
+        replayed => replayed?,
     };
     let snapshot = live.snapshot();
     let mut state = snapshot.state().clone();
@@ -234,13 +232,13 @@ pub fn repair_clock(
 ) -> Result<ClockRepair, StoreError> {
     let opener = opener(directory, schema)?;
     let mut files = opener.open()?;
-    let RecoveredState { live, base } = opener.recover(&mut files)?;
-    let recovered = live.snapshot();
+    let ReplayedState { live, base } = opener.replay(&mut files)?;
+    let replayed = live.snapshot();
     let mut mark = live.mark();
-    let mut state = recovered.state().clone();
+    let mut state = replayed.state().clone();
     // Everything goes to `data.redb` first. A later replay would raise the clock again.
-    files.data.apply(&recovered.active, &base, &state, &mark)?;
-    drop((recovered, live));
+    files.data.apply(&replayed.active, &base, &state, &mark)?;
+    drop((replayed, live));
     let mut repaired = ClockRepair {
         clock_before: state.clock(),
         ..ClockRepair::default()

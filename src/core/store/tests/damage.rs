@@ -89,7 +89,7 @@ async fn scrub_and_rebuild(store: &Store) {
         matches!(scrubbed, Err(StoreError::Corrupted(_))),
         "{scrubbed:?}"
     );
-    until(|| store.stats().recoveries > 0).await;
+    until(|| store.stats().reopens > 0).await;
 }
 
 fn losses(directory: &Path) -> Result<Vec<String>, StoreError> {
@@ -166,7 +166,7 @@ async fn a_damaged_key_does_not_make_its_entity_seem_absent() -> TestResult {
         &layout::entity_key(PARTITION, &ids[0]),
     )?;
     assert!(store.snapshot().entity(&ids[0]).is_err());
-    until(|| store.stats().recoveries > 0).await;
+    until(|| store.stats().reopens > 0).await;
     assert!(store.snapshot().state().damaged().contains(&ids[0]));
     Ok(())
 }

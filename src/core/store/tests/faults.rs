@@ -202,7 +202,7 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
     assert!(get(&store.snapshot(), "before").is_some());
     fuses.wal.repair();
     until_writable(&store, "after").await;
-    assert!(store.stats().recoveries > 0);
+    assert!(store.stats().reopens > 0);
     assert_ne!(
         store.replica(),
         first_incarnation,
@@ -332,7 +332,7 @@ async fn an_idle_store_recovers_from_a_failure() -> TestResult {
     fuses.data.blow_after(3);
     put(&store, "k", b"v").await?;
     // The flusher fails although nobody writes. The writer must reopen the files.
-    until(|| store.stats().recoveries > 0 || fuses.data.left.load(Ordering::SeqCst) == 0).await;
+    until(|| store.stats().reopens > 0 || fuses.data.left.load(Ordering::SeqCst) == 0).await;
     fuses.data.repair();
     until(|| {
         // A failed read wakes the writer.
@@ -443,7 +443,7 @@ async fn a_full_disk_only_stops_writes_until_there_is_space() -> TestResult {
     }
     fuses.data.repair();
     // Nobody writes and no read fails. The store must reopen its files without help.
-    until(|| store.stats().recoveries > 0).await;
+    until(|| store.stats().reopens > 0).await;
     put(&store, "more", b"v").await?;
     for key in &acknowledged {
         assert!(get(&store.snapshot(), key).is_some(), "{key} is gone");
@@ -475,8 +475,8 @@ async fn reads_of_a_failed_file_do_not_stop_writes_to_its_replacement() -> TestR
         number += 1;
     }
     fuses.data.repair();
-    until(|| store.stats().recoveries > 0).await;
-    let recoveries = store.stats().recoveries;
+    until(|| store.stats().reopens > 0).await;
+    let reopens = store.stats().reopens;
     let unread = (0..300)
         .filter(|number| before.entity(&kv(&format!("old{number}"))).is_err())
         .count();
@@ -484,7 +484,7 @@ async fn reads_of_a_failed_file_do_not_stop_writes_to_its_replacement() -> TestR
     for number in 0..20 {
         put(&store, &format!("later{number}"), b"v").await?;
     }
-    assert_eq!(store.stats().recoveries, recoveries);
+    assert_eq!(store.stats().reopens, reopens);
     store.close().await;
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! The writer thread, and what waits for it.
 
 pub(crate) mod batch;
+mod disk_failure;
 pub(crate) mod handover;
 pub(crate) mod publication;
 pub(crate) mod queued_write;
 pub(crate) mod writer;
-mod writer_recovery;
 pub(super) mod writer_thread;

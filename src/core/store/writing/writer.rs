@@ -5,7 +5,7 @@
 //! record. Only when that record is durable does it publish the changes, reply to the callers, and
 //! send the local commits to the subscribers. So many writes share one sync of the disk.
 //!
-//! The module `writer_recovery` handles a commit that fails.
+//! The module `disk_failure` handles a commit that fails.
 
 use std::{
     iter,
@@ -30,7 +30,7 @@ use crate::{
     files::{
         data::{Data, Mark},
         flusher::Flusher,
-        recovery::Opener,
+        opener::Opener,
         wal::Wal,
     },
     layout,
@@ -261,7 +261,7 @@ impl Writer {
         // A commit that cannot be encoded never reaches the files.
         if !matches!(error, StoreError::Codec(_)) {
             self.end_incarnation();
-            self.recover(fault);
+            self.handle_fault(fault);
         }
     }
 

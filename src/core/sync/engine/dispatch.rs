@@ -65,7 +65,7 @@ impl Engine {
             }
             Event::PushesDropped(peer) | Event::Probe(peer) => probes::probe(step, cluster, peer),
             Event::ProbeAll => probes::probe_all(step, cluster),
-            Event::DiskRecovered => probes::catch_up(step, cluster),
+            Event::DiskHealthy => probes::catch_up(step, cluster),
             Event::Poll(number) => self.reporter.poll(step, cluster, transfers, number),
             Event::Reports(reports) => self.import_reports(step, reports),
             Event::MemberList(list) => self.on_member_list(step, list),

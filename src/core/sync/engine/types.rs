@@ -138,7 +138,7 @@ pub enum Event {
     /// This peer has to be probed now, for a [`Barrier`](super::Barrier).
     Probe(ReplicaId),
     /// The disk works again, and this node has to find out which writes it has missed.
-    DiskRecovered,
+    DiskHealthy,
     /// A caller waits for new reports of all members. A higher number begins a new poll. The same
     /// number renews it, for [`POLL_ENDS_AFTER_MS`](super::POLL_ENDS_AFTER_MS).
     Poll(u64),

@@ -22,7 +22,7 @@ use crate::{
     files::{
         data::Data,
         flusher::{Flusher, FlusherExit},
-        recovery::{Files, RecoveredState, WAL, close_damaged},
+        opener::{Files, ReplayedState, WAL, close_damaged},
     },
     kernel::ONLY_DELETIONS,
 };
@@ -48,7 +48,7 @@ impl Writer {
         match &self.storage {
             Storage::Open(_) => {
                 if let Err(fault) = self.publication.wait_for_space() {
-                    self.recover(fault);
+                    self.handle_fault(fault);
                 }
             }
             Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
@@ -94,7 +94,7 @@ impl Writer {
             log.sync_all()
         });
         if let Err(error) = synced {
-            self.recover(Fault::from(&StoreError::storage(error)));
+            self.handle_fault(Fault::from(&StoreError::storage(error)));
         }
     }
 
@@ -112,7 +112,7 @@ impl Writer {
         match &self.storage {
             Storage::Open(_) if failed => {
                 let fault = self.publication.fault();
-                self.recover(fault.unwrap_or_else(|| Fault::new("a read failed")));
+                self.handle_fault(fault.unwrap_or_else(|| Fault::new("a read failed")));
             }
             Storage::Failed { tried_at, .. } if self.is_due(*tried_at) => self.reopen(),
             Storage::Open(_) if !self.has_space => {
@@ -142,7 +142,7 @@ impl Writer {
     }
 
     /// Closes the failed files and reopens them: at once, unless that would only fail again.
-    pub(super) fn recover(&mut self, fault: Fault) {
+    pub(super) fn handle_fault(&mut self, fault: Fault) {
         let is_due = self.reopened_at.is_none_or(|time| self.is_due(time));
         // On a full disk, `has_space` gives up the reserve file. That may free enough space.
         let reserve_helps = || !self.opener.has_space(0) && self.opener.check_space().is_ok();
@@ -243,7 +243,7 @@ impl Writer {
                 self.publication.set_write_fault(None);
                 self.has_space = true;
                 self.reopened_at = Some(Instant::now());
-                self.publication.stats().recoveries += 1;
+                self.publication.stats().reopens += 1;
                 tracing::info!("the storage is open again");
             }
             Err((ref error @ StoreError::Unrepairable(ref reason), _)) => {
@@ -276,11 +276,11 @@ impl Writer {
         open_data: Option<Data>,
     ) -> Result<OpenStorage, (StoreError, Option<Data>)> {
         let mut files = self.opener.reopen(open_data)?;
-        let recovered = match self.opener.recover(&mut files) {
-            Ok(recovered) => recovered,
+        let replayed = match self.opener.replay(&mut files) {
+            Ok(replayed) => replayed,
             Err(error) => return Err((error, Some(files.data))),
         };
-        let RecoveredState { live, base } = recovered;
+        let ReplayedState { live, base } = replayed;
         let Files { wal, data } = files;
         self.publication.replace(live);
         let flusher = Flusher::start(self.publication.clone(), data, base, self.opener.rebuild())

@@ -56,7 +56,7 @@ pub(crate) struct Files {
 }
 
 /// The data of the store, as read from the files.
-pub(crate) struct RecoveredState {
+pub(crate) struct ReplayedState {
     pub(crate) live: LiveData,
     /// The state of `data.redb` alone.
     pub(crate) base: State,
@@ -123,12 +123,12 @@ impl Opener {
     }
 
     /// Opens both files and reads all data. If that meets damage, it rebuilds `data.redb` first.
-    pub(crate) fn start(&self) -> Result<(Files, RecoveredState), StoreError> {
+    pub(crate) fn start(&self) -> Result<(Files, ReplayedState), StoreError> {
         let attempt = || {
             let mut files = self.open()?;
             self.compact_if_configured(&mut files)?;
-            let recovered = self.recover(&mut files)?;
-            Ok((files, recovered))
+            let replayed = self.replay(&mut files)?;
+            Ok((files, replayed))
         };
         match catch_corruption(attempt) {
             Err(StoreError::Corrupted(_)) => {
@@ -187,7 +187,7 @@ impl Opener {
 
     /// Reads all data. The memtable gets what is only in the write-ahead log. It has space for all
     /// of it after a crash, so the start need not write to `data.redb`, which could take seconds.
-    pub(crate) fn recover(&self, files: &mut Files) -> Result<RecoveredState, StoreError> {
+    pub(crate) fn replay(&self, files: &mut Files) -> Result<ReplayedState, StoreError> {
         let mut limits = self.options.batch();
         if !self.has_space(0) {
             limits.rows = limits.rows.min(ROWS_ON_A_FULL_DISK);
@@ -237,7 +237,7 @@ impl Opener {
             rows = active.len(),
             "opened the store"
         );
-        Ok(RecoveredState {
+        Ok(ReplayedState {
             live: LiveData::new(active, view, state, mark, applied),
             base,
         })
