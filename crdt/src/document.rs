@@ -7,7 +7,7 @@ use std::{fmt, ops::Deref};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::{Crdt, Replica, Version, Writer};
+use crate::{Crdt, DocumentWriter, Replica, Version};
 
 /// Begins each saved document. Change it whenever the saved form of any type changes.
 const FORMAT: &str = "crdt/1";
@@ -51,7 +51,7 @@ impl<T: Crdt> Document<T> {
     pub fn edit<R>(
         &mut self,
         replica: &mut Replica,
-        edit: impl FnOnce(&mut T, &mut Writer<'_>) -> R,
+        edit: impl FnOnce(&mut T, &mut DocumentWriter<'_>) -> R,
     ) -> R {
         edit(&mut self.value, &mut replica.writer(&mut self.version))
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Writer, impl_crdt, slots::Slots};
+use crate::{DocumentWriter, impl_crdt, slots::Slots};
 
 /// A counter that only rises. Each replica counts in its own slot, and the value is their sum.
 ///
@@ -32,7 +32,7 @@ impl_crdt!(GCounter { slots });
 
 impl GCounter {
     /// Adds `by`.
-    pub fn increment(&mut self, writer: &mut Writer<'_>, by: u64) {
+    pub fn increment(&mut self, writer: &mut DocumentWriter<'_>, by: u64) {
         self.slots.add(writer, by.into());
     }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    Crdt, Version, Writer,
+    Crdt, DocumentWriter, Version,
     primitives::{CausalContext, Dot, ReplicaId, Seq},
 };
 
@@ -77,20 +77,20 @@ impl<K: Ord + Clone, E: MapEntry> IndexedMap<K, E> {
 
     /// Changes the entry of a key. Returns the entry, and the result of `edit`.
     ///
-    /// A document has all dots of one [`Writer`] or none. So one early dot in the index stands for
+    /// A document has all dots of one [`DocumentWriter`] or none. So one early dot in the index stands for
     /// all changes that `writer` makes to the entry, also after this call.
     pub(crate) fn edit<R>(
         &mut self,
-        writer: &mut Writer<'_>,
+        writer: &mut DocumentWriter<'_>,
         key: K,
-        edit: impl FnOnce(&mut E, &mut Writer<'_>) -> R,
+        edit: impl FnOnce(&mut E, &mut DocumentWriter<'_>) -> R,
     ) -> (&mut E, R) {
         self.update(key, [writer.next_dot()], |entry| edit(entry, writer))
     }
 
     pub(crate) fn retain(
         &mut self,
-        writer: &mut Writer<'_>,
+        writer: &mut DocumentWriter<'_>,
         mut keep: impl FnMut(&K, &E::Value) -> bool,
     ) {
         let unwanted: Vec<K> = self
@@ -166,7 +166,7 @@ impl<K: Ord + Clone, E: MapEntry> Crdt for IndexedMap<K, E> {
         delta
     }
 
-    fn clear(&mut self, writer: &mut Writer<'_>) {
+    fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
         self.retain(writer, |_, _| false);
     }
 

@@ -27,6 +27,6 @@ pub use or_map::OrMap;
 pub use or_set::OrSet;
 pub use pn_counter::PnCounter;
 pub use primitives::Dot;
-pub use replica::{Replica, Writer};
+pub use replica::{DocumentWriter, Replica};
 pub use traits::Crdt;
 pub use version::Version;

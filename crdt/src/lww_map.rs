@@ -5,7 +5,7 @@ use std::{borrow::Borrow, collections::BTreeMap};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    LwwRegister, Writer,
+    DocumentWriter, LwwRegister,
     indexed_map::{IndexedMap, MapEntry},
     lww_register::Write,
     map_methods::impl_map,
@@ -51,7 +51,7 @@ impl<V: Clone> MapEntry for LwwRegister<V> {
 
 impl<K: Ord + Clone, V: Clone> LwwMap<K, V> {
     /// Sets the value of a key, and settles its conflicts. Returns the old value.
-    pub fn insert(&mut self, writer: &mut Writer<'_>, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, writer: &mut DocumentWriter<'_>, key: K, value: V) -> Option<V> {
         let (_, old) = self
             .entries
             .edit(writer, key, |register, writer| register.set(writer, value));
@@ -59,14 +59,18 @@ impl<K: Ord + Clone, V: Clone> LwwMap<K, V> {
     }
 
     /// Inserts each key with its value.
-    pub fn extend(&mut self, writer: &mut Writer<'_>, pairs: impl IntoIterator<Item = (K, V)>) {
+    pub fn extend(
+        &mut self,
+        writer: &mut DocumentWriter<'_>,
+        pairs: impl IntoIterator<Item = (K, V)>,
+    ) {
         for (key, value) in pairs {
             self.insert(writer, key, value);
         }
     }
 
     /// Removes a key, and returns its value.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut Writer<'_>, key: &Q) -> Option<V>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut DocumentWriter<'_>, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {

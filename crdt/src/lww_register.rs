@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Crdt, Version, Writer,
+    Crdt, DocumentWriter, Version,
     primitives::{Dot, Register, RegisterWrite, Timestamp},
     tombstones::{Tombstone, Tombstones},
 };
@@ -65,7 +65,7 @@ impl<T> LwwRegister<T> {
     }
 
     /// Replaces the value and its conflicts. Returns the old value.
-    pub fn set(&mut self, writer: &mut Writer<'_>, value: T) -> Option<T> {
+    pub fn set(&mut self, writer: &mut DocumentWriter<'_>, value: T) -> Option<T> {
         let seen = self.writes().next().map(|write| write.time);
         let write = Write {
             dot: writer.next_dot(),
@@ -76,7 +76,7 @@ impl<T> LwwRegister<T> {
     }
 
     /// Removes the value and its conflicts, and returns the value. A concurrent value stays.
-    pub fn take(&mut self, writer: &mut Writer<'_>) -> Option<T> {
+    pub fn take(&mut self, writer: &mut DocumentWriter<'_>) -> Option<T> {
         self.get()?;
         self.replace(writer.next_dot(), None)
     }
@@ -147,7 +147,7 @@ impl<T: Clone> Crdt for LwwRegister<T> {
         Self::from_parts(writes.cloned(), self.tombstones.delta(since))
     }
 
-    fn clear(&mut self, writer: &mut Writer<'_>) {
+    fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
         self.take(writer);
     }
 

@@ -64,12 +64,12 @@ macro_rules! impl_map {
             }
 
             /// Removes the keys for which `keep` returns false.
-            pub fn retain(&mut self, writer: &mut Writer<'_>, keep: impl FnMut(&K, &V) -> bool) {
+            pub fn retain(&mut self, writer: &mut DocumentWriter<'_>, keep: impl FnMut(&K, &V) -> bool) {
                 self.entries.retain(writer, keep);
             }
 
             /// Removes all keys. Concurrent changes stay.
-            pub fn clear(&mut self, writer: &mut Writer<'_>) {
+            pub fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
                 $crate::Crdt::clear(self, writer);
             }
         }

@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Crdt, LwwRegister, Writer, impl_crdt,
+    Crdt, DocumentWriter, LwwRegister, impl_crdt,
     indexed_map::{IndexedMap, MapEntry},
     map_methods::impl_map,
 };
@@ -53,7 +53,7 @@ impl<K: Ord + Clone, V: Crdt> OrMap<K, V> {
     /// Returns the value of a key for a change. A missing key is added with an empty value.
     ///
     /// The call itself is a change, which keeps the key against a concurrent removal.
-    pub fn update(&mut self, writer: &mut Writer<'_>, key: K) -> &mut V {
+    pub fn update(&mut self, writer: &mut DocumentWriter<'_>, key: K) -> &mut V {
         let (entry, _) = self
             .entries
             .edit(writer, key, |entry, writer| entry.presence.set(writer, ()));
@@ -61,7 +61,11 @@ impl<K: Ord + Clone, V: Crdt> OrMap<K, V> {
     }
 
     /// Like [`Self::update`], but returns `None` for a missing key.
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, writer: &mut Writer<'_>, key: &Q) -> Option<&mut V>
+    pub fn get_mut<Q: Ord + ?Sized>(
+        &mut self,
+        writer: &mut DocumentWriter<'_>,
+        key: &Q,
+    ) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -70,7 +74,7 @@ impl<K: Ord + Clone, V: Crdt> OrMap<K, V> {
     }
 
     /// Removes a key. Returns true if it had a value.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut Writer<'_>, key: &Q) -> bool
+    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut DocumentWriter<'_>, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {

@@ -4,7 +4,7 @@ use std::{borrow::Borrow, fmt, ops::RangeBounds};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LwwMap, Writer, impl_crdt};
+use crate::{DocumentWriter, LwwMap, impl_crdt};
 
 /// A set in which an insertion wins over a concurrent removal.
 ///
@@ -33,19 +33,23 @@ impl_crdt!(OrSet<T> { members } where T: Ord + Clone);
 
 impl<T: Ord + Clone> OrSet<T> {
     /// Adds a member. Returns true if it was not in the set.
-    pub fn insert(&mut self, writer: &mut Writer<'_>, member: T) -> bool {
+    pub fn insert(&mut self, writer: &mut DocumentWriter<'_>, member: T) -> bool {
         self.members.insert(writer, member, ()).is_none()
     }
 
     /// Adds each of these members.
-    pub fn extend(&mut self, writer: &mut Writer<'_>, members: impl IntoIterator<Item = T>) {
+    pub fn extend(
+        &mut self,
+        writer: &mut DocumentWriter<'_>,
+        members: impl IntoIterator<Item = T>,
+    ) {
         for member in members {
             self.insert(writer, member);
         }
     }
 
     /// Removes a member. Returns true if it was in the set.
-    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut Writer<'_>, member: &Q) -> bool
+    pub fn remove<Q: Ord + ?Sized>(&mut self, writer: &mut DocumentWriter<'_>, member: &Q) -> bool
     where
         T: Borrow<Q>,
     {
@@ -53,12 +57,12 @@ impl<T: Ord + Clone> OrSet<T> {
     }
 
     /// Removes the members for which `keep` returns false.
-    pub fn retain(&mut self, writer: &mut Writer<'_>, mut keep: impl FnMut(&T) -> bool) {
+    pub fn retain(&mut self, writer: &mut DocumentWriter<'_>, mut keep: impl FnMut(&T) -> bool) {
         self.members.retain(writer, |member, ()| keep(member));
     }
 
     /// Removes all members. Concurrent insertions stay.
-    pub fn clear(&mut self, writer: &mut Writer<'_>) {
+    pub fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
         self.members.clear(writer);
     }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Crdt as _, Writer, impl_crdt, slots::Slots};
+use crate::{Crdt as _, DocumentWriter, impl_crdt, slots::Slots};
 
 /// A counter that goes up and down. A reset cancels only the counts that its copy has.
 ///
@@ -31,12 +31,12 @@ impl_crdt!(PnCounter { slots });
 
 impl PnCounter {
     /// Adds `by`, which may be negative.
-    pub fn add(&mut self, writer: &mut Writer<'_>, by: i64) {
+    pub fn add(&mut self, writer: &mut DocumentWriter<'_>, by: i64) {
         self.slots.add(writer, by.into());
     }
 
     /// Sets this copy to 0.
-    pub fn reset(&mut self, writer: &mut Writer<'_>) {
+    pub fn reset(&mut self, writer: &mut DocumentWriter<'_>) {
         self.slots.clear(writer);
     }
 

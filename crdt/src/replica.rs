@@ -61,7 +61,7 @@ impl Replica {
     }
 
     /// Returns a writer for the copy that has this version.
-    pub(crate) fn writer<'a>(&'a mut self, version: &'a mut Version) -> Writer<'a> {
+    pub(crate) fn writer<'a>(&'a mut self, version: &'a mut Version) -> DocumentWriter<'a> {
         let id = self
             .recent_id
             .into_iter()
@@ -69,7 +69,7 @@ impl Replica {
             .find(|id| self.last_writes.get(id) == Some(&version.prefix(*id)));
         let id = id.unwrap_or_else(|| self.new_id());
         self.recent_id = Some(id);
-        Writer {
+        DocumentWriter {
             id,
             replica: self,
             version,
@@ -96,13 +96,13 @@ impl fmt::Debug for Replica {
 /// Names the changes of one [`Document::edit`](crate::Document::edit). Each method that changes a
 /// value needs it.
 #[derive(Debug)]
-pub struct Writer<'a> {
+pub struct DocumentWriter<'a> {
     id: ReplicaId,
     replica: &'a mut Replica,
     version: &'a mut Version,
 }
 
-impl Writer<'_> {
+impl DocumentWriter<'_> {
     /// Returns the name of a new change, and adds it to the version of the document.
     pub fn next_dot(&mut self) -> Dot {
         let dot = self.version.increment(self.id);

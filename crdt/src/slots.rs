@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Crdt, Version, Writer,
+    Crdt, DocumentWriter, Version,
     primitives::{Count, Dot, ReplicaId},
     tombstones::{Tombstone, Tombstones},
 };
@@ -18,7 +18,7 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn add(&mut self, writer: &mut Writer<'_>, by: i128) {
+    pub(crate) fn add(&mut self, writer: &mut DocumentWriter<'_>, by: i128) {
         let Dot { replica, seq } = writer.next_dot();
         let count = self.counts.entry(replica).or_insert(Count::start(seq));
         *count = count.plus(by, seq);
@@ -74,7 +74,7 @@ impl Crdt for Slots {
         }
     }
 
-    fn clear(&mut self, writer: &mut Writer<'_>) {
+    fn clear(&mut self, writer: &mut DocumentWriter<'_>) {
         for (replica, count) in std::mem::take(&mut self.counts) {
             self.resets.insert(Tombstone {
                 target: Dot::new(replica, count.last),

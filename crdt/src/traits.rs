@@ -1,6 +1,6 @@
 //! The trait that all types share.
 
-use crate::{Dot, Version, Writer};
+use crate::{DocumentWriter, Dot, Version};
 
 /// A conflict-free replicated data type with deltas.
 ///
@@ -21,7 +21,7 @@ pub trait Crdt: Default {
     fn delta(&self, since: &Version) -> Self;
 
     /// Cancels all changes that this copy has. Concurrent changes stay.
-    fn clear(&mut self, writer: &mut Writer<'_>);
+    fn clear(&mut self, writer: &mut DocumentWriter<'_>);
 
     /// Returns true if this value has no change that [`Self::clear`] would cancel.
     fn is_cleared(&self) -> bool;
@@ -78,7 +78,7 @@ macro_rules! impl_crdt {
                 Self { $($field: $crate::Crdt::delta(&self.$field, since)),+ }
             }
 
-            fn clear(&mut self, writer: &mut $crate::Writer<'_>) {
+            fn clear(&mut self, writer: &mut $crate::DocumentWriter<'_>) {
                 $($crate::Crdt::clear(&mut self.$field, writer);)+
             }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::{
     ClusterView,
-    calls::{Channel, Endpoint, Handler},
+    calls::{Endpoint, EndpointId, Handler},
 };
 use grapevine_sync::engine::BarrierKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -41,7 +41,7 @@ pub(super) fn start(node: &Arc<NodeContext>, view: Arc<dyn ClusterView>) {
     let mut endpoint = Endpoint::default();
     endpoint.register::<MembersCall>(Arc::clone(&server));
     endpoint.register::<BarrierCall>(server);
-    if let Some(links) = node.driver.call_links(Channel::Leaves) {
+    if let Some(links) = node.driver.call_links(EndpointId::Leaves) {
         let serving = endpoint.serve(links, node.stopping.clone(), Duration::ZERO);
         node.tasks.spawn(serving);
     }

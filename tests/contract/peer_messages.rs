@@ -12,7 +12,7 @@ use grapevine_model::{
     ListingPage, PartitionSet, PartitionSummary, Root, Table,
 };
 use grapevine_sync::{
-    Channel, CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, Message,
+    CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId, Message,
     PROTOCOL_VERSION, PageId, PeerInfo, Report, ShardStatus,
 };
 use grapevine_util::codec;
@@ -203,7 +203,7 @@ fn messages() -> Vec<Message> {
         Message::Gossip {
             message: "g".into(),
         },
-        Message::CallHello(info, Channel::Replicas),
+        Message::CallHello(info, EndpointId::Replicas),
         Message::Call {
             message: "c".into(),
         },

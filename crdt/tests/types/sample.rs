@@ -1,7 +1,7 @@
 //! A tree of folders that has every type at every depth, and random changes to it.
 
 use grapevine_crdt::{
-    Crdt, GCounter, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, Writer, impl_crdt,
+    Crdt, DocumentWriter, GCounter, LwwMap, LwwRegister, OrMap, OrSet, PnCounter, impl_crdt,
 };
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    pub(crate) fn apply(&self, mut folder: &mut Folder, writer: &mut Writer<'_>) {
+    pub(crate) fn apply(&self, mut folder: &mut Folder, writer: &mut DocumentWriter<'_>) {
         for key in &self.path {
             folder = folder.children.update(writer, *key);
         }

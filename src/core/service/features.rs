@@ -15,8 +15,8 @@ use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
 
 use crate::{
-    Command, EditSource, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand, Reply,
-    ServiceError, Write, Writer, commands::HintEdit,
+    Command, CommandWriter, EditSource, FeatureCommand, HintedChange, OfflineCommand,
+    RecoverCommand, Reply, ServiceError, Write, commands::HintEdit,
 };
 
 /// A feature that has commands.
@@ -50,7 +50,7 @@ pub trait FeatureCollection: Sync {
         &self,
         command: &OfflineCommand,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError>;
 
     /// Returns the offline edit for the hint with this id: see [`FeatureCommand::hint`].
@@ -75,7 +75,7 @@ pub trait FeatureCollection: Sync {
         &self,
         command: &RecoverCommand,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError>;
 
     /// Returns the attributes of a visible entity that a dump needs beside its JSON.
@@ -86,7 +86,7 @@ pub trait FeatureCollection: Sync {
         &self,
         id: &EntityId,
         metadata: Attributes,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError>;
 
     /// Returns the writes that update the copies which entities keep of other entities. They are

@@ -58,11 +58,11 @@ pub use caller::{Caller, author};
 pub use calls::ServiceCall;
 pub use cluster::{Convergence, HealthCheck};
 pub use commands::{
-    Command, CommandPart, CommitContext, CommitResult, CounterCommand, EditSource, FeatureCommand,
-    FeatureReply, HintedChange, KvCommand, Lifetime, MAX_TTL_S, MapCommand, OfflineCommand,
-    OtherPartitions, Outcome, PendingWrites, RecoverCommand, Replies, Reply, RequestContext,
-    SetCommand, SharedCommits, TopicCommand, Write, WriteList, Writer, bytes_of, check_reply_size,
-    delete_value, map_edit, message_tag, run_all, value_tag,
+    Command, CommandPart, CommandWriter, CommitContext, CommitResult, CounterCommand, EditSource,
+    FeatureCommand, FeatureReply, HintedChange, KvCommand, Lifetime, MAX_TTL_S, MapCommand,
+    OfflineCommand, OtherPartitions, Outcome, PendingWrites, RecoverCommand, Replies, Reply,
+    RequestContext, SetCommand, SharedCommits, TopicCommand, Write, WriteList, bytes_of,
+    check_reply_size, delete_value, map_edit, message_tag, run_all, value_tag,
 };
 pub use concern::WriteTracker;
 pub use data_view::DataView;

@@ -77,7 +77,7 @@ impl StoreOptions {
     }
 }
 
-/// The limits at which a generation of the memtable is written to `data.redb`.
+/// The limits at which a memtable is written to `data.redb`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchLimits {
     pub(super) rows: usize,

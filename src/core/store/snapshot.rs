@@ -1,6 +1,6 @@
 //! A snapshot: everything that the node stores at one moment.
 //!
-//! A look-up reads the active generation of the memtable, then the frozen one, then `data.redb`. A
+//! A look-up reads the active memtable, then the frozen one, then `data.redb`. A
 //! scan merges the three. A reader cannot tell where a row comes from.
 
 use std::{
@@ -19,7 +19,7 @@ use super::{
     DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, Visit,
     files::{
         data_view::DataView,
-        memtable::{Generation, Lookup, ScannedRow},
+        memtable::{Lookup, Memtable, ScannedRow},
     },
     layout, list_entities, read_delta, read_entity,
     reading::listing::list_indexed,
@@ -38,8 +38,8 @@ pub struct Snapshot {
     pub(super) commit: u64,
     /// The last commit that changed data of users.
     pub(super) changed: u64,
-    pub(super) active: Arc<Generation>,
-    pub(super) frozen: Option<Arc<FrozenGeneration>>,
+    pub(super) active: Arc<Memtable>,
+    pub(super) frozen: Option<Arc<FrozenMemtable>>,
     pub(super) data: Arc<DataView>,
     pub(super) state: State,
     pub(super) access: Access,
@@ -136,7 +136,7 @@ impl Snapshot {
         let frozen = self.frozen.iter().map(|frozen| &frozen.rows);
         let is_in_memtable = frozen
             .chain([&self.active])
-            .any(|generation| generation.has_prefix(Table::Entities, &prefix));
+            .any(|memtable| memtable.has_prefix(Table::Entities, &prefix));
         let is_damaged = !self.state.partition(partition).damaged.is_empty();
         Ok(is_damaged || is_in_memtable || self.data.may_have_entity(&prefix)?)
     }
@@ -352,10 +352,10 @@ impl<A: Iterator<Item = ScannedRow>, B: Iterator<Item = ScannedRow>> MergedScan<
     }
 }
 
-/// A generation that is being written to `data.redb`.
+/// A memtable that is being written to `data.redb`.
 #[derive(Debug)]
-pub(crate) struct FrozenGeneration {
-    pub(crate) rows: Arc<Generation>,
+pub(crate) struct FrozenMemtable {
+    pub(crate) rows: Arc<Memtable>,
     /// The state that includes these rows.
     pub(crate) state: State,
     /// The last commit in it.

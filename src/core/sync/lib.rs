@@ -12,7 +12,7 @@ mod shard_report;
 mod versions;
 
 pub use messages::{
-    Channel, CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints,
+    CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId,
     LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report, ReportKind, StableCut};

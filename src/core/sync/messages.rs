@@ -296,7 +296,7 @@ pub enum Message {
         message: Bytes,
     },
     /// Introduces the sender of a connection for calls. It takes the place of [`Self::Hello`].
-    CallHello(PeerInfo, Channel),
+    CallHello(PeerInfo, EndpointId),
     /// A request or a response. It comes on a connection for calls, or on the link of a leaf.
     Call {
         /// The message, encoded.
@@ -342,9 +342,9 @@ pub enum Message {
     Refused(String),
 }
 
-/// The subject of the calls on a connection.
+/// The endpoint that serves the calls on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Channel {
+pub enum EndpointId {
     /// Leases and their voters.
     Leases,
     /// Requests of coordinators to replicas.

@@ -13,7 +13,7 @@ use grapevine_contacts::{
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{EntityId, FeatureName};
 use grapevine_service::{
-    Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, Writer, cbor,
+    CommandWriter, Feature, FeatureCommand, Preconditions, Reply, ServiceError, Tag, Tags, cbor,
 };
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ impl FeatureCommand for CardCommand {
         self: Arc<Self>,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let region = region(writer.context);
         let reply = |is_new| Reply::from(ContactReply::Card { is_new });

@@ -9,8 +9,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Collection, EntityId, OfflineOperation};
 use grapevine_service::{
-    Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand, RecoverCommand,
-    Reply, ServiceError, Write, Writer, cbor,
+    CommandWriter, Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand,
+    RecoverCommand, Reply, ServiceError, Write, cbor,
 };
 use grapevine_store::{Rows, StoreError};
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ impl FeatureCollection for Hooks {
         &self,
         command: &OfflineCommand,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let context = writer.context;
         let time = command.requested_time;
@@ -118,7 +118,7 @@ impl FeatureCollection for Hooks {
         &self,
         command: &RecoverCommand,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let outcome = match command.plan(id, writer, recovery::shows_same)? {
             ControlFlow::Continue(outcome) => outcome,
@@ -143,7 +143,7 @@ impl FeatureCollection for Hooks {
         &self,
         id: &EntityId,
         metadata: Attributes,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
         writer.write(id, |edit| {
             Ok((

@@ -49,7 +49,7 @@ impl StartingFeatures {
         let has_leases = config.features.contains(FeatureName::Lease);
         if !has_leases {
             // Calls about leases then fail at once, and do not wait for a timeout.
-            drop(driver.call_links(grapevine_cluster::calls::Channel::Leases));
+            drop(driver.call_links(grapevine_cluster::calls::EndpointId::Leases));
         }
         Ok(Self {
             #[cfg(feature = "lease")]

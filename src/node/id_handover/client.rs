@@ -9,7 +9,7 @@ use grapevine_cluster::{
     transport::{Connector, Frame, Link, Role, admit},
 };
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_sync::{Channel, Message, PeerInfo};
+use grapevine_sync::{EndpointId, Message, PeerInfo};
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
@@ -106,7 +106,7 @@ impl HandoverClient {
             unix_ms: 0,
             clock: Timestamp::ZERO,
         };
-        let hello = Frame::encode(&Message::CallHello(ours, Channel::ReplicaIds)).ok()?;
+        let hello = Frame::encode(&Message::CallHello(ours, EndpointId::ReplicaIds)).ok()?;
         link.receiver.trust();
         let is_sent = link.sender.send_control(hello);
         is_sent.then(|| HubConnection(CallConnection::new(link.into())))

@@ -15,7 +15,7 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Cut, short_hash};
 use grapevine_service::Checkpoints;
 use grapevine_store::{Store, StoreFingerprint, run_blocking};
-use grapevine_sync::Channel;
+use grapevine_sync::EndpointId;
 use grapevine_util::{clock::WallClock, codec};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -126,7 +126,7 @@ impl IdHandover {
 
     /// Begins to keep the ids of other nodes.
     pub(crate) fn serve(&mut self, driver: &Driver) {
-        if let Some(links) = driver.call_links(Channel::ReplicaIds) {
+        if let Some(links) = driver.call_links(EndpointId::ReplicaIds) {
             self.server.spawn(Arc::clone(&self.keeper).serve(links));
         }
     }

@@ -4,7 +4,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 /// A request to another node. It is encoded with [`grapevine_util::codec`], like its result.
 pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// Selects the handler. It is sent with each request, and must be unique on its channel.
+    /// Selects the handler. It is sent with each request, and must be unique on its endpoint.
     const NAME: &'static str;
     /// The result if the handler succeeds.
     type Response: Serialize + DeserializeOwned + Send + 'static;

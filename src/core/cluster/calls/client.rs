@@ -15,7 +15,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Call, CallConnection, CallError, Channel};
+use super::{Call, CallConnection, CallError, EndpointId};
 use crate::{driver::Driver, mutex::lock};
 
 /// The timeout for a new connection. It takes up to five round trips.
@@ -41,13 +41,13 @@ pub struct Callee<'a> {
     pub peer: &'a str,
 }
 
-/// Calls other nodes on one channel. Cheap to clone.
+/// Calls other nodes on one endpoint. Cheap to clone.
 #[derive(Clone)]
 pub struct CallClient(Arc<Inner>);
 
 struct Inner {
     driver: Driver,
-    channel: Channel,
+    endpoint: EndpointId,
     /// The connections, by the id of the store of the other node.
     connections: Mutex<BTreeMap<Uuid, DialState>>,
 }
@@ -58,10 +58,10 @@ type DialState = watch::Receiver<Option<Result<Arc<CallConnection>, String>>>;
 impl CallClient {
     /// Returns a client without connections.
     #[must_use]
-    pub fn new(driver: Driver, channel: Channel) -> Self {
+    pub fn new(driver: Driver, endpoint: EndpointId) -> Self {
         Self(Arc::new(Inner {
             driver,
-            channel,
+            endpoint,
             connections: Mutex::default(),
         }))
     }
@@ -84,7 +84,7 @@ impl CallClient {
             .await
             .map_err(|_| CallError::NotRun(format!("no connection within {within:?}")))?
             .map_err(CallError::NotRun)?;
-        let is_probed = self.0.channel == Channel::Replicas && within < LONG_POLL;
+        let is_probed = self.0.endpoint == EndpointId::Replicas && within < LONG_POLL;
         tokio::select! {
             biased;
             response = connection.call(call, within.saturating_sub(began.elapsed())) => response,
@@ -110,10 +110,10 @@ impl CallClient {
 
     /// Closes the connections that nobody uses, and forgets those that have ended.
     pub fn close_idle(&self) {
-        let idle_after = match self.0.channel {
+        let idle_after = match self.0.endpoint {
             _ if self.is_metered() => METERED_IDLE_AFTER,
-            Channel::Leases | Channel::ReplicaIds | Channel::Leaves => IDLE_AFTER,
-            Channel::Replicas => REPLICAS_IDLE_AFTER,
+            EndpointId::Leases | EndpointId::ReplicaIds | EndpointId::Leaves => IDLE_AFTER,
+            EndpointId::Replicas => REPLICAS_IDLE_AFTER,
         };
         lock(&self.0.connections).retain(|_, dialed| {
             if let Some(Ok(connection)) = &*dialed.borrow()
@@ -183,7 +183,7 @@ impl CallClient {
         } else {
             DIAL_TIMEOUT
         };
-        let dialing = self.0.driver.dial_for_calls(address, self.0.channel);
+        let dialing = self.0.driver.dial_for_calls(address, self.0.endpoint);
         let dialed = timeout(within, dialing).await;
         let (info, link) = dialed.map_err(|_| "connecting took too long")??;
         if info.store != node.store {

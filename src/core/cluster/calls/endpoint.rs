@@ -1,4 +1,4 @@
-//! The handlers of one channel.
+//! An endpoint passes each call to its handler.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use super::{Call, Handler, link::EncodedResult};
 /// Decodes a request, runs its handler, and encodes the result.
 type Route = Box<dyn Fn(Bytes) -> BoxFuture<'static, EncodedResult> + Send + Sync>;
 
-/// The calls that a node serves on one channel, each with its handler.
+/// The calls that a node serves for one subject, each with its handler.
 #[derive(Default)]
 pub struct Endpoint {
     routes: BTreeMap<&'static str, Route>,

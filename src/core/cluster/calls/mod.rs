@@ -4,8 +4,8 @@
 //! [`Endpoint`]. Another node then sends the request with [`CallConnection::call`]. Usually a
 //! [`CallClient`] does that, and opens the connection when it is needed.
 //!
-//! Each [`Channel`] has its own endpoint and its own connections, so a large exchange of data
-//! cannot delay a lease. Only [`Channel::Leaves`] uses the sync link of a leaf, because a new
+//! A node has several endpoints, each with its own connections, so a large exchange of data
+//! cannot delay a lease. Only [`EndpointId::Leaves`] uses the sync link of a leaf, because a new
 //! connection costs several round trips.
 
 mod call;
@@ -21,5 +21,5 @@ pub use call::{Call, CallError, Handler};
 pub use client::{CallClient, Callee, LONG_POLL};
 pub use connection::CallConnection;
 pub use endpoint::Endpoint;
-pub use grapevine_sync::{Channel, engine::MAX_CLOCK_AHEAD_MS};
+pub use grapevine_sync::{EndpointId, engine::MAX_CLOCK_AHEAD_MS};
 pub use link::CallLink;

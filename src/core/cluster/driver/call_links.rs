@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_secret::Fingerprint;
-use grapevine_sync::{Channel, engine::Refusal};
+use grapevine_sync::{EndpointId, engine::Refusal};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -51,7 +51,7 @@ pub(super) fn addresses(shared: &Shared, store: Uuid, peer: &str) -> Vec<String>
 pub(super) async fn dial(
     shared: &Shared,
     address: &str,
-    channel: Channel,
+    endpoint: EndpointId,
 ) -> Result<Option<Handshake>, String> {
     let mut refused = String::new();
     // While the secrets of the cluster are being changed, the other node may not accept our
@@ -62,7 +62,7 @@ pub(super) async fn dial(
         let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
         let connection = connected.map_err(|error| error.to_string())?;
         let role = Role::Dialled { attempt };
-        match establish(shared, connection, role, Purpose::Calls(channel)).await {
+        match establish(shared, connection, role, Purpose::Calls(endpoint)).await {
             Ok(handshake) => return Ok(Some(handshake)),
             Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
             Err(error) => refused = error.to_string(),
@@ -72,12 +72,12 @@ pub(super) async fn dial(
 }
 
 /// Hands an accepted connection to the layer above, and returns when it has ended.
-pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, channel: Channel) {
+pub(super) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: EndpointId) {
     let sealed_with = handshake.sealed_with;
-    let (_, link) = handshake.into_link(channel);
+    let (_, link) = handshake.into_link(endpoint);
     let sender = link.sender.clone();
-    let queue = &shared.call_links[channel as usize];
-    if channel == Channel::Leaves || queue.try_send(link.into()).is_err() {
+    let queue = &shared.call_links[endpoint as usize];
+    if endpoint == EndpointId::Leaves || queue.try_send(link.into()).is_err() {
         tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
         sender.abort();
         return;
@@ -92,7 +92,7 @@ pub(super) fn share(shared: &Shared, open: &mut OpenLink) {
     if shared.config.local.metered {
         open.hub = Some(Arc::new(CallConnection::new(link)));
     } else {
-        let _not_served = shared.call_links[Channel::Leaves as usize].try_send(link);
+        let _not_served = shared.call_links[EndpointId::Leaves as usize].try_send(link);
     }
 }
 

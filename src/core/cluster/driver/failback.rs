@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_store::run_blocking;
-use grapevine_sync::Channel;
+use grapevine_sync::EndpointId;
 use grapevine_util::{backoff::Backoff, network::is_url};
 use tokio::time::sleep;
 
@@ -58,7 +58,8 @@ async fn search(shared: &Shared, hubs: &[Member], current: &str) -> Option<Strin
     seeds.sort_by_cached_key(|_| rand::random::<u32>());
     candidates.extend(seeds.into_iter().take(MAX_CANDIDATES));
     for address in candidates {
-        if let Ok(Some(handshake)) = call_links::dial(shared, &address, Channel::Replicas).await {
+        if let Ok(Some(handshake)) = call_links::dial(shared, &address, EndpointId::Replicas).await
+        {
             handshake.link.sender.finish();
             if hubs
                 .iter()

@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_store::Store;
 use grapevine_sync::{
-    Channel, PeerInfo, Report,
+    EndpointId, PeerInfo, Report,
     engine::{
         Barrier, BarrierStatus, Clocks, Event, EvictionId, MAX_CLOCK_AHEAD_MS, MemberListRead,
         Refusal,
@@ -281,11 +281,11 @@ impl Driver {
         received.expect("the driver holds the sender")
     }
 
-    /// Returns the connections that other nodes open for the calls of `channel`. Returns `None`
+    /// Returns the connections that other nodes open for the calls of `endpoint`. Returns `None`
     /// after the first call.
     #[must_use]
-    pub fn call_links(&self, channel: Channel) -> Option<mpsc::Receiver<CallLink>> {
-        lock(&self.call_links)[channel as usize].take()
+    pub fn call_links(&self, endpoint: EndpointId) -> Option<mpsc::Receiver<CallLink>> {
+        lock(&self.call_links)[endpoint as usize].take()
     }
 
     /// Returns the shard map, which is `None` until the cluster has a layout.
@@ -425,7 +425,7 @@ impl Driver {
         self.shared.changes.subscribe()
     }
 
-    /// Returns a channel that changes whenever a peer connects or disconnects.
+    /// Returns an endpoint that changes whenever a peer connects or disconnects.
     #[must_use]
     pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.shared.up.subscribe()
@@ -490,22 +490,22 @@ impl Driver {
     pub async fn dial_for_calls(
         &self,
         address: &str,
-        channel: Channel,
+        endpoint: EndpointId,
     ) -> Result<(PeerInfo, CallLink), String> {
-        let handshake = call_links::dial(&self.shared, address, channel).await?;
+        let handshake = call_links::dial(&self.shared, address, endpoint).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
         let shared = Arc::clone(&self.shared);
         let sealed_with = handshake.sealed_with;
         let sender = handshake.link.sender.clone();
         let guarding = async move { guard(&shared, sealed_with, &sender).await };
         self.shared.tasks.spawn(guarding);
-        let (theirs, link) = handshake.into_link(channel);
+        let (theirs, link) = handshake.into_link(endpoint);
         Ok((theirs, link.into()))
     }
 
     /// Returns the incarnation that listens at `address`; `None` if it is this node itself.
     pub async fn identify(&self, address: &str) -> Result<Option<ReplicaId>, String> {
-        let handshake = call_links::dial(&self.shared, address, Channel::Replicas).await?;
+        let handshake = call_links::dial(&self.shared, address, EndpointId::Replicas).await?;
         Ok(handshake.map(|handshake| {
             handshake.link.sender.finish();
             handshake.theirs.replica

@@ -7,7 +7,7 @@ use std::{
 
 use grapevine_secret::Fingerprint;
 use grapevine_sync::{
-    Channel, Message, PeerInfo,
+    EndpointId, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
@@ -21,7 +21,7 @@ use crate::transport::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Data,
-    Calls(Channel),
+    Calls(EndpointId),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -58,9 +58,9 @@ pub(super) struct Handshake {
 
 impl Handshake {
     /// Returns the link for calls, with the introduction of the peer.
-    pub(super) fn into_link(mut self, channel: Channel) -> (PeerInfo, Link) {
+    pub(super) fn into_link(mut self, endpoint: EndpointId) -> (PeerInfo, Link) {
         self.link.receiver.trust();
-        let (keep_alive_period, silent_after) = timing(channel);
+        let (keep_alive_period, silent_after) = timing(endpoint);
         self.link.sender.set_keep_alive_period(keep_alive_period);
         self.link.receiver.end_after(silent_after);
         (self.theirs, self.link)
@@ -90,7 +90,7 @@ pub(super) async fn establish(
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
-        Purpose::Calls(channel) => Message::CallHello(local_hello.clone(), channel),
+        Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
     };
     link.sender.send_control(Frame::encode(&hello)?);
     let first = timeout(config.handshake_timeout, link.receiver.receive())
@@ -99,7 +99,7 @@ pub(super) async fn establish(
     let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
     let (mut theirs, purpose) = match message {
         Message::Hello(theirs) => (theirs, purpose),
-        Message::CallHello(theirs, channel) => (theirs, Purpose::Calls(channel)),
+        Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint)),
         _ => return Err(HandshakeError::NoHello),
     };
     // The peer read its clock at some moment of the handshake. As far as a slow link explains that
@@ -169,7 +169,7 @@ fn check(
 ) -> Result<(), Refusal> {
     let checked = check_hello(ours, theirs, shared.config.max_clock_skew_ms);
     match (purpose, checked) {
-        (Purpose::Calls(Channel::Leases | Channel::ReplicaIds), Err(refusal))
+        (Purpose::Calls(EndpointId::Leases | EndpointId::ReplicaIds), Err(refusal))
             if refusal.is_about_clock() =>
         {
             Ok(())
@@ -234,10 +234,10 @@ pub(super) async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError
 }
 
 /// Returns the time between two keep-alives, and the silence after which the connection ends.
-const fn timing(channel: Channel) -> (Duration, Duration) {
-    match channel {
-        Channel::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
-        Channel::Replicas | Channel::ReplicaIds | Channel::Leaves => {
+const fn timing(endpoint: EndpointId) -> (Duration, Duration) {
+    match endpoint {
+        EndpointId::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
+        EndpointId::Replicas | EndpointId::ReplicaIds | EndpointId::Leaves => {
             (Duration::from_secs(15), Duration::from_secs(45))
         }
     }

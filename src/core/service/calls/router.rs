@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use grapevine_cluster::{
     METERED_WITH_LAYOUT, ShardMap,
-    calls::{Call, CallClient, CallError, Callee, Channel},
+    calls::{Call, CallClient, CallError, Callee, EndpointId},
     driver::Driver,
 };
 use grapevine_model::{PartitionId, PartitionSet};
@@ -40,7 +40,7 @@ impl Router {
         }
         Self {
             known,
-            client: driver.map(|driver| CallClient::new(driver.clone(), Channel::Replicas)),
+            client: driver.map(|driver| CallClient::new(driver.clone(), EndpointId::Replicas)),
             shards: driver.map_or_else(|| watch::channel(None).1, Driver::shards),
             suspects: Suspects::default(),
             map_change: MapChange::default(),

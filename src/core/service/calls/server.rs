@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine_cluster::calls::{Channel, Endpoint, Handler};
+use grapevine_cluster::calls::{Endpoint, EndpointId, Handler};
 use tokio_util::sync::CancellationToken;
 
 use super::request::{Request, Response, ServiceCall, UnknownVector};
@@ -54,7 +54,7 @@ impl Service {
         self.register::<SessionCall>(&mut endpoint, self.clone());
         self.register::<CapacityCall>(&mut endpoint, self.clone());
         let driver = self.cluster.driver();
-        let incoming = driver.and_then(|driver| driver.call_links(Channel::Replicas));
+        let incoming = driver.and_then(|driver| driver.call_links(EndpointId::Replicas));
         async move {
             let (Some(incoming), Some(client)) = (incoming, self.router.client.clone()) else {
                 return;

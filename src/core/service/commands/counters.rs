@@ -7,7 +7,7 @@ use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Lifetime, Reply, Writer,
+    CommandWriter, Lifetime, Reply,
     keyed_request::{KeyScope, KeyedCount, Lookup},
 };
 use crate::{Preconditions, ServiceError, Tag, Tags, to_api};
@@ -92,7 +92,7 @@ impl CounterCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let check = |entity: &Entity| {
@@ -106,7 +106,7 @@ impl CounterCommand {
                     .transpose()
             })
         };
-        let change = |writer: &mut Writer<'_, '_>, cells: &CounterEdit<'_>| {
+        let change = |writer: &mut CommandWriter<'_, '_>, cells: &CounterEdit<'_>| {
             writer.write(id, |edit| {
                 check(edit.entity)?;
                 let cells = cells(&PnCounterView::new(edit.entity, now_ms), edit)?;
@@ -197,7 +197,7 @@ fn count(
 fn replay(
     id: &EntityId,
     first: Option<Counter>,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let now_ms = writer.context.now_ms;
     writer.is_replay = true;
@@ -216,7 +216,7 @@ fn raise_tally(
     id: &EntityId,
     (name, value): (&str, u64),
     preconditions: &Preconditions,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let now_ms = writer.context.now_ms;
     let tally = |entity: &Entity| {

@@ -6,7 +6,7 @@ use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{EntityId, FeatureName, PartitionId, Role};
 use grapevine_store::Rows;
 
-use super::{FeatureReply, HintedChange, Reply, Writer};
+use super::{CommandWriter, FeatureReply, HintedChange, Reply};
 use crate::{Caller, Preconditions, Reader, ServiceError};
 
 /// A command of a feature. `id` is always the entity of its [`Write`](super::Write).
@@ -29,7 +29,7 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
         self: Arc<Self>,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError>;
 
     /// Runs a command that changes nothing, without a commit. Adds the size of the entities that it

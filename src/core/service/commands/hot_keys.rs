@@ -10,7 +10,8 @@ use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
 use super::{
-    Command, CommitContext, CommitResult, Outcome, Reply, Write, Writer, shared_count::SharedCount,
+    Command, CommandWriter, CommitContext, CommitResult, Outcome, Reply, Write,
+    shared_count::SharedCount,
 };
 use crate::{Preconditions, ServiceError, WriteReceipt};
 
@@ -141,7 +142,7 @@ impl HotKey<'_> {
     ) -> Option<Reply> {
         match (&mut self.pending, command) {
             (PendingWrite::Count(count), Command::Counter(command)) => {
-                let mut writer = Writer::new(batch.reborrow(), &context.request, None);
+                let mut writer = CommandWriter::new(batch.reborrow(), &context.request, None);
                 count.add(&self.id, command, &self.last_reply, &mut writer)
             }
             (PendingWrite::Feature(pending), Command::Feature(command)) => {

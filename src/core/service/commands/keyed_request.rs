@@ -7,7 +7,7 @@ use grapevine_model::{
     RecordedCount, Role,
 };
 
-use super::{Reply, RequestContext, Writer};
+use super::{CommandWriter, Reply, RequestContext};
 use crate::{IDEMPOTENCY_KEY, ServiceError};
 
 /// Says who can repeat a count, and for how long.
@@ -42,7 +42,7 @@ impl KeyedCount {
         counter: &EntityId,
         scope: KeyScope,
         by: i128,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Lookup, ServiceError> {
         let entity = writer.batch.entity(counter)?;
         Self::begin_with(counter, &entity, scope, by, writer)
@@ -54,7 +54,7 @@ impl KeyedCount {
         entity: &Entity,
         scope: KeyScope,
         by: i128,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Lookup, ServiceError> {
         let (key, token) = match scope {
             KeyScope::Token(key) => (key.digest, writer.context.grant.as_deref().map(Grant::id)),
@@ -86,7 +86,7 @@ impl KeyedCount {
         mut self,
         dot: Dot,
         response: Option<&Counter>,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
         writer.write(&self.id, |edit| {
             self.record.count = Some(RecordedCount {
@@ -107,7 +107,7 @@ impl KeyedCount {
 pub(super) fn reserve_key(
     id: &EntityId,
     key: IdempotencyKey,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let record = new_record(KeyScope::Token(key), writer.context);
     writer.is_replay = find_record(id, &record, writer)?.is_some();
@@ -150,7 +150,7 @@ fn new_record(scope: KeyScope, context: &RequestContext) -> IdempotencyRecord {
 fn find_record(
     id: &EntityId,
     new: &IdempotencyRecord,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Option<IdempotencyRecord>, ServiceError> {
     Ok(writer.batch.write(id, |edit| {
         let latest = IdempotencyRecord::requests(edit.entity).pop();

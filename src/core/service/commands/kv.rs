@@ -13,7 +13,7 @@ use grapevine_model::{
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
-use super::{Lifetime, Reply, Writer};
+use super::{CommandWriter, Lifetime, Reply};
 use crate::{Preconditions, ServiceError, Tag};
 
 /// A change of a key-value.
@@ -45,7 +45,7 @@ impl KvCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let check_preconditions = |entity: &Entity| {
@@ -126,7 +126,7 @@ fn update(
 /// tombstone needs new space, so a write without a lease leaves it out while the disk is full.
 pub fn delete(
     id: &EntityId,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
     check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
 ) -> Result<(), ServiceError> {
     let skips_unknown_key = !writer.batch.has_space() && writer.fence.is_none();

@@ -12,7 +12,7 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
-use super::{Lifetime, Reply, Writer, map_edit};
+use super::{CommandWriter, Lifetime, Reply, map_edit};
 use crate::{Preconditions, ServiceError, Tag, maps::no_map};
 
 /// A change of a map.
@@ -64,7 +64,7 @@ impl MapCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         writer.write(id, |edit| {

@@ -8,7 +8,7 @@ use grapevine_model::{
 };
 
 use super::{
-    Reply, Writer,
+    CommandWriter, Reply,
     topics::{message_draft, message_id},
     writer::whole_key,
 };
@@ -18,10 +18,10 @@ pub(super) fn load(
     id: &EntityId,
     data: Metadata,
     features: &Features,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let now_ms = writer.context.now_ms;
-    let write_again = |writer: &mut Writer<'_, '_>| {
+    let write_again = |writer: &mut CommandWriter<'_, '_>| {
         writer.write(id, |edit| Ok((whole_key(id, edit, now_ms)?, ())))
     };
     match (id.collection(), data) {
@@ -69,7 +69,7 @@ fn load_counter(
     id: &EntityId,
     epoch: u64,
     tallies: &[Tally],
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<(), ServiceError> {
     let now_ms = writer.context.now_ms;
     if epoch > 0 && writer.entity(id)?.is_empty() {
@@ -107,7 +107,7 @@ fn load_post(
     id: &EntityId,
     request: Option<[u8; 16]>,
     is_transient: bool,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<(), ServiceError> {
     let entity = writer.entity(id)?;
     // The dump lacks a message that was posted while it ran.
@@ -139,7 +139,7 @@ fn load_post(
 fn load_request(
     id: &EntityId,
     encoded: &str,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<(), ServiceError> {
     let mut record = IdempotencyRecord::decode(&decode(encoded)?).ok_or_else(invalid)?;
     // The count is a part of the loaded value. Every vector covers this dot, and no slot has it.

@@ -57,7 +57,7 @@ pub use self::{
     sets::SetCommand,
     shared_commits::SharedCommits,
     topics::{TopicCommand, message_tag},
-    writer::{OtherPartitions, RequestContext, Writer, bytes_of, map_edit},
+    writer::{CommandWriter, OtherPartitions, RequestContext, bytes_of, map_edit},
 };
 pub(crate) use self::{
     commit::Destination, encoding::try_map, hint::HintEdit, run::Full, topics::no_message,

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    HintEdit, Reply, RequestContext, Writer,
+    CommandWriter, HintEdit, Reply, RequestContext,
     keyed_request::{KeyScope, KeyedCount, Lookup},
     sets,
 };
@@ -113,7 +113,7 @@ impl OfflineCommand {
     pub(super) fn run(
         &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let mut keyed = None;
         if let Some((key, by)) = self.edit.count() {

@@ -15,7 +15,7 @@ use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Reply, Writer,
+    CommandWriter, Reply,
     keyed_request::{KeyScope, KeyedCount, Lookup},
     map_edit, sets,
 };
@@ -37,7 +37,7 @@ impl RecoverCommand {
     pub fn plan(
         &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
         shows_same: impl Fn(&Entity, &Entity) -> bool,
     ) -> Result<ControlFlow<RecoveryOutcome, RecoveryOutcome>, ServiceError> {
         let current = writer.entity(id)?;
@@ -58,7 +58,7 @@ impl RecoverCommand {
     pub(super) fn run(
         &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let outcome = match self.plan(id, writer, |_, _| false)? {
@@ -89,7 +89,7 @@ impl RecoverCommand {
     fn recover_counter(
         &self,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
         let now_ms = writer.context.now_ms;
         let backup = PnCounterView::new(&self.backup, now_ms);
@@ -124,7 +124,7 @@ impl RecoverCommand {
         &self,
         set: &SetKey,
         id: &EntityId,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<(), ServiceError> {
         let is_absent = sets::state(set, writer)?.size() == 0;
         let member = Member::read(id.key(), &self.backup).and_then(|member| member.bytes);

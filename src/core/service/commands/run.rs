@@ -5,9 +5,9 @@ use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, CounterCommand, Replies, Reply, RequestContext, Write, Writer, check_reply_size,
-    keyed_request::reserve_key, metadata, offline::EditDots, sets::refuse_large_sets,
-    writer::MAX_READ_BYTES,
+    Command, CommandWriter, CounterCommand, Replies, Reply, RequestContext, Write,
+    check_reply_size, keyed_request::reserve_key, metadata, offline::EditDots,
+    sets::refuse_large_sets, writer::MAX_READ_BYTES,
 };
 use crate::{
     Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes,
@@ -107,7 +107,7 @@ impl Write {
             _ => None,
         };
         batch.atomically(|batch| {
-            let mut writer = Writer::new(batch.reborrow(), request, fence);
+            let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
             let reply = run(
                 self.command,
                 &self.id,
@@ -135,7 +135,7 @@ fn run(
     id: &EntityId,
     preconditions: &Preconditions,
     features: &Features,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     match command {
         Command::Kv(command) => command.run(id, preconditions, writer),
@@ -168,7 +168,7 @@ fn run(
 fn run_transaction(
     parts: Vec<Write>,
     features: &Features,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let mut replies = Vec::with_capacity(parts.len());
     let mut bytes = 0;

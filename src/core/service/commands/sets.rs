@@ -1,7 +1,7 @@
 //! Changes of sets.
 //!
 //! A command removes a bounded number of members when it deletes or replaces sets. It notes the
-//! sets beyond that in its [`Writer`]. It can then [shrink](make_room) them in commits of their
+//! sets beyond that in its [`CommandWriter`]. It can then [shrink](make_room) them in commits of their
 //! own, and run again.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use grapevine_model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Lifetime, Reply, Writer};
+use super::{CommandWriter, Lifetime, Reply};
 use crate::{
     Preconditions, ServiceError, WriteReceipt,
     sets::{first_members, no_set, read_set, set_tag},
@@ -74,7 +74,7 @@ impl SetCommand {
     pub(super) fn run(
         self,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply> {
         let (Self::Put { key, .. }
         | Self::Patch { key, .. }
@@ -151,7 +151,7 @@ fn replace(
     set: &SetKey,
     before: &SetState,
     members: &[Vec<u8>],
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<u64> {
     let mut unchanged = 0;
     for id in member_ids(set, members) {
@@ -165,7 +165,7 @@ fn replace(
 }
 
 /// Like [`clear`], and fails if the set is too large for one commit.
-fn clear_at_once(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) -> Result<()> {
+fn clear_at_once(set: &SetKey, state: &SetState, writer: &mut CommandWriter<'_, '_>) -> Result<()> {
     clear(set, state, writer)?;
     if writer.large_sets.contains_key(set) {
         let detail = format!(
@@ -178,12 +178,16 @@ fn clear_at_once(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) ->
 }
 
 /// Returns the state of a set, with the changes of the writes so far.
-pub fn state(set: &SetKey, writer: &Writer<'_, '_>) -> Result<SetState> {
+pub fn state(set: &SetKey, writer: &CommandWriter<'_, '_>) -> Result<SetState> {
     Ok(read_set(writer.batch.rows(), set, writer.context.now_ms)?)
 }
 
 /// Adds members to a set. Returns the number of those that were not in it.
-pub fn add(set: &SetKey, members: &[impl AsRef<[u8]>], writer: &mut Writer<'_, '_>) -> Result<u64> {
+pub fn add(
+    set: &SetKey,
+    members: &[impl AsRef<[u8]>],
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<u64> {
     let state = state(set, writer)?;
     let mut generation = state.generation();
     if generation.is_none() {
@@ -207,7 +211,7 @@ pub fn add(set: &SetKey, members: &[impl AsRef<[u8]>], writer: &mut Writer<'_, '
 pub fn remove(
     set: &SetKey,
     members: impl IntoIterator<Item = EntityId>,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<u64> {
     let before = state(set, writer)?;
     let mut removed = 0;
@@ -227,7 +231,11 @@ pub fn remove(
 }
 
 /// Sets the deadline of a set that exists.
-pub fn expire(set: &SetKey, expires_ms: Option<u64>, writer: &mut Writer<'_, '_>) -> Result<()> {
+pub fn expire(
+    set: &SetKey,
+    expires_ms: Option<u64>,
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<()> {
     let state = state(set, writer)?;
     let now_ms = writer.context.now_ms;
     writer.write(&set.id(), |edit| {
@@ -239,7 +247,7 @@ pub fn expire(set: &SetKey, expires_ms: Option<u64>, writer: &mut Writer<'_, '_>
 }
 
 /// Removes all members of a set, or notes that it has too many for this commit.
-pub fn clear(set: &SetKey, state: &SetState, writer: &mut Writer<'_, '_>) -> Result<()> {
+pub fn clear(set: &SetKey, state: &SetState, writer: &mut CommandWriter<'_, '_>) -> Result<()> {
     // A set that was shrunk has one member left, so that one always fits.
     match state.stored() {
         0 => return Ok(()),
@@ -277,7 +285,7 @@ pub enum Progress {
 pub fn make_room(
     cursor: Option<&str>,
     deletes: bool,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Progress> {
     if writer.is_in_transaction || writer.large_sets.is_empty() {
         return refuse_large_sets(deletes, writer).map(|()| Progress::Finished);
@@ -289,7 +297,7 @@ pub fn make_room(
 }
 
 /// Refuses a command that had to delete too many members, and cannot take several commits.
-pub fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Result<()> {
+pub fn refuse_large_sets(deletes: bool, writer: &CommandWriter<'_, '_>) -> Result<()> {
     // A large set that has expired can wait for its clean-up. But a deletion must cancel it, or a
     // renewal on another node would bring it back.
     if writer.large_sets.values().any(|size| deletes || *size > 0) {
@@ -307,7 +315,7 @@ pub fn refuse_large_sets(deletes: bool, writer: &Writer<'_, '_>) -> Result<()> {
 fn shrink(
     sets: impl Iterator<Item = SetKey>,
     cursor: Option<&str>,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Option<String>> {
     let mut budget = limit(MAX_CLEARED_MEMBERS);
     let mut has_progressed = cursor.is_some();

@@ -12,7 +12,7 @@ use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
 use super::{
-    CounterCommand, Reply, RequestContext, Writer,
+    CommandWriter, CounterCommand, Reply, RequestContext,
     keyed_request::{KeyScope, KeyedCount, Lookup},
 };
 use crate::{ServiceError, WriteReceipt};
@@ -35,7 +35,7 @@ impl SharedCount {
         id: &EntityId,
         command: &CounterCommand,
         last_reply: &Reply,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Option<Reply> {
         let (by, key) = command.plain_count()?;
         let Reply::Counter(mut counter) = last_reply.clone() else {
@@ -69,7 +69,7 @@ impl SharedCount {
         read_bytes: &mut usize,
     ) -> Result<Vec<WriteReceipt>, ServiceError> {
         batch.atomically(|batch| {
-            let mut writer = Writer::new(batch.reborrow(), context, None);
+            let mut writer = CommandWriter::new(batch.reborrow(), context, None);
             let dot = writer.write(id, |edit| {
                 let counter = PnCounterView::new(edit.entity, context.now_ms);
                 Ok((counter.add(self.sum, None, edit.dot, edit.time)?, edit.dot))

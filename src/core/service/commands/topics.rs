@@ -14,7 +14,7 @@ use grapevine_model::{
 use grapevine_store::break_if;
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Writer};
+use super::{CommandWriter, Reply};
 use crate::{
     IDEMPOTENCY_KEY, Preconditions, ServiceError, Tag, to_api,
     topics::rows::{MAX_SKIPPED_MESSAGES, list_newest_first, topic_exists},
@@ -68,7 +68,7 @@ impl TopicCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         match self {
             Self::Post {
@@ -109,7 +109,10 @@ impl TopicCommand {
 }
 
 /// Returns the tag of the settings of a topic, or `None` if the topic does not exist.
-fn topic_tag(topic: &Topic, writer: &mut Writer<'_, '_>) -> Result<Option<Tag>, ServiceError> {
+fn topic_tag(
+    topic: &Topic,
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<Option<Tag>, ServiceError> {
     let mut budget = MAX_SKIPPED_MESSAGES;
     if !topic_exists(writer.batch.rows(), topic, &mut budget)? {
         return Ok(None);
@@ -123,7 +126,7 @@ fn topic_tag(topic: &Topic, writer: &mut Writer<'_, '_>) -> Result<Option<Tag>, 
 fn delete_topic(
     topic: &Topic,
     before: Option<&str>,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let settings_id = topic.settings_id();
     let mut messages = Vec::new();
@@ -151,7 +154,7 @@ fn post(
     mut draft: MessageDraft,
     request: Option<[u8; 16]>,
     is_transient: bool,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Message, ServiceError> {
     let (topic, mut id) = message_id(id)?;
     if let Some(request) = request {
@@ -192,7 +195,7 @@ fn post(
 fn delete(
     id: &EntityId,
     preconditions: &Preconditions,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let (topic, message) = message_id(id)?;
     let request = writer.write(id, |edit| {

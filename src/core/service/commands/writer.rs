@@ -70,7 +70,7 @@ pub trait OtherPartitions: Debug + Send + Sync {
 }
 
 /// Makes the writes of a command, and records which writes a node must have to show the result.
-pub struct Writer<'a, 'w> {
+pub struct CommandWriter<'a, 'w> {
     /// The commit that the writes are added to.
     pub batch: BatchWriter<'a, 'w>,
     /// The request.
@@ -91,7 +91,7 @@ pub struct Writer<'a, 'w> {
     pub(super) large_sets: BTreeMap<SetKey, u64>,
 }
 
-impl<'a, 'w> Writer<'a, 'w> {
+impl<'a, 'w> CommandWriter<'a, 'w> {
     pub(super) const fn new(
         batch: BatchWriter<'a, 'w>,
         context: &'a RequestContext,

@@ -2,7 +2,7 @@
 //! listeners of its key.
 //!
 //! One task receives each commit, renders once each change that has a listener, and sends it to the
-//! channel of the watching clients or to the channel of its topic. A channel holds a bounded number
+//! broadcaster of the watching clients or to the broadcaster of its topic. A broadcaster holds a bounded number
 //! of events for each listener. A listener that reads too slowly is told so and disconnected;
 //! nobody waits for it.
 //!
@@ -10,10 +10,10 @@
 //! subject then reads the changes from the replicas, and the task sends only heartbeats.
 //!
 //! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing,
-//! because every later change comes through the channel. If the task cannot keep up with the store,
+//! because every later change comes through the broadcaster. If the task cannot keep up with the store,
 //! all listeners are disconnected.
 
-mod channel;
+mod broadcaster;
 mod range_index;
 mod task;
 
@@ -31,7 +31,7 @@ use grapevine_util::mutex::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::channel::{Channel, RecvError, Subscription};
+pub(crate) use self::broadcaster::{Broadcaster, RecvError, Subscription};
 use crate::{
     Caller, ServiceError,
     access::{FairPermit, FairSemaphore, Principal},
@@ -53,7 +53,7 @@ pub struct ListenerPermit {
     _user: Option<FairPermit>,
 }
 
-/// The changes that the listeners of one channel get.
+/// The changes that the listeners of one broadcaster get.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FeedSubject {
     /// All changes of a collection, or of all collections.
@@ -70,20 +70,20 @@ impl FeedSubject {
     }
 }
 
-/// The channels of the running task. A panic of the task leaves them valid.
+/// The broadcasters of the running task. A panic of the task leaves them valid.
 #[derive(Debug)]
-struct Channels {
-    watchers: Arc<Channel>,
-    topics: BTreeMap<Topic, Arc<Channel>>,
-    /// With a layout, these channels replace the others. Each has a follower.
-    followers: Option<BTreeMap<FeedSubject, Arc<Channel>>>,
+struct Broadcasters {
+    watchers: Arc<Broadcaster>,
+    topics: BTreeMap<Topic, Arc<Broadcaster>>,
+    /// With a layout, these broadcasters replace the others. Each has a follower.
+    followers: Option<BTreeMap<FeedSubject, Arc<Broadcaster>>>,
 }
 
 /// Sends changes to all listeners.
 #[derive(Debug)]
 pub struct Feed {
-    channels: Arc<Mutex<Option<Channels>>>,
-    /// The waiting events of all channels.
+    broadcasters: Arc<Mutex<Option<Broadcasters>>>,
+    /// The waiting events of all broadcasters.
     waiting: Arc<Mutex<WaitingEvents>>,
     permits: Arc<Semaphore>,
     /// A user with a JWT needs one of these too.
@@ -102,7 +102,7 @@ impl Feed {
     #[must_use]
     pub fn new(max_listeners: usize, heartbeat: Duration) -> Self {
         Self {
-            channels: Arc::default(),
+            broadcasters: Arc::default(),
             waiting: Arc::default(),
             permits: Arc::new(Semaphore::new(max_listeners)),
             user_permits: FairSemaphore::new(max_listeners - max_listeners / RESERVED_PERMIT_RATIO),
@@ -163,20 +163,20 @@ impl Feed {
             })
     }
 
-    /// Removes the channel of a follower. Returns false if it stays, because `if_unused` is true
+    /// Removes the broadcaster of a follower. Returns false if it stays, because `if_unused` is true
     /// and it has listeners.
     pub(crate) fn remove_follower(&self, subject: &FeedSubject, if_unused: bool) -> bool {
-        let mut channels = lock(&self.channels);
-        let Some(followers) = channels
+        let mut broadcasters = lock(&self.broadcasters);
+        let Some(followers) = broadcasters
             .as_mut()
-            .and_then(|channels| channels.followers.as_mut())
+            .and_then(|broadcasters| broadcasters.followers.as_mut())
         else {
             return true;
         };
         let stays = if_unused
             && followers
                 .get(subject)
-                .is_some_and(|channel| channel.listener_count() > 0);
+                .is_some_and(|broadcaster| broadcaster.listener_count() > 0);
         if !stays {
             followers.remove(subject);
         }

@@ -23,7 +23,7 @@ use crate::{
     access::pause_for,
     live::{
         changes::{is_changed_by, render_change},
-        feed::{Channel, FeedSubject, POSITION_PERIOD},
+        feed::{Broadcaster, FeedSubject, POSITION_PERIOD},
         messages::PAGE,
     },
 };
@@ -35,7 +35,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Follower {
     service: Arc<Service>,
     subject: FeedSubject,
-    listeners: Arc<Channel>,
+    listeners: Arc<Broadcaster>,
     /// The writes that were sent.
     sent: RequiredWrites,
     /// The loss count at the start.
@@ -56,7 +56,7 @@ impl Follower {
     pub(crate) fn spawn(
         service: &Arc<Service>,
         subject: FeedSubject,
-        listeners: Arc<Channel>,
+        listeners: Arc<Broadcaster>,
         start: &FollowerStart,
     ) {
         let sent = RequiredWrites::from_vectors(subject.partitions(), |id| {
@@ -91,7 +91,7 @@ impl Follower {
             () = service.closing.cancelled() => {}
             error = self.follow() => {
                 tracing::debug!(%error, "a live stream ends");
-                // The listeners find the channel closed, and continue from their positions.
+                // The listeners find the broadcaster closed, and continue from their positions.
                 service.feed.remove_follower(&subject, false);
             }
         }

@@ -20,7 +20,7 @@ use super::{
     log_deletions::LOG_DELETIONS,
     log_writer::LogWriter,
     long_values::{LONG_VALUES, LongValues},
-    memtable::Generation,
+    memtable::Memtable,
     packs::Merger,
     state_table::{
         IDENTITY, MARK, RENEWED_ID, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter,
@@ -211,7 +211,7 @@ impl Data {
     /// durable transaction.
     pub(crate) fn apply(
         &self,
-        rows: &Generation,
+        rows: &Memtable,
         before: &State,
         after: &State,
         mark: &Mark,

@@ -1,4 +1,4 @@
-//! The flusher: a thread that writes the memtable to `data.redb`, one frozen generation at a time.
+//! The flusher: a thread that writes the memtable to `data.redb`, one frozen memtable at a time.
 //!
 //! It also rebuilds a damaged file. Meanwhile, writes go on until the memtable is full.
 //!
@@ -21,7 +21,7 @@ use crate::{
     error::Fault,
     integrity::catch_corruption,
     maintenance::alarm::Alarm,
-    snapshot::FrozenGeneration,
+    snapshot::FrozenMemtable,
     writing::publication::{Publication, Work},
 };
 
@@ -114,12 +114,12 @@ fn lower_priority() {
     }
 }
 
-/// How long the thread waits for the readers of a generation that it has flushed.
+/// How long the thread waits for the readers of a memtable that it has flushed.
 const MAX_READ_WAIT: Duration = Duration::from_millis(100);
 
-/// Frees the memory of a generation that no new reader sees. Freeing takes tens of milliseconds. So
+/// Frees the memory of a memtable that no new reader sees. Freeing takes tens of milliseconds. So
 /// this thread waits for the last readers: otherwise a reader or the writer would free it.
-fn free(frozen: Arc<FrozenGeneration>) {
+fn free(frozen: Arc<FrozenMemtable>) {
     let deadline = Instant::now() + MAX_READ_WAIT;
     while Arc::strong_count(&frozen) > 1 && Instant::now() < deadline {
         thread::sleep(Duration::from_millis(1));
@@ -157,12 +157,12 @@ fn run(publication: &Publication, data: Data, mut state: State, rebuild: &Rebuil
     exit
 }
 
-/// Writes a generation to `data`, which is in the state `state`.
+/// Writes a memtable to `data`, which is in the state `state`.
 fn flush(
     publication: &Publication,
     data: &Data,
     state: &mut State,
-    frozen: Arc<FrozenGeneration>,
+    frozen: Arc<FrozenMemtable>,
 ) -> Result<(), StoreError> {
     let started = Instant::now();
     catch_corruption(|| data.apply(&frozen.rows, state, &frozen.state, &frozen.mark))?;

@@ -1,12 +1,12 @@
-//! A generation of the memtable: rows that are in the write-ahead log and not yet in `data.redb`.
+//! A memtable: rows that are in the write-ahead log and not yet in `data.redb`.
 //!
-//! A snapshot sees two generations. New commits go into the *active* one. The *frozen* one, below
+//! A snapshot sees two memtables. New commits go into the *active* one. The *frozen* one, below
 //! it, is being written to `data.redb`. Every row keeps its versions, each with the number of the
 //! commit that wrote it, and a reader names the last commit that it may see. So a snapshot is a
 //! pointer and a number: neither a new snapshot nor a new commit copies anything. (With a persistent
 //! map, copying the path to each changed row took half of the CPU time of a write.)
 //!
-//! Invariants: a generation holds whole commits, and all commits between two commit numbers. The
+//! Invariants: a memtable holds whole commits, and all commits between two commit numbers. The
 //! versions of a row are in the order of their commits. The rows of a commit go in before its number
 //! is published, so a reader of a published number sees all of them. A lock is held for one row,
 //! one page of a scan or the sort of one shard, never for a commit.
@@ -37,10 +37,10 @@ const MAX_SCAN_PAGE_ROWS: usize = 64;
 
 const NOT_POISONED: &str = "no thread panics while it holds the lock";
 
-/// The result of a look-up in a generation.
+/// The result of a look-up in a memtable.
 #[derive(Debug)]
 pub(crate) enum Lookup {
-    /// The generation does not have the row. The layer below may have it.
+    /// The memtable does not have the row. The layer below may have it.
     Absent,
     /// The row was deleted.
     Deleted,
@@ -53,7 +53,7 @@ pub(crate) type ScannedRow = (Bytes, Option<RowValue>);
 
 /// Versioned rows by table and key.
 #[derive(Debug)]
-pub(crate) struct Generation {
+pub(crate) struct Memtable {
     tables: [Vec<RwLock<Shard>>; Table::ALL.len()],
     versions: AtomicUsize,
     bytes: AtomicUsize,
@@ -61,7 +61,7 @@ pub(crate) struct Generation {
     large_bytes: AtomicUsize,
 }
 
-impl Default for Generation {
+impl Default for Memtable {
     fn default() -> Self {
         let shards = |_| (0..PARTITIONS).map(|_| RwLock::default()).collect();
         Self {
@@ -73,7 +73,7 @@ impl Default for Generation {
     }
 }
 
-impl Generation {
+impl Memtable {
     /// Looks up a row as a reader up to `commit` sees it.
     pub(crate) fn get(&self, table: Table, key: &[u8], commit: u64) -> Lookup {
         let shard = self.shard(table, shard_of(key));
@@ -98,7 +98,7 @@ impl Generation {
         commit: u64,
     ) -> RangeScan<'_> {
         RangeScan {
-            generation: self,
+            memtable: self,
             table,
             commit,
             order,
@@ -148,7 +148,7 @@ impl Generation {
     }
 
     /// Calls `visit` with the newest version of every row of a table, in order. Only for a
-    /// generation that gets no more commits.
+    /// memtable that gets no more commits.
     pub(crate) fn newest(
         &self,
         table: Table,
@@ -168,12 +168,12 @@ impl Generation {
         self.versions.load(Ordering::Relaxed)
     }
 
-    /// Returns true if the generation is large enough to be written to `data.redb`.
+    /// Returns true if the memtable is large enough to be written to `data.redb`.
     pub(crate) fn is_full(&self, limits: &BatchLimits) -> bool {
         self.percent(limits) >= 100
     }
 
-    /// Returns how full the generation is.
+    /// Returns how full the memtable is.
     pub(crate) fn percent(&self, limits: &BatchLimits) -> usize {
         let percent_of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
         percent_of(self.len(), limits.rows).max(percent_of(self.bytes(), limits.bytes))
@@ -213,10 +213,10 @@ fn shard_of(key: &[u8]) -> usize {
     key.first().copied().map_or(0, usize::from)
 }
 
-/// An ordered scan of a generation that copies its rows page by page.
+/// An ordered scan of a memtable that copies its rows page by page.
 #[derive(Debug)]
 pub(crate) struct RangeScan<'a> {
-    generation: &'a Generation,
+    memtable: &'a Memtable,
     table: Table,
     commit: u64,
     order: Order,
@@ -237,7 +237,7 @@ impl RangeScan<'_> {
                 Order::Ascending => first + step,
                 Order::Descending => last - step,
             };
-            let rows = sorted(self.generation.shard(self.table, number));
+            let rows = sorted(self.memtable.shard(self.table, number));
             let bounds = [&self.from, &self.to].map(|bound| bound.as_ref().map(|key| &key[..]));
             let mut left = rows.range(bounds.into(), self.commit);
             while self.page.len() < self.page_rows

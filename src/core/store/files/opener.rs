@@ -12,7 +12,7 @@ pub(crate) use super::disk::{DATA, WAL};
 use super::{
     data::{Data, Mark},
     disk::{Disk, create_directory, sync_directory},
-    memtable::Generation,
+    memtable::Memtable,
     rebuild::{Losses, Rebuild},
     wal::Wal,
     wal_format::check_format,
@@ -199,7 +199,7 @@ impl Opener {
         let mut applied = mark.number;
         let mut view = data.view()?;
         let mut state = base.clone();
-        let mut active: Arc<Generation> = Arc::default();
+        let mut active: Arc<Memtable> = Arc::default();
         let mut replayed: u64 = 0;
         let at = mark;
         wal.replay(&at, |commit, chain| {

@@ -25,7 +25,7 @@ const MAX_COPIED_BYTES: usize = 1_024;
 type Index = u32;
 
 fn index(position: usize) -> Index {
-    Index::try_from(position).expect("a generation is far smaller than 4 GiB")
+    Index::try_from(position).expect("a memtable is far smaller than 4 GiB")
 }
 
 #[derive(Debug)]

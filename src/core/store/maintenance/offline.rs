@@ -18,7 +18,7 @@ use crate::{
     files::{
         data::{Data, Mark},
         disk::{FileSystem, WAL},
-        memtable::Generation,
+        memtable::Memtable,
         opener::{Opener, ReplayedState, STORE_FILES, check_same_store, close_damaged, is_intact},
         rebuild::{Losses, find_damage},
         wal::Wal,
@@ -279,7 +279,7 @@ pub fn repair_clock(
             .iter()
             .filter(|((table, _), _)| *table == Table::Entities)
             .count() as u64;
-        let rows: Arc<Generation> = Arc::default();
+        let rows: Arc<Memtable> = Arc::default();
         rows.put(changes.rows, number);
         drop(snapshot);
         files.data.apply(&rows, &last, &state, &mark)?;
@@ -288,7 +288,7 @@ pub fn repair_clock(
     mark.clock = state.clock();
     files
         .data
-        .apply(&Generation::default(), &last, &state, &mark)?;
+        .apply(&Memtable::default(), &last, &state, &mark)?;
     repaired.clock_after = state.clock();
     Ok(repaired)
 }

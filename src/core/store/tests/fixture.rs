@@ -25,7 +25,7 @@ use crate::{
     files::{
         data::Data,
         disk::{Disk, FileSystem},
-        memtable::Generation,
+        memtable::Memtable,
         wal::Wal,
     },
     layout,
@@ -348,7 +348,7 @@ pub(super) fn write_rows(
             value.map(|bytes| crate::RowValue::Bytes(bytes.into())),
         )
     });
-    let rows = Generation::default();
+    let rows = Memtable::default();
     rows.put(changes.collect(), 1);
     let (mark, state) = data.load()?;
     data.apply(&rows, &state, &state, &mark)

@@ -1,6 +1,6 @@
 //! The only place that changes and publishes the current data of the store.
 //!
-//! The writer adds commits to the active generation. The flusher freezes it, writes it to
+//! The writer adds commits to the active memtable. The flusher freezes it, writes it to
 //! `data.redb`, and replaces it by a new view of that file. Both work under one lock and publish a
 //! snapshot before they release it. So a reader never misses a row that moves, and never sees an
 //! old version of it. No other code gives a view to readers.
@@ -19,18 +19,18 @@ use tokio::sync::{mpsc, watch};
 use crate::{
     Changes, Snapshot, State,
     error::Fault,
-    files::{data::Mark, data_view::DataView, memtable::Generation},
+    files::{data::Mark, data_view::DataView, memtable::Memtable},
     maintenance::disk_health::DiskHealth,
     options::BatchLimits,
-    snapshot::{Access, FrozenGeneration},
+    snapshot::{Access, FrozenMemtable},
     stats::{StoreHistograms, StoreStats},
 };
 
 /// The current data, and the task of the flusher.
 #[derive(Debug)]
 pub(crate) struct LiveData {
-    active: Arc<Generation>,
-    frozen: Option<Arc<FrozenGeneration>>,
+    active: Arc<Memtable>,
+    frozen: Option<Arc<FrozenMemtable>>,
     view: Arc<DataView>,
 
     /// The state that includes everything.
@@ -52,7 +52,7 @@ pub(crate) struct LiveData {
 /// The task of the flusher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Task {
-    /// Write full generations, and smaller ones when no commits come.
+    /// Write full memtables, and smaller ones when no commits come.
     Work,
     /// Write everything, then end.
     Drain,
@@ -63,8 +63,8 @@ enum Task {
 /// The next job of the flusher.
 #[derive(Debug)]
 pub(crate) enum Work {
-    /// Write this generation.
-    Apply(Arc<FrozenGeneration>),
+    /// Write this memtable.
+    Apply(Arc<FrozenMemtable>),
     /// Replace the file, because a reader has met damage.
     Rebuild,
     /// End the thread.
@@ -75,7 +75,7 @@ impl LiveData {
     /// Creates the data at `mark`. `view` holds everything up to the commit `applied`, and `active`
     /// the rest.
     pub(crate) fn new(
-        active: Arc<Generation>,
+        active: Arc<Memtable>,
         view: Arc<DataView>,
         state: State,
         mark: Mark,
@@ -219,7 +219,7 @@ impl Publication {
         self.send_change();
     }
 
-    /// Waits until the active generation has space for a commit. While the flusher is behind, it
+    /// Waits until the active memtable has space for a commit. While the flusher is behind, it
     /// also makes a short pause before each commit. So writes become a little slower early, and do
     /// not stop later.
     pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
@@ -296,7 +296,7 @@ impl Publication {
                 }
             };
             if due {
-                let frozen = Arc::new(FrozenGeneration {
+                let frozen = Arc::new(FrozenMemtable {
                     rows: core::mem::take(&mut live.active),
                     state: live.state.clone(),
                     mark: live.mark,
@@ -321,7 +321,7 @@ impl Publication {
         }
     }
 
-    /// Replaces the frozen generation by `view`, which includes it.
+    /// Replaces the frozen memtable by `view`, which includes it.
     pub(crate) fn applied(&self, view: Arc<DataView>) {
         let mut live = self.live();
         if let Some(frozen) = live.frozen.take() {
@@ -356,7 +356,7 @@ impl Publication {
         self.snapshot.store(Arc::new(snapshot));
     }
 
-    /// Records that the flusher ends without having written the frozen generation.
+    /// Records that the flusher ends without having written the frozen memtable.
     pub(crate) fn flusher_failed(&self, fault: Fault) {
         self.live().flusher_failed = Some(fault);
         self.space.notify_one();
@@ -437,7 +437,7 @@ impl Publication {
     }
 }
 
-/// Returns the pause before a commit while the active generation is filled to `percent` and the
+/// Returns the pause before a commit while the active memtable is filled to `percent` and the
 /// frozen one is still being written. It grows slowly from a half on, and steeply near the end.
 fn pause_at(percent: usize) -> Duration {
     let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);

@@ -10,8 +10,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, merged};
 use grapevine_service::{
-    Caller, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply, ServiceError, Tag,
-    Writer,
+    Caller, CommandWriter, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply,
+    ServiceError, Tag,
 };
 use grapevine_store::{Edit, Rows};
 
@@ -47,7 +47,7 @@ impl FeatureCommand for ContactCommand {
         self: Arc<Self>,
         id: &EntityId,
         preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let command = Arc::unwrap_or_clone(self);
         ContactWriter::scope(writer, |writer| command.write(id, preconditions, writer))

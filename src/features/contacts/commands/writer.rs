@@ -19,7 +19,7 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::{FieldCell, Timestamp};
 use grapevine_model::EntityId;
-use grapevine_service::{Preconditions, Reply, ServiceError, Writer, author};
+use grapevine_service::{CommandWriter, Preconditions, Reply, ServiceError, author};
 use grapevine_store::{Edit, Rows, StoreError};
 
 use super::{
@@ -31,9 +31,9 @@ use super::{
 };
 use crate::search::{awaiting_groups, has_rows, merged_into};
 
-/// The [`Writer`] of a command on contacts.
+/// The [`CommandWriter`] of a command on contacts.
 pub struct ContactWriter<'c, 'a, 'w> {
-    writer: &'c mut Writer<'a, 'w>,
+    writer: &'c mut CommandWriter<'a, 'w>,
     /// The contacts that the command has created or brought back.
     pub(super) arrivals: Vec<Arrival>,
 }
@@ -41,7 +41,7 @@ pub struct ContactWriter<'c, 'a, 'w> {
 impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
     /// Runs `command`, and then updates the entities that wait for its new contacts.
     pub fn scope<T>(
-        writer: &'c mut Writer<'a, 'w>,
+        writer: &'c mut CommandWriter<'a, 'w>,
         command: impl FnOnce(&mut Self) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
         let arrivals = Vec::new();
@@ -139,7 +139,7 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
 }
 
 impl<'a, 'w> Deref for ContactWriter<'_, 'a, 'w> {
-    type Target = Writer<'a, 'w>;
+    type Target = CommandWriter<'a, 'w>;
 
     fn deref(&self) -> &Self::Target {
         self.writer

@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{
     MemberList,
-    calls::{CallClient, Channel, Endpoint, Handler},
+    calls::{CallClient, Endpoint, EndpointId, Handler},
     driver::Driver,
 };
 use grapevine_telemetry::metrics::{Exposition, to_f64};
@@ -87,7 +87,7 @@ impl Leasing {
     pub fn start(options: LeaseOptions) -> BoxFuture<'static, Result<Self, LeaseFileError>> {
         Box::pin(async move {
             let context = VoterContext {
-                peers: CallClient::new(options.driver.clone(), Channel::Leases),
+                peers: CallClient::new(options.driver.clone(), EndpointId::Leases),
                 clock: options.clock,
                 totals: Arc::default(),
             };
@@ -112,7 +112,7 @@ impl Leasing {
                 tasks: TaskTracker::new(),
             }));
             let Inner { driver, tasks, .. } = &*leasing.0;
-            if let Some(incoming) = driver.call_links(Channel::Leases) {
+            if let Some(incoming) = driver.call_links(EndpointId::Leases) {
                 let mut endpoint = Endpoint::default();
                 endpoint.register::<LeaseCall>(Arc::new(leasing.clone()));
                 let stopping = leasing.0.stopping.clone();

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use futures_util::future::join_all;
-use grapevine_cluster::calls::Channel;
+use grapevine_cluster::calls::EndpointId;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
@@ -75,7 +75,7 @@ impl Leasing {
         // The seed may be a proxy, or another address of a member.
         let connection = timeout(
             QUERY_TIMEOUT,
-            self.0.driver.dial_for_calls(seed, Channel::Leases),
+            self.0.driver.dial_for_calls(seed, EndpointId::Leases),
         )
         .await;
         let (peer, _link) = connection.ok()?.ok()?;

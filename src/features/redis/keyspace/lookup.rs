@@ -7,7 +7,7 @@ use grapevine_model::{
     map::Map,
     set::{SetKey, SetState},
 };
-use grapevine_service::{Reader, ServiceError, Writer, bytes_of, first_members};
+use grapevine_service::{CommandWriter, Reader, ServiceError, bytes_of, first_members};
 use grapevine_store::{Rows, family_size};
 
 use super::KeyType;
@@ -58,7 +58,7 @@ fn set_time(
     Ok(latest.unwrap_or_default())
 }
 
-impl KeyData for Writer<'_, '_> {
+impl KeyData for CommandWriter<'_, '_> {
     fn now_ms(&self) -> u64 {
         self.context.now_ms
     }

@@ -9,7 +9,7 @@ use grapevine_model::{
     map::{self, FieldValue},
     set::SetKey,
 };
-use grapevine_service::{ServiceError, Writer, commands::sets};
+use grapevine_service::{CommandWriter, ServiceError, commands::sets};
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType,
@@ -45,7 +45,11 @@ impl KeyOperation {
         }
     }
 
-    pub(super) fn run(&self, id: &EntityId, writer: &mut Writer<'_, '_>) -> Result<KeyReply> {
+    pub(super) fn run(
+        &self,
+        id: &EntityId,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Result<KeyReply> {
         let needed = match self {
             Self::Read(_) | Self::RequireAbsent => LookupScope::Visible,
             Self::Set { exists: None, .. } | Self::Add(_) => LookupScope::Others,

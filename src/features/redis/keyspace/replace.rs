@@ -6,7 +6,7 @@ use grapevine_model::{
     kv::{self, EncodedValue},
     map::MapEdit,
 };
-use grapevine_service::{ServiceError, Writer, commands::sets, delete_value, map_edit};
+use grapevine_service::{CommandWriter, ServiceError, commands::sets, delete_value, map_edit};
 
 use super::{
     KeyType,
@@ -21,7 +21,7 @@ pub(super) struct KeyEdit<'a, 'b, 'c> {
     pub(super) entities: &'a KeyEntities<'a>,
     pub(super) visible: &'a VisibleValue<'a>,
     pub(super) now_ms: u64,
-    pub(super) writer: &'a mut Writer<'b, 'c>,
+    pub(super) writer: &'a mut CommandWriter<'b, 'c>,
 }
 
 impl KeyEdit<'_, '_, '_> {

@@ -5,8 +5,8 @@ use std::{any::Any, collections::BTreeMap, sync::Arc};
 
 use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role};
 use grapevine_service::{
-    Caller, CommandPart, Feature, FeatureCommand, FeatureReply, Preconditions, Reader, Reply,
-    ServiceError, Writer, cbor, check_reply_size,
+    Caller, CommandPart, CommandWriter, Feature, FeatureCommand, FeatureReply, Preconditions,
+    Reader, Reply, ServiceError, cbor, check_reply_size,
     commands::sets::{self, Progress},
 };
 
@@ -62,7 +62,7 @@ impl FeatureCommand for KeysCommand {
         self: Arc<Self>,
         _id: &EntityId,
         _preconditions: &Preconditions,
-        writer: &mut Writer<'_, '_>,
+        writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let (operations, cursor) = match self.0.split_last() {
             Some(((_, KeyOperation::Resume(cursor)), rest)) => (rest, Some(cursor.as_str())),
@@ -203,7 +203,7 @@ impl FeatureCommand for KeysCommand {
 /// Runs the operations. The sets that are too large to be deleted stay as they are.
 fn run_once(
     operations: &[(EntityId, KeyOperation)],
-    writer: &mut Writer<'_, '_>,
+    writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Vec<KeyReply>, ServiceError> {
     // The result of all further changes, once an operation has stopped the command.
     let mut skipped: Option<KeyReply> = None;

@@ -11,7 +11,7 @@ use grapevine_model::{Collection, EntityId, KeyRanges};
 /// Ends a whole key. No text has this byte, so a single key is a prefix only of itself.
 const END_OF_KEY: u8 = 0xFF;
 
-/// The number of a listener in its channel.
+/// The number of a listener in its broadcaster.
 pub(super) type ListenerId = u64;
 
 /// The listeners of each range, by its encoded prefix.

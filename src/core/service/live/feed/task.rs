@@ -20,7 +20,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Channel, Channels, Feed, FeedSubject, POSITION_PERIOD, Subscription};
+use super::{Broadcaster, Broadcasters, Feed, FeedSubject, POSITION_PERIOD, Subscription};
 use crate::{
     CutView, Features, Positions, Service,
     access::pause_for,
@@ -49,52 +49,52 @@ impl Feed {
         subject: FeedSubject,
         ranges: KeyRanges,
     ) -> Subscription {
-        let mut channels = lock(&self.channels);
+        let mut broadcasters = lock(&self.broadcasters);
         // The first listener starts the task.
-        let channels = channels.get_or_insert_with(|| {
+        let broadcasters = broadcasters.get_or_insert_with(|| {
             let commits = service.store.watch(MAX_WAITING_COMMITS);
             let task = FeedTask::new(self, service);
             let followers = service.is_sharded().then(BTreeMap::new);
             let running = tokio::spawn(task.run(commits, self.heartbeat, self.closing.clone()));
-            let channels = self.channels.clone();
+            let broadcasters = self.broadcasters.clone();
             tokio::spawn(async move {
                 let _panicked = running.await;
-                // The listeners now find their channels closed. The next listener starts a new
+                // The listeners now find their broadcasters closed. The next listener starts a new
                 // task.
-                lock(&channels).take();
+                lock(&broadcasters).take();
             });
-            Channels {
-                watchers: Channel::new(WATCH_EVENTS, &self.waiting),
+            Broadcasters {
+                watchers: Broadcaster::new(WATCH_EVENTS, &self.waiting),
                 topics: BTreeMap::new(),
                 followers,
             }
         });
-        match (&mut channels.followers, subject) {
-            (None, FeedSubject::Changes(_)) => channels.watchers.subscribe(ranges),
+        match (&mut broadcasters.followers, subject) {
+            (None, FeedSubject::Changes(_)) => broadcasters.watchers.subscribe(ranges),
             (None, FeedSubject::Messages(topic)) => {
-                let channel = channels.topics.entry(topic);
-                channel
-                    .or_insert_with(|| Channel::new(TOPIC_EVENTS, &self.waiting))
+                let broadcaster = broadcasters.topics.entry(topic);
+                broadcaster
+                    .or_insert_with(|| Broadcaster::new(TOPIC_EVENTS, &self.waiting))
                     .subscribe(ranges)
             }
             (Some(followers), subject) => {
-                if let Some(channel) = followers.get(&subject) {
-                    return channel.subscribe(ranges);
+                if let Some(broadcaster) = followers.get(&subject) {
+                    return broadcaster.subscribe(ranges);
                 }
                 let capacity = match subject {
                     FeedSubject::Changes(_) => WATCH_EVENTS,
                     FeedSubject::Messages(_) => TOPIC_EVENTS,
                 };
-                let channel = Channel::new(capacity, &self.waiting);
-                let events = channel.subscribe(ranges);
+                let broadcaster = Broadcaster::new(capacity, &self.waiting);
+                let events = broadcaster.subscribe(ranges);
                 let view = service.checkpoints.positions().view();
                 let start = FollowerStart {
                     state: view.state,
                     number: view.number,
                     losses: view.losses.unwrap_or(0),
                 };
-                followers.insert(subject.clone(), channel.clone());
-                Follower::spawn(service, subject, channel, &start);
+                followers.insert(subject.clone(), broadcaster.clone());
+                Follower::spawn(service, subject, broadcaster, &start);
                 events
             }
         }
@@ -103,7 +103,7 @@ impl Feed {
 
 /// The task that receives commits and sends events.
 struct FeedTask {
-    channels: Arc<Mutex<Option<Channels>>>,
+    broadcasters: Arc<Mutex<Option<Broadcasters>>>,
     waiting: Arc<Mutex<WaitingEvents>>,
     service: Weak<Service>,
     features: Features,
@@ -125,7 +125,7 @@ struct FeedTask {
 impl FeedTask {
     fn new(feed: &Feed, service: &Arc<Service>) -> Self {
         Self {
-            channels: feed.channels.clone(),
+            broadcasters: feed.broadcasters.clone(),
             waiting: Arc::clone(&feed.waiting),
             service: Arc::downgrade(service),
             features: service.features.clone(),
@@ -193,29 +193,33 @@ impl FeedTask {
     fn start_followers(&mut self) {
         self.send_changes();
         self.unsent_position = None;
-        let mut channels = lock(&self.channels);
-        let (Some(channels), Some(service)) = (channels.as_mut(), self.service.upgrade()) else {
+        let mut broadcasters = lock(&self.broadcasters);
+        let (Some(broadcasters), Some(service)) = (broadcasters.as_mut(), self.service.upgrade())
+        else {
             return;
         };
-        if channels.followers.is_some() {
+        if broadcasters.followers.is_some() {
             return;
         }
-        let watchers = std::mem::replace(&mut channels.watchers, Channel::new(1, &self.waiting));
-        let topics = std::mem::take(&mut channels.topics).into_iter();
+        let watchers = std::mem::replace(
+            &mut broadcasters.watchers,
+            Broadcaster::new(1, &self.waiting),
+        );
+        let topics = std::mem::take(&mut broadcasters.topics).into_iter();
         let mut followers: BTreeMap<_, _> = topics
-            .map(|(topic, channel)| (FeedSubject::Messages(topic), channel))
+            .map(|(topic, broadcaster)| (FeedSubject::Messages(topic), broadcaster))
             .collect();
         followers.insert(FeedSubject::Changes(None), watchers);
-        followers.retain(|_, channel| channel.listener_count() > 0);
+        followers.retain(|_, broadcaster| broadcaster.listener_count() > 0);
         let start = FollowerStart {
             state: std::mem::take(&mut self.reached),
             number: 0,
             losses: 0,
         };
-        for (subject, channel) in &followers {
-            Follower::spawn(&service, subject.clone(), channel.clone(), &start);
+        for (subject, broadcaster) in &followers {
+            Follower::spawn(&service, subject.clone(), broadcaster.clone(), &start);
         }
-        channels.followers = Some(followers);
+        broadcasters.followers = Some(followers);
     }
 
     fn take(&mut self, commit: &Commit) {
@@ -224,25 +228,25 @@ impl FeedTask {
             .service
             .upgrade()
             .and_then(|service| service.store.replica());
-        let mut channels = lock(&self.channels);
-        let Some(channels) = channels.as_mut() else {
+        let mut broadcasters = lock(&self.broadcasters);
+        let Some(broadcasters) = broadcasters.as_mut() else {
             return;
         };
         let snapshot = &commit.snapshot;
-        let is_watched = channels.watchers.listener_count() > 0;
+        let is_watched = broadcasters.watchers.listener_count() > 0;
         let now_ms = self.clock.unix_ms();
         let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
         for id in commit.ids.iter() {
             if id.collection() == Collection::Topics
                 && let Some((topic, TopicEntity::Message(_))) = read_topic_key(id.key())
-                && channels.topics.contains_key(&topic)
+                && broadcasters.topics.contains_key(&topic)
                 && let Some(message) = message_item(snapshot, id)
             {
                 topics.entry(topic).or_default().push(message);
             }
             let is_local =
                 |entity: &_| is_changed_by(ours, entity, &before.partition(id.partition()).vector);
-            if channels.watchers.has_listener(id)
+            if broadcasters.watchers.has_listener(id)
                 && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
             {
                 self.unsent_bytes += change.json.len();
@@ -251,9 +255,9 @@ impl FeedTask {
         }
 
         for (topic, messages) in topics {
-            if let Some(channel) = channels.topics.get(&topic) {
+            if let Some(broadcaster) = broadcasters.topics.get(&topic) {
                 let position = position_at(&self.positions, snapshot);
-                channel.send(snapshot.commit_number(), Changes::new(messages, position));
+                broadcaster.send(snapshot.commit_number(), Changes::new(messages, position));
             }
         }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
@@ -269,8 +273,8 @@ impl FeedTask {
         };
         let changes = Changes::new(std::mem::take(&mut self.unsent), None);
         self.unsent_bytes = 0;
-        if let Some(channels) = &*lock(&self.channels) {
-            let watchers = channels.watchers.send(commit, changes);
+        if let Some(broadcasters) = &*lock(&self.broadcasters) {
+            let watchers = broadcasters.watchers.send(commit, changes);
             self.paused_until = Instant::now() + pause_for(watchers);
         }
     }
@@ -279,12 +283,12 @@ impl FeedTask {
         let Some(snapshot) = self.unsent_position.take() else {
             return;
         };
-        let channels = lock(&self.channels);
-        if let Some(channels) = channels.as_ref()
-            && channels.watchers.listener_count() > 0
+        let broadcasters = lock(&self.broadcasters);
+        if let Some(broadcasters) = broadcasters.as_ref()
+            && broadcasters.watchers.listener_count() > 0
             && let Some(position) = position_at(&self.positions, &snapshot)
         {
-            channels
+            broadcasters
                 .watchers
                 .send_position(snapshot.commit_number(), position);
         }
@@ -303,18 +307,18 @@ impl FeedTask {
     }
 
     fn beat(&self) {
-        let mut channels = lock(&self.channels);
-        let Some(channels) = channels.as_mut() else {
+        let mut broadcasters = lock(&self.broadcasters);
+        let Some(broadcasters) = broadcasters.as_mut() else {
             return;
         };
-        channels
+        broadcasters
             .topics
-            .retain(|_, channel| channel.listener_count() > 0);
-        let followers = channels.followers.iter().flat_map(BTreeMap::values);
-        for channel in channels.topics.values().chain(followers) {
-            channel.beat();
+            .retain(|_, broadcaster| broadcaster.listener_count() > 0);
+        let followers = broadcasters.followers.iter().flat_map(BTreeMap::values);
+        for broadcaster in broadcasters.topics.values().chain(followers) {
+            broadcaster.beat();
         }
-        channels.watchers.beat();
+        broadcasters.watchers.beat();
     }
 }
 

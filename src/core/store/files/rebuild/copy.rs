@@ -17,7 +17,7 @@ use crate::{
     files::{
         data::{Data, Mark},
         disk::{DATA, Disk, FileSystem, sync_directory},
-        memtable::Generation,
+        memtable::Memtable,
         state_table::{IDENTITY, RENEWED_ID},
     },
     integrity::catch_corruption,
@@ -173,7 +173,7 @@ impl Target {
             state.set(id, empty);
         }
         data.apply(
-            &Generation::default(),
+            &Memtable::default(),
             &State::default(),
             &state,
             &source.mark,
@@ -218,7 +218,7 @@ impl Target {
             }
         }
         let (_, changes) = batch.finish(self.mark.number);
-        let rows = Generation::default();
+        let rows = Memtable::default();
         rows.put(changes.rows, self.mark.number);
         self.data
             .apply(&rows, &self.state, &changes.state, &self.mark)?;

@@ -1,4 +1,4 @@
-//! A channel of the feed. It queues an event only for the listeners whose keys the event has.
+//! A broadcaster of the feed. It queues an event only for the listeners whose keys the event has.
 //!
 //! A listener that got changes gets the next position at once. The others get the newest position
 //! with their heartbeat, which wakes them anyway. So a write costs nothing for them.
@@ -23,10 +23,10 @@ use crate::live::events::{Changes, Event, WaitingEvent, WaitingEvents};
 
 /// The sending side. When it is dropped, its listeners find it closed.
 #[derive(Debug)]
-pub(crate) struct Channel {
+pub(crate) struct Broadcaster {
     /// Maximum number of events that wait for one listener.
     capacity: usize,
-    /// The waiting events of all channels, which share one limit.
+    /// The waiting events of all broadcasters, which share one limit.
     waiting: Arc<Mutex<WaitingEvents>>,
     listeners: Mutex<Listeners>,
     last_left: Notify,
@@ -57,7 +57,7 @@ impl Queue {
     }
 }
 
-impl Channel {
+impl Broadcaster {
     pub(super) fn new(capacity: usize, waiting: &Arc<Mutex<WaitingEvents>>) -> Arc<Self> {
         Arc::new(Self {
             capacity,
@@ -81,7 +81,7 @@ impl Channel {
         listeners.queues.insert(id, queue);
         listeners.index.insert(id, &ranges);
         Subscription {
-            channel: Arc::downgrade(self),
+            broadcaster: Arc::downgrade(self),
             id,
             ranges,
             receiver,
@@ -98,7 +98,7 @@ impl Channel {
         lock(&self.listeners).index.has_listener(id)
     }
 
-    /// Waits until the channel has no listeners. Only one task may wait.
+    /// Waits until the broadcaster has no listeners. Only one task may wait.
     pub(crate) async fn unused(&self) {
         while self.listener_count() > 0 {
             self.last_left.notified().await;
@@ -160,9 +160,9 @@ pub(crate) enum RecvError {
     Closed,
 }
 
-/// The receiving side for one listener. It leaves the channel when it is dropped.
+/// The receiving side for one listener. It leaves the broadcaster when it is dropped.
 pub(crate) struct Subscription {
-    channel: Weak<Channel>,
+    broadcaster: Weak<Broadcaster>,
     id: ListenerId,
     ranges: KeyRanges,
     receiver: mpsc::Receiver<Arc<WaitingEvent>>,
@@ -189,15 +189,15 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let Some(channel) = self.channel.upgrade() else {
+        let Some(broadcaster) = self.broadcaster.upgrade() else {
             return;
         };
-        let mut listeners = lock(&channel.listeners);
+        let mut listeners = lock(&broadcaster.listeners);
         listeners.index.remove(self.id, &self.ranges);
         listeners.active.remove(&self.id);
         listeners.queues.remove(&self.id);
         if listeners.queues.is_empty() {
-            channel.last_left.notify_one();
+            broadcaster.last_left.notify_one();
         }
     }
 }
@@ -223,31 +223,31 @@ mod tests {
 
     #[test]
     fn a_listener_of_other_keys_sleeps_until_the_heartbeat_brings_the_position() {
-        let channel = Channel::new(8, &Arc::default());
-        let mut ann = channel.subscribe(KeyRanges::with_prefix(None, "ann/"));
-        let mut bob = channel.subscribe(KeyRanges::with_prefix(None, "bob/"));
-        assert_eq!(channel.send(1, change("ann/1")), 1);
-        channel.send_position(2, "second".to_owned());
-        channel.send_position(3, "third".to_owned());
+        let broadcaster = Broadcaster::new(8, &Arc::default());
+        let mut ann = broadcaster.subscribe(KeyRanges::with_prefix(None, "ann/"));
+        let mut bob = broadcaster.subscribe(KeyRanges::with_prefix(None, "bob/"));
+        assert_eq!(broadcaster.send(1, change("ann/1")), 1);
+        broadcaster.send_position(2, "second".to_owned());
+        broadcaster.send_position(3, "third".to_owned());
         assert_eq!(received(&mut ann), [Ok(1), Ok(2)]);
         assert_eq!(received(&mut bob), []);
-        channel.beat();
-        channel.beat();
+        broadcaster.beat();
+        broadcaster.beat();
         assert_eq!(received(&mut bob), [Ok(3), Ok(u64::MAX), Ok(u64::MAX)]);
     }
 
     #[test]
     fn a_listener_learns_of_a_gap_before_any_later_event() {
-        let channel = Channel::new(2, &Arc::default());
-        let mut ann = channel.subscribe(KeyRanges::with_prefix(None, ""));
+        let broadcaster = Broadcaster::new(2, &Arc::default());
+        let mut ann = broadcaster.subscribe(KeyRanges::with_prefix(None, ""));
         for commit in 1..=3 {
-            channel.send(commit, change("a"));
+            broadcaster.send(commit, change("a"));
         }
         assert_eq!(received(&mut ann), [Err(RecvError::Lagged)]);
-        channel.send(4, change("a"));
+        broadcaster.send(4, change("a"));
         assert_eq!(received(&mut ann), [Ok(4)]);
         drop(ann);
-        channel.send_position(4, "fourth".to_owned());
-        assert_eq!(channel.unused().now_or_never(), Some(()));
+        broadcaster.send_position(4, "fourth".to_owned());
+        assert_eq!(broadcaster.unused().now_or_never(), Some(()));
     }
 }
