@@ -19,7 +19,7 @@ use crate::{
 impl World {
     /// Sends an edit of `id` to a node. A client that had seen `seen` made it when the node's clock
     /// showed `at_ms`.
-    fn bring_in(
+    fn apply_offline_edit(
         &mut self,
         number: usize,
         id: &EntityId,
@@ -67,11 +67,11 @@ fn an_edit_that_is_sent_again_to_a_faster_clock_does_not_win_over_its_replacemen
     world.now_ms += 60_000;
     let at_ms = world.true_ms() - 1_000;
     let nothing = Read::default();
-    world.bring_in(0, &id, &put, (&nothing, at_ms));
+    world.apply_offline_edit(0, &id, &put, (&nothing, at_ms));
     world.write_durably(0, &id, Change::Put(7));
     world.converge();
     // To the second node, the edit seems to have been made later.
-    world.bring_in(1, &id, &put, (&nothing, at_ms + 30_000));
+    world.apply_offline_edit(1, &id, &put, (&nothing, at_ms + 30_000));
     world.converge();
     assert!(world.all_show(&id, &[("value", 7)]));
 }
@@ -93,7 +93,7 @@ fn an_edit_that_brings_a_contact_back_shows_the_same_where_it_was_collected() {
     assert!(world.stored(0, &id).is_empty() && !world.stored(1, &id).is_empty());
     let at_ms = world.true_ms();
     let patch = json!({ "op": "patch", "patch": { "note": "back" } });
-    world.bring_in(1, &id, &patch, (&seen, at_ms));
+    world.apply_offline_edit(1, &id, &patch, (&seen, at_ms));
     world.converge();
     let visible = |number: usize| {
         let entity = world.stored(number, &id);
@@ -118,11 +118,11 @@ fn a_deletion_that_brings_a_contact_back_writes_each_field_once() {
     let at_ms = world.true_ms();
     // The deletion of a field is recorded in another field.
     let patch = json!({ "op": "patch", "patch": { "note": null } });
-    world.bring_in(0, &id, &patch, (&seen, at_ms));
+    world.apply_offline_edit(0, &id, &patch, (&seen, at_ms));
     world.write_durably(0, &id, Change::Remove);
     let mut patch = json!({ "op": "patch", "patch": { "title": null } });
     patch["id"] = "7d1c2f8e-5b1a-4c59-8a55-0d4e6a3f2b11".into();
-    world.bring_in(0, &id, &patch, (&seen, at_ms));
+    world.apply_offline_edit(0, &id, &patch, (&seen, at_ms));
     world.converge();
     assert!(
         world.stored(0, &id).is_visible(),

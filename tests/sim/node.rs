@@ -351,7 +351,7 @@ impl Node {
                     let forgotten = self.checkpointed.known_horizon().time;
                     let written = write_batch
                         .write(&id, self.incarnation, wall_ms, |edit| {
-                            let met = incoming.bring(&edit, vector, forgotten, fault);
+                            let met = incoming.apply(&edit, vector, forgotten, fault);
                             let cells = met.cells.clone();
                             decided = Some(met);
                             Ok::<_, Infallible>(cells)

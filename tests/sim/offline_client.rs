@@ -112,7 +112,7 @@ pub(crate) struct DecidedEdit {
 }
 
 impl IncomingEdit {
-    pub(crate) fn bring(
+    pub(crate) fn apply(
         self,
         edit: &grapevine_store::Edit<'_>,
         vector: VersionVector,
@@ -125,7 +125,7 @@ impl IncomingEdit {
         } else {
             self.edit_time
         };
-        let (cells, fate) = self.edit.bring(MergeContext {
+        let (cells, fate) = self.edit.apply(MergeContext {
             region: None,
             entity: edit.entity,
             frontier: edit.frontier,
@@ -167,11 +167,11 @@ impl World {
         if self.chaos {
             match self.rng.random_range(0..6) {
                 0 => self.fetch(client, number),
-                1 | 2 => self.bring(client, number),
+                1 | 2 => self.upload(client, number),
                 _ => self.edit_offline(client),
             }
         } else {
-            self.bring(client, number);
+            self.upload(client, number);
         }
         let next = self.rng.random_range(1..=PERIOD_MS);
         self.after(next, SimEvent::OfflineClient(client));
@@ -262,7 +262,7 @@ impl World {
     }
 
     /// Sends all edits without a response to a node, in their order.
-    fn bring(&mut self, client: usize, number: usize) {
+    fn upload(&mut self, client: usize, number: usize) {
         let now_ms = self.now_ms;
         // The request takes some time.
         let late_ms = self.rng.random_range(0..=self.settings.max_delay_ms);

@@ -34,7 +34,7 @@ impl Replicas {
     fn apply(&mut self, replica: usize, edit: &OfflineEdit, delay_ms: i64) {
         let dot = self.next_dot(replica);
         let entity = &mut self.entities[replica];
-        let (cells, _) = edit.bring(MergeContext {
+        let (cells, _) = edit.apply(MergeContext {
             entity,
             frontier: &Frontier::default(),
             vector: &VersionVector::default(),

@@ -211,7 +211,7 @@ impl OfflineEdit {
     }
 
     /// Returns the idempotency key and the amount of a count. A count leaves no trace in its counter,
-    /// so the caller of [`Self::bring`] must recognize a repeated one.
+    /// so the caller of [`Self::apply`] must recognize a repeated one.
     #[must_use]
     pub fn count(&self) -> Option<(CountKey, i128)> {
         let by = self.operation.count()?;
@@ -221,7 +221,7 @@ impl OfflineEdit {
 
     /// Applies the edit. Returns the cells of the write, and the result.
     #[must_use]
-    pub fn bring(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
+    pub fn apply(&self, context: MergeContext<'_>) -> (Vec<FieldCell>, EditOutcome) {
         let entity = context.entity;
         let is_unknown = |id| writes_of(id, entity).is_empty();
         if self.follows.is_some_and(is_unknown) && is_unknown(self.id) {
@@ -346,7 +346,7 @@ fn unseen(entity: &Entity, seen: &CausalContext) -> impl Iterator<Item = Dot> {
 /// Writes all fields of a hidden entity again, in addition to the `cells` of an edit that brings it
 /// back. This replica knows of the deletion, so others may have garbage-collected the hidden
 /// fields. The entity must look the same on every node, whether the node still has them or not.
-pub fn bring_back(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
+pub fn restore_hidden(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
     for (key, field) in entity.fields() {
         if key.attribute().is_none() || field.cells().all(|cell| cell.value == CellValue::Tombstone)
         {

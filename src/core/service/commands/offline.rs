@@ -157,7 +157,7 @@ impl OfflineCommand {
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
-        let (mut cells, outcome) = self.edit.bring(MergeContext {
+        let (mut cells, outcome) = self.edit.apply(MergeContext {
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,

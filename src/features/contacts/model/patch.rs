@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, FieldOutcome, LwwMapView,
     OfflineWrite, Value as CellValue,
 };
-use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::bring_back, rfc3339};
+use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::restore_hidden, rfc3339};
 use serde_json::{Map, Value};
 
 use super::{
@@ -233,7 +233,7 @@ impl ContactPatch {
         }
         // This comes last, because a write has only one cell for each field.
         if !cells.is_empty() && !entity.is_visible() {
-            bring_back(entity, &mut cells, dot);
+            restore_hidden(entity, &mut cells, dot);
         }
         let outcome = if !cells.is_empty() {
             EditOutcome::Applied(later)
