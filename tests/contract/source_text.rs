@@ -35,7 +35,7 @@ fn the_store_names_no_collection() {
         .collect();
     assert_eq!(
         wrong, [""; 0],
-        "the store must ask the rules of the collection instead: see src/core/model/collection.rs"
+        "the store must ask the rules of the collection instead: see src/core/model/collections/collection.rs"
     );
 }
 

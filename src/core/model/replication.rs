@@ -1,8 +1,10 @@
 //! The data that replicas exchange and that the write-ahead log stores: cells of entities, and
 //! claims about the version vector that become true once the cells are stored.
 
+pub(crate) mod cluster_mark;
 pub(crate) mod compact_vector;
 pub(crate) mod frontier;
+pub(crate) mod hash;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
 pub(crate) mod rejoin_builder;

@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{
 };
 
 use super::trace::{dots, traces};
-use crate::{Collection, merged, register::marker};
+use crate::{Collection, data::register::marker, merged};
 
 /// The attribute of a contact with a marker for each write that has cancelled stale duplicates.
 const CANCELLATIONS: &str = "duplicates";

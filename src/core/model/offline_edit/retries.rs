@@ -9,7 +9,7 @@ use super::{
     EditOutcome, OfflineEdit,
     trace::{TRACE_PREFIX, dots, find, trace_name, traces},
 };
-use crate::register::marker;
+use crate::data::register::marker;
 
 /// In an id of UUID version 8, so many hexadecimal digits name the client. The others rise with
 /// each of its edits.

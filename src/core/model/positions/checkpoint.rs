@@ -17,7 +17,7 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp, Ver
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Collection, Cut, EntityId, Moment, Origin, PartitionId, register::Register, short_hash,
+    Collection, Cut, EntityId, Moment, Origin, PartitionId, data::register::Register, short_hash,
 };
 
 const REGISTER: Register = Register::new("held");

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::{PartitionState, partition::joined, vector_term};
+use crate::{PartitionState, partitioning::partition::joined, vector_term};
 
 const LEAST: ReplicaId = ReplicaId::from_bytes([0; 16]);
 const GREATEST: ReplicaId = ReplicaId::from_bytes([0xFF; 16]);

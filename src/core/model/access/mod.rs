@@ -1,0 +1,11 @@
+//! Access tokens and their rights.
+//!
+//! A client sends a `bearer`. Nodes store its `grant`, which has a `role` and a `scope`.
+
+pub(crate) mod bearer;
+pub(crate) mod grant;
+pub(crate) mod grant_id;
+pub(crate) mod right_template;
+pub(crate) mod role;
+pub(crate) mod scope;
+pub(crate) mod token_epoch;

@@ -1,0 +1,154 @@
+//! The schema: the code that collections add to the store, for indexes, history and offline edits.
+//!
+//! The address book passes its hooks in. So the store knows neither vCards nor how names are
+//! sorted.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use grapevine_crdt::raw::Entity;
+use grapevine_util::codec::CodecError;
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use super::expiry_index;
+use crate::{
+    Collection, EntityId, ReadOperation,
+    collections::index_rules::IndexRules,
+    data::{counter, idempotency, kv, map, set},
+};
+
+/// Encodes what a change from the first entity to the second replaced. The result is `None` if
+/// users see no difference.
+pub(crate) type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>, CodecError>;
+
+/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the
+/// edit. The result is `None` if the collection has no such operation.
+pub(crate) type ReadOffline =
+    fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
+
+/// The code that one collection adds.
+#[derive(Debug)]
+pub struct Hooks {
+    /// The index by which entities are found without their keys; `None` for a collection without
+    /// one.
+    pub index: Option<IndexRules>,
+    /// Computes an entry of an entity's history; `None` for a collection without history.
+    pub history: Option<EncodeReplaced>,
+    /// Reads what clients can do offline.
+    pub offline: ReadOffline,
+}
+
+impl Hooks {
+    /// No index, no history and no offline edits.
+    pub const NONE: Self = Self {
+        index: None,
+        history: None,
+        offline: |_op, _edit, _id| Ok(None),
+    };
+}
+
+/// The hooks of all collections.
+#[derive(Debug)]
+pub struct Schema {
+    /// The hooks of the only collection that this crate does not define.
+    pub contacts: Hooks,
+}
+
+impl Schema {
+    /// The schema of a node without the address book. It stores and merges contacts like all other
+    /// entities, but has no index, no history and no offline edits for them.
+    pub const CORE: &Self = &Self {
+        contacts: Hooks::NONE,
+    };
+
+    /// Returns the hooks of a collection.
+    #[must_use]
+    pub const fn hooks(&self, collection: Collection) -> &Hooks {
+        match collection {
+            Collection::Contacts => &self.contacts,
+            Collection::Counters => &COUNTERS,
+            Collection::Kv => &KV,
+            Collection::Maps => &MAPS,
+            Collection::Sets => &SETS,
+            Collection::IdempotencyKeys => &IDEMPOTENCY_KEYS,
+            Collection::Topics => &TOPICS,
+            Collection::Members
+            | Collection::Tokens
+            | Collection::Checkpoints
+            | Collection::Fences => &Hooks::NONE,
+        }
+    }
+
+    /// Returns the version of the index. A stored index with another version must be built again.
+    #[must_use]
+    pub fn index_version(&self) -> Vec<u8> {
+        let indexes =
+            Collection::ALL.map(|collection| (collection, self.hooks(collection).index.as_ref()));
+        let versions = indexes.into_iter().filter_map(|(collection, index)| {
+            let version = (index?.version)();
+            Some([vec![u8::from(collection)], version].concat())
+        });
+        versions.flatten().collect()
+    }
+
+    /// Returns true if the entity can have rows in the index.
+    #[must_use]
+    pub const fn is_indexed(&self, id: &EntityId) -> bool {
+        self.hooks(id.collection()).index.is_some()
+    }
+
+    /// Returns the index rows of an entity.
+    #[must_use]
+    pub fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
+        let index = self.hooks(id.collection()).index.as_ref();
+        index.map_or_else(BTreeSet::new, |index| {
+            let mut rows = (index.rows)(id.key(), entity);
+            rows.extend(expiry_index::duplicates_row(id, entity));
+            rows
+        })
+    }
+
+    /// Returns the entity that a row belongs to, or `None` if the key is not an index row.
+    #[must_use]
+    pub fn indexed_entity(&self, row: &[u8]) -> Option<EntityId> {
+        Collection::ALL.into_iter().find_map(|collection| {
+            let key = (self.hooks(collection).index.as_ref()?.key)(row)?;
+            EntityId::new(collection, key).ok()
+        })
+    }
+}
+
+const IDEMPOTENCY_KEYS: Hooks = Hooks {
+    index: Some(idempotency::INDEX_RULES),
+    ..Hooks::NONE
+};
+
+const COUNTERS: Hooks = Hooks {
+    index: Some(expiry_index::COUNTER_RULES),
+    offline: counter::read_operation,
+    ..Hooks::NONE
+};
+
+const KV: Hooks = Hooks {
+    index: Some(expiry_index::rules::<{ Collection::Kv as u8 }>()),
+    offline: kv::read_operation,
+    ..Hooks::NONE
+};
+
+const MAPS: Hooks = Hooks {
+    index: Some(expiry_index::rules::<{ Collection::Maps as u8 }>()),
+    offline: map::read_operation,
+    ..Hooks::NONE
+};
+
+const SETS: Hooks = Hooks {
+    index: Some(expiry_index::SET_RULES),
+    offline: set::read_operation,
+    ..Hooks::NONE
+};
+
+const TOPICS: Hooks = Hooks {
+    index: Some(expiry_index::MESSAGE_RULES),
+    ..Hooks::NONE
+};

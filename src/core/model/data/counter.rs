@@ -1,0 +1,59 @@
+//! Counters: the names of external writers, and offline edits. [`PnCounterView`] has the rest.
+
+use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounterView};
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use crate::{
+    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, offline_edit::text,
+};
+
+pub use grapevine_crdt::raw::Direction;
+
+/// Returns true if a writer may have this name: 1 to [`MAX_WRITER_BYTES`] bytes without control
+/// characters.
+#[must_use]
+pub fn is_writer(name: &str) -> bool {
+    (1..=MAX_WRITER_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
+}
+
+/// An offline edit that adds this amount to a counter.
+#[derive(Debug)]
+struct OfflineCount(i128);
+
+pub(crate) fn read_operation(
+    op: &str,
+    edit: &Map<String, Value>,
+    _id: Uuid,
+) -> Result<Option<ReadOperation>, String> {
+    let direction = match op {
+        "increment" => Direction::Increment,
+        "decrement" => Direction::Decrement,
+        _ => return Ok(None),
+    };
+    let by = edit.get("by").map_or(Some(1), Value::as_u64);
+    let by = by.filter(|by| *by > 0);
+    let by = by.ok_or_else(|| format!("by must be a whole number from 1 to {}", u64::MAX))?;
+    let operation = OfflineCount(direction.signed(by));
+    let key = text(edit, "key")?;
+    Ok(Some(ReadOperation::new(operation, key, &["by"])))
+}
+
+impl OfflineOperation for OfflineCount {
+    fn decide(
+        &self,
+        _edit: &OfflineEdit,
+        _offline: &OfflineWrite<'_>,
+        context: MergeContext<'_>,
+    ) -> (Vec<FieldCell>, EditOutcome) {
+        let counter = PnCounterView::new(context.entity, context.time.unix_ms());
+        match counter.add(self.0, None, context.dot, context.time) {
+            Ok(cells) => (cells, EditOutcome::Applied(Vec::new())),
+            Err(error) => (Vec::new(), EditOutcome::Rejected(error.to_string())),
+        }
+    }
+
+    fn count(&self) -> Option<i128> {
+        Some(self.0)
+    }
+}

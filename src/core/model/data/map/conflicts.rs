@@ -1,0 +1,315 @@
+//! The conflicts of a map: the live writes that are not visible (rule 12). An absent map can have
+//! some too.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::{Cell, Entity, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp};
+use serde_json::Value;
+
+use super::{
+    FieldValue, Patch,
+    patch::{Creates, PatchWriter},
+    tree::{HiddenWrite, Tree, field_value},
+};
+use crate::{
+    MAX_CONFLICT_AGE_MS, MAX_CONFLICTS_PER_FIELD,
+    data::conflict::{Conflict, ConflictPosition, Settlement, Version},
+    offline_edit::Duplicates,
+};
+
+/// Returns true if an entity of any collection belongs into the index of conflicts.
+#[must_use]
+pub fn has_conflicts(entity: &Entity) -> bool {
+    entity.has_conflicts() || (entity.may_hide_edits() && has_hidden_edits(entity))
+}
+
+/// The result does not depend on the time, so expired data counts as live.
+fn has_hidden_edits(entity: &Entity) -> bool {
+    let state = LazyOrMap::new(entity, 0);
+    if state.deadline().is_none() {
+        return !state.whole().names(0).is_empty();
+    }
+    let names = entity.nested_field_names();
+    let map = state.partial(names.iter().copied());
+    names.into_iter().any(|name| {
+        !Tree::new(&map, name, 0)
+            .hidden(&name.into(), true)
+            .is_empty()
+    })
+}
+
+/// The hidden writes of a map at one time.
+#[derive(Debug)]
+pub struct MapConflicts<'a> {
+    /// Sorted by path, then the latest first.
+    writes: Vec<HiddenWrite<'a>>,
+    /// The fields of these writes.
+    trees: BTreeMap<&'a str, Tree<'a>>,
+    /// Those of the fields that have increments.
+    numbers: BTreeMap<&'a str, Number<'a>>,
+    is_created: bool,
+    now_ms: u64,
+}
+
+/// A field with increments.
+#[derive(Debug)]
+struct Number<'a> {
+    /// The latest value, plus the increments.
+    total: Value,
+    /// The cell of that value, if there is one.
+    value: Option<&'a Cell>,
+    increments: &'a Cell,
+}
+
+/// One conflict of a map.
+#[derive(Debug)]
+pub struct LostValue<'a> {
+    conflicts: &'a MapConflicts<'a>,
+    pub(super) path: Path<'a>,
+    pub(super) cell: &'a Cell,
+    /// `None` for increments without a value.
+    write: Option<&'a HiddenWrite<'a>>,
+}
+
+impl<'a> LostValue<'a> {
+    /// Returns its position among the conflicts of its map.
+    #[must_use]
+    pub fn position(&self) -> ConflictPosition {
+        if self.path.is_field() {
+            return ConflictPosition::new(self.path.field(), self.cell);
+        }
+        // The name of the field comes first, because the list is sorted by it.
+        ConflictPosition::new(&format!("{}\0{}", self.path.field(), self.path), self.cell)
+    }
+
+    /// Returns the conflict with its id and its values.
+    #[must_use]
+    pub fn describe(&self) -> Conflict {
+        let version = |(cell, value): (&Cell, Value)| Version {
+            value,
+            deleted: false,
+            replica: cell.dot.replica,
+            author: None,
+            at: cell.rank.time(),
+        };
+        let (lost, visible) = self.values();
+        Conflict {
+            id: self.position().id(),
+            position: self.position(),
+            field: self.path.field().to_owned(),
+            members: self.path.names().skip(1).map(str::to_owned).collect(),
+            element: None,
+            lost: version((self.cell, lost)),
+            winner: visible.map(version),
+        }
+    }
+
+    /// Returns the value that lost, and the visible one with its cell, unless a removal has won.
+    pub(super) fn values(&self) -> (Value, Option<(&'a Cell, Value)>) {
+        let name = self.path.field();
+        let values = self
+            .write
+            .and_then(|write| self.conflicts.trees.get(name)?.values_of(write));
+        let (lost, visible) = values.unwrap_or_default();
+        let winner = self
+            .write
+            .and_then(|write| write.winner)
+            .map(|entry| entry.cell);
+        match self
+            .conflicts
+            .numbers
+            .get(name)
+            .filter(|_| self.path.is_field())
+        {
+            Some(number) if self.conflicts.is_created => {
+                (lost, winner.zip(Some(number.total.clone())))
+            }
+            Some(number)
+                if !lost.is_object() && number.value.is_none_or(|cell| cell == self.cell) =>
+            {
+                (number.total.clone(), None)
+            }
+            Some(_) | None => (lost, winner.zip(visible)),
+        }
+    }
+}
+
+impl<'a> Number<'a> {
+    fn read(map: &OrMapView<'a>, name: &str, now_ms: u64) -> Option<Self> {
+        let (_, increments) = map.increments(name, now_ms)?;
+        Some(Self {
+            total: field_value(map, name, now_ms)?.into_json(),
+            value: map.values(name, now_ms).next().map(|entry| entry.cell),
+            increments,
+        })
+    }
+}
+
+impl<'a> MapConflicts<'a> {
+    /// Finds the conflicts that `entity` has at `now_ms`.
+    #[must_use]
+    pub fn new(entity: &'a Entity, now_ms: u64) -> Self {
+        Self::from_view(&OrMapView::new(entity), now_ms)
+    }
+
+    pub(super) fn from_view(map: &OrMapView<'a>, now_ms: u64) -> Self {
+        let is_created = map.is_created(now_ms);
+        let mut conflicts = Self {
+            writes: Vec::new(),
+            trees: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            is_created,
+            now_ms,
+        };
+        for name in map.names(now_ms) {
+            if is_created && Tree::is_single_value(map, name, now_ms) {
+                continue;
+            }
+            let tree = Tree::new(map, name, now_ms);
+            conflicts
+                .writes
+                .extend(tree.hidden(&name.into(), is_created));
+            conflicts.trees.insert(name, tree);
+            if let Some(number) = Number::read(map, name, now_ms) {
+                conflicts.numbers.insert(name, number);
+            }
+        }
+        conflicts
+    }
+
+    /// Returns the number of conflicts.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// Returns the times of the hidden writes, by which they are trimmed.
+    pub fn times(&self) -> impl Iterator<Item = Timestamp> {
+        let increments = self.hidden_numbers().map(|(_, number)| number.increments);
+        let cells = self
+            .writes
+            .iter()
+            .map(|write| write.entry.cell)
+            .chain(increments);
+        cells.map(|cell| cell.rank.time())
+    }
+
+    /// Returns the conflicts.
+    pub fn iter(&self) -> impl Iterator<Item = LostValue<'_>> {
+        let values = self
+            .writes
+            .iter()
+            .filter(|write| !write.is_redundant)
+            .map(|write| LostValue {
+                conflicts: self,
+                path: write.path.clone(),
+                cell: write.entry.cell,
+                write: Some(write),
+            });
+        let increments = self
+            .hidden_numbers()
+            .filter(|(_, number)| number.value.is_none());
+        values.chain(increments.map(|(name, number)| LostValue {
+            conflicts: self,
+            path: name.into(),
+            cell: number.increments,
+            write: None,
+        }))
+    }
+
+    fn hidden_numbers(&self) -> impl Iterator<Item = (&'a str, &Number<'a>)> {
+        self.numbers
+            .iter()
+            .filter(|_| !self.is_created)
+            .map(|(name, number)| (*name, number))
+    }
+
+    /// Settles the conflicts at the path of the conflict `id`; `None` if there is no such conflict.
+    pub(super) fn settle(
+        &self,
+        id: &str,
+        settlement: Settlement,
+        write: &mut OrMapWrite<'a>,
+    ) -> Option<()> {
+        let lost = self.iter().find(|lost| lost.position().id() == id)?;
+        write.edit().keep_hidden_edits();
+        match settlement {
+            Settlement::Choose => {
+                if !self.is_created {
+                    write.create_map();
+                }
+                let value = FieldValue::from_json(FieldValue::escape(lost.values().0)).ok()?;
+                let mut writer = PatchWriter {
+                    write,
+                    creates: &Creates::Removed,
+                    edit_id: None,
+                };
+                writer.apply(&Patch::replacing(&lost.path, value), self.now_ms);
+            }
+            Settlement::Dismiss => self.dismiss(&lost.path, write),
+        }
+        Some(())
+    }
+
+    /// Cancels the hidden writes at `path`, and the hidden objects that would be empty then.
+    fn dismiss(&self, path: &Path<'_>, write: &mut OrMapWrite<'a>) {
+        let is_emptied = |object: &HiddenWrite<'_>| {
+            object.entry.is_creation()
+                && path.starts_with(&object.path)
+                && !self.iter().any(|other| {
+                    other.path != *path
+                        && other.path != object.path
+                        && other.path.starts_with(&object.path)
+                })
+        };
+        self.cancel(write, |_, hidden| {
+            is_emptied(hidden) || (hidden.path == *path && !hidden.entry.is_creation())
+        });
+        if !self.is_created && path.is_field() {
+            write.cancel_increments(Some(path.field()));
+        }
+    }
+
+    /// Cancels the hidden writes that are too many or too old. One stays if it becomes visible when
+    /// the winner expires.
+    pub(super) fn trim(&self, write: &mut OrMapWrite<'a>) {
+        let is_old = |cell: &Cell| {
+            self.now_ms.saturating_sub(cell.rank.time().unix_ms()) > MAX_CONFLICT_AGE_MS
+        };
+        self.cancel(write.edit(), |index, hidden| {
+            let outlives_winner = hidden
+                .winner
+                .is_some_and(|winner| winner.deadline() < hidden.entry.deadline());
+            !outlives_winner && (index >= MAX_CONFLICTS_PER_FIELD || is_old(hidden.entry.cell))
+        });
+        for (name, _) in self
+            .hidden_numbers()
+            .filter(|(_, number)| is_old(number.increments))
+        {
+            write.cancel_increments(Some(name));
+        }
+    }
+
+    /// Cancels the selected writes. `is_selected` also gets the index among those of one path.
+    fn cancel(
+        &self,
+        write: &mut OrMapWrite<'a>,
+        is_selected: impl Fn(usize, &HiddenWrite<'a>) -> bool,
+    ) {
+        let duplicates = Duplicates::new(write.map().entity());
+        // To cancel a duplicate of the winner would make the winner stale.
+        let is_winner = |hidden: &HiddenWrite<'_>| {
+            hidden.winner.is_some_and(|winner| {
+                duplicates.is_same_edit(winner.cell.dot, hidden.entry.cell.dot)
+            })
+        };
+        for writes in self.writes.chunk_by(|one, other| one.path == other.path) {
+            let selected = writes
+                .iter()
+                .enumerate()
+                .filter(|(index, hidden)| is_selected(*index, hidden) && !is_winner(hidden));
+            let entries: Vec<_> = selected.map(|(_, hidden)| hidden.entry).collect();
+            write.cancel(&writes[0].path, &entries);
+        }
+    }
+}

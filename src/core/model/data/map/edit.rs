@@ -1,0 +1,185 @@
+//! Writes to a map that have observed all that their node has.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, LazyOrMap, OrMapView, OrMapWrite, Timestamp};
+
+use super::{
+    FieldValue, Map, MapConflicts, Patch,
+    patch::{Creates, PatchWriter},
+    tree::field_value,
+};
+use crate::{
+    data::{
+        conflict::Settlement,
+        number::{AddError, added, read_number},
+    },
+    merged,
+};
+
+/// New values of fields. `None` deletes the field.
+pub type FieldChanges = BTreeMap<String, Option<FieldValue>>;
+
+/// A write to a map. Its methods return the cells.
+#[derive(Debug)]
+pub struct MapEdit<'a> {
+    entity: &'a Entity,
+    state: LazyOrMap<'a>,
+    exists: bool,
+    dot: Dot,
+    time: Timestamp,
+    now_ms: u64,
+}
+
+impl<'a> MapEdit<'a> {
+    /// Begins the write `dot` at `time`. Fields that have expired at `now_ms` count as absent.
+    #[must_use]
+    pub fn new(entity: &'a Entity, dot: Dot, time: Timestamp, now_ms: u64) -> Self {
+        let state = LazyOrMap::new(entity, now_ms);
+        Self {
+            entity,
+            exists: state.deadline().is_some(),
+            state,
+            dot,
+            time,
+            now_ms,
+        }
+    }
+
+    /// Returns true if the map exists before the write.
+    #[must_use]
+    pub const fn exists(&self) -> bool {
+        self.exists
+    }
+
+    /// Returns the value of a field before the write.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<FieldValue> {
+        self.exists
+            .then(|| field_value(&self.state.partial([name]), name, self.now_ms))?
+    }
+
+    /// Deletes the map, and creates it with these fields.
+    #[must_use]
+    pub fn put(&self, fields: &Patch, expires_ms: Option<u64>) -> Vec<FieldCell> {
+        self.finish(self.write().reset(expires_ms.into()).create_map(), fields)
+    }
+
+    /// Edits the map. It creates the map only if that is absent here, so a concurrent delete hides
+    /// the changes.
+    #[must_use]
+    pub fn patch(&self, patch: &Patch) -> Vec<FieldCell> {
+        let map = self.state.partial(patch.0.keys().map(String::as_str));
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        if patch.has_values() && !self.exists() {
+            write.create_map();
+        } else {
+            write.edit();
+        }
+        self.finish(&mut write, patch)
+    }
+
+    /// Sets or deletes fields. The new values create the map, so they outlive a concurrent delete.
+    #[must_use]
+    pub fn change(&self, changes: &FieldChanges) -> Vec<FieldCell> {
+        let map = self.state.partial(changes.keys().map(String::as_str));
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        if changes.values().any(Option::is_some) {
+            write.create_map();
+        } else {
+            write.edit();
+        }
+        for (name, value) in changes {
+            match value {
+                Some(value) => write.set(&**name, value.encode()),
+                None => write.remove(&**name),
+            };
+        }
+        write.finish()
+    }
+
+    /// Adds `by` to the number in a field, and returns the number after it. A missing field stands
+    /// at 0. The increment creates the map.
+    pub fn add(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
+        let map = self.state.partial([name]);
+        let after = self.number_after(&map, name, by)?;
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        Ok((write.create_map().add(name, by).finish(), after))
+    }
+
+    /// Like [`Self::add`], as an edit of a map that exists.
+    pub fn add_to_existing(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
+        let map = self.state.partial([name]);
+        let after = self.number_after(&map, name, by)?;
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        Ok((write.edit().add(name, by).finish(), after))
+    }
+
+    /// Settles the conflict `id` and all others of its path; `None` if there is no such conflict.
+    #[must_use]
+    pub fn settle(&self, id: &str, settlement: Settlement) -> Option<Vec<FieldCell>> {
+        let mut write = self.write();
+        MapConflicts::from_view(self.state.whole(), self.now_ms)
+            .settle(id, settlement, &mut write)?;
+        Some(write.finish())
+    }
+
+    /// Cancels the conflicts that are too many or too old.
+    #[must_use]
+    pub fn trim(&self) -> Vec<FieldCell> {
+        let mut write = self.write();
+        MapConflicts::from_view(self.state.whole(), self.now_ms).trim(&mut write);
+        write.finish()
+    }
+
+    /// Deletes the map. That includes expired fields, which another node may have renewed. The
+    /// conflicts of an absent map stay.
+    #[must_use]
+    pub fn delete(&self) -> Vec<FieldCell> {
+        if self.exists() {
+            self.write().clear().finish()
+        } else {
+            self.write().clear_absent().finish()
+        }
+    }
+
+    /// Sets when the map expires, if it exists.
+    #[must_use]
+    pub fn expire(&self, expires_ms: Option<u64>) -> Vec<FieldCell> {
+        self.write().expire(expires_ms.into()).finish()
+    }
+
+    /// Returns the cells that write the whole map as it is after `cells`, into an empty entity.
+    /// There is always at least one, so that a deletion has its fence too.
+    #[must_use]
+    pub fn whole(&self, cells: &[FieldCell]) -> Vec<FieldCell> {
+        let after = merged(self.entity, cells);
+        let empty = Entity::default();
+        let edit = MapEdit::new(&empty, self.dot, self.time, self.now_ms);
+        let Some(map) = Map::read(&after, self.now_ms) else {
+            return edit.write().touch().finish();
+        };
+        edit.put(&map.fields().collect(), map.expires_ms)
+    }
+
+    fn number_after(&self, map: &OrMapView<'_>, name: &str, by: i64) -> Result<i64, AddError> {
+        let before = field_value(map, name, self.now_ms)
+            .filter(|_| self.exists)
+            .map_or(Some(0), |value| read_number(&value.into_bytes()));
+        added(before.ok_or(AddError::NotANumber)?, by)
+    }
+
+    fn finish(&self, write: &mut OrMapWrite<'_>, patch: &Patch) -> Vec<FieldCell> {
+        let mut writer = PatchWriter {
+            write,
+            creates: &Creates::Missing,
+            edit_id: None,
+        };
+        writer.apply(patch, self.now_ms);
+        write.finish()
+    }
+
+    fn write(&self) -> OrMapWrite<'_> {
+        self.state.whole().write(self.dot, self.time, self.now_ms)
+    }
+}

@@ -1,0 +1,18 @@
+//! The data that users see: key-values, counters, maps, sets and topics.
+//!
+//! Each is a typed view of the cells of an entity, and turns a change into new cells.
+
+pub(crate) mod attributes;
+pub mod conflict;
+pub mod counter;
+pub(crate) mod exact_json;
+pub(crate) mod fencing;
+pub(crate) mod idempotency;
+pub(crate) mod instant;
+pub mod kv;
+pub mod map;
+mod number;
+pub(crate) mod register;
+pub mod set;
+pub(crate) mod topics;
+pub(crate) mod trim;
