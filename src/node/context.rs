@@ -23,9 +23,9 @@ use grapevine_util::{clock::WallClock, future::BoxFuture};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{
-    eviction_status::EvictionStatus,
-    worker::{Worker, blocking},
+use crate::{
+    membership::eviction::status::EvictionStatus,
+    workers::worker::{Worker, blocking},
 };
 
 /// Adds the metrics of a feature.

@@ -25,49 +25,20 @@
 //!
 //! This crate must not know what a request or a message means.
 
-mod addresses;
-mod advertiser;
-mod barrier;
-mod catching_up;
-mod census;
-mod checkpoints;
+mod access;
 mod context;
-mod copies;
-mod duplicates;
 mod error;
-mod eviction_status;
-mod evictor;
-mod expiry;
 mod features;
-mod first_token;
 mod handle;
 mod https;
-mod hub_requests;
-mod hub_server;
-mod id_handover;
-mod idempotency;
-mod identity;
-mod issuer_keys;
-mod leaving;
+mod leaf;
 mod membership;
-mod metrics;
-mod peer_audit;
-mod peering;
-mod retention;
-mod running;
-mod secret_file;
-mod seed_check;
-mod servers;
-mod silence_file;
-mod standalone;
-mod takeover;
-mod trimming;
-mod view;
-mod websocket;
-mod worker;
+mod startup;
+mod status;
+mod workers;
 
 pub use error::NodeError;
 pub use features::{BUILT_FEATURES, schema};
 pub use grapevine_store::runtime_builder;
-pub use running::NodeCore;
-pub use servers::Node;
+pub use startup::running::NodeCore;
+pub use startup::servers::Node;

@@ -1,0 +1,6 @@
+//! The link between a leaf and its hub: the requests of the leaf, and the WebSocket by which it can
+//! reach the hub's HTTP port.
+
+pub(crate) mod hub_requests;
+pub(crate) mod hub_server;
+pub(crate) mod websocket;

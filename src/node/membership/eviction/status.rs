@@ -1,0 +1,68 @@
+//! The evictions that need an operator's attention, as warnings and as metrics.
+
+use std::collections::BTreeSet;
+
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+
+/// Maximum number of members that a warning names.
+const MAX_NAMES: usize = 10;
+
+/// The result of the evictor's last round.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EvictionStatus {
+    /// The names of the members that this node would evict if it reached most hubs.
+    pub(crate) overdue: BTreeSet<String>,
+    /// Set while this node is evicted.
+    pub(crate) rejoin: Option<RejoinStatus>,
+}
+
+/// The state of a node that is evicted.
+#[derive(Clone, Debug)]
+pub(crate) enum RejoinStatus {
+    Running,
+    /// Every node that it reaches is evicted too. It has the names of its absent evictors.
+    Waiting(BTreeSet<String>),
+}
+
+impl EvictionStatus {
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let rejoin = self.rejoin.as_ref().map(|rejoin| {
+            let state = match rejoin {
+                RejoinStatus::Running => "the rejoin is running".to_owned(),
+                RejoinStatus::Waiting(evictors) if evictors.is_empty() => {
+                    "it waits for a member that is not evicted".to_owned()
+                }
+                RejoinStatus::Waiting(evictors) => format!(
+                    "it waits for a member that is not evicted; connect one, or run `{}`",
+                    forget_command(evictors)
+                ),
+            };
+            format!("this node was evicted, and exchanges no writes until it has rejoined; {state}")
+        });
+        let overdue = (!self.overdue.is_empty()).then(|| {
+            format!(
+                "members have been silent for too long, but this node reaches no majority of the \
+                 hubs and evicts nobody; if they are lost, run `{}`",
+                forget_command(&self.overdue)
+            )
+        });
+        rejoin.into_iter().chain(overdue).collect()
+    }
+
+    pub(crate) fn export(&self, out: &mut Exposition) {
+        let help =
+            "Members that are silent for too long, while this node reaches no majority of hubs";
+        out.gauge(
+            "grapevine_evictions_overdue",
+            help,
+            to_f64(self.overdue.len()),
+        );
+        let help = "1 if this node was evicted and has not rejoined yet";
+        out.flag("grapevine_evicted", help, self.rejoin.is_some());
+    }
+}
+
+fn forget_command(names: &BTreeSet<String>) -> String {
+    let names: Vec<&str> = names.iter().take(MAX_NAMES).map(String::as_str).collect();
+    format!("grapevine cluster forget {}", names.join(" "))
+}

@@ -1,0 +1,13 @@
+//! How a node joins its cluster, stays a member, and leaves or is evicted.
+//!
+//! The `updater` keeps this node's entry in the member list correct. `identity` tells this node
+//! apart from `copies` of its directory, and `id_handover` keeps its replica id across a restart.
+
+pub(crate) mod advertiser;
+pub(crate) mod copies;
+pub(crate) mod eviction;
+pub(crate) mod id_handover;
+pub(crate) mod identity;
+mod leaving;
+pub(crate) mod takeover;
+pub(crate) mod updater;

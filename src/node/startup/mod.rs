@@ -1,0 +1,12 @@
+//! Starts and stops a node.
+//!
+//! A node binds its `addresses` first. Then `running` starts the parts in order, `peering` those
+//! that talk to other nodes, and `servers` those for clients. `seed_check` and `catching_up` decide
+//! when the node is ready.
+
+mod addresses;
+pub(crate) mod catching_up;
+mod peering;
+pub(crate) mod running;
+pub(crate) mod seed_check;
+pub(crate) mod servers;

@@ -1,0 +1,439 @@
+//! Starts and stops a node.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use grapevine_cluster::{
+    ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster,
+    found_cluster, start_without_seeds,
+};
+use grapevine_config::NodeConfig;
+use grapevine_http::InProcessApi;
+use grapevine_model::{ClusterMark, Condition};
+use grapevine_secret::Secrets;
+use grapevine_service::{
+    Hints, Service, ServiceOptions,
+    access::{GrantError, Grants},
+};
+use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions, run_blocking};
+use grapevine_util::{
+    clock::{SystemClock, WallClock},
+    future::BoxFuture,
+};
+use tokio::sync::{Mutex, watch};
+
+use super::{addresses::PeerAddresses, catching_up::CatchUp, peering, seed_check::SeedCheck};
+use crate::{
+    NodeError,
+    access::{
+        first_token::FirstAccessToken, issuer_keys::KeyLoader, peer_audit::PeerAudit, standalone,
+    },
+    context::NodeContext,
+    features::{self, RunningFeatures},
+    leaf::hub_server,
+    membership::{
+        advertiser::Advertiser, id_handover::IdHandover, identity::prepare_new_store_id,
+        takeover::Takeover,
+    },
+    status::{census::Census, metrics::WorkerMetrics, view::NodeView},
+    workers::{
+        checkpoints::CheckpointWorker,
+        duplicates::DuplicateWorker,
+        expiry::Expiry,
+        idempotency::IdempotencyWorker,
+        retention::TopicRetention,
+        trimming::TrimWorker,
+        worker::{Worker as _, blocking},
+    },
+};
+
+/// The time that coordinators get to hear that a replica stops, before it refuses their connections.
+const STOP_NOTICE: Duration = Duration::from_millis(100);
+
+/// How long an ephemeral node tries to leave its cluster when it stops.
+const EPHEMERAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The parts that every running node has, whether it serves clients or is embedded.
+pub struct NodeCore {
+    pub(crate) node: Arc<NodeContext>,
+    /// The API behind the handles.
+    pub(crate) api: OnceLock<Arc<InProcessApi>>,
+    peer_addr: SocketAddr,
+    cluster: Arc<dyn ClusterView>,
+    pub(crate) features: RunningFeatures,
+    pub(crate) service: Arc<Service>,
+    handover: IdHandover,
+    audit: Option<PeerAudit>,
+}
+
+impl NodeCore {
+    /// Starts a node that binds only the address `peer`.
+    #[must_use]
+    pub fn start_without_servers(
+        mut config: NodeConfig,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(async move {
+            prepare(&mut config)?;
+            let addresses = PeerAddresses::bind(&config).await?;
+            Self::start(&config, addresses, None, Arc::new(SystemClock)).await
+        })
+    }
+
+    /// Returns the settings with which the node has started.
+    #[must_use]
+    pub fn config(&self) -> &NodeConfig {
+        &self.node.config
+    }
+
+    /// Returns the seeds, which can change while the node runs.
+    #[must_use]
+    pub fn seeds(&self) -> watch::Sender<Vec<String>> {
+        self.node.seeds.clone()
+    }
+
+    /// Opens the store and starts everything above it. `http` is the address on which the node serves
+    /// HTTP, if it does. `config` has passed [`prepare`].
+    pub(crate) async fn start(
+        config: &NodeConfig,
+        addresses: PeerAddresses,
+        http: Option<SocketAddr>,
+        clock: Arc<dyn WallClock>,
+    ) -> Result<Self, NodeError> {
+        let store = open_store(config, &clock).await?;
+        let advertiser = Advertiser::new(config, addresses.peer_addr, http);
+        let started = async {
+            check_guarded(config, &store)?;
+            standalone::check_tokens(config, &store).await?;
+            features::check_layout(&store, config.features)?;
+            let config = config_for(config, &store)?;
+            Self::run(config, addresses, advertiser, store.clone(), clock).await
+        };
+        let started = started.await;
+        if started.is_err() {
+            store.close().await;
+        }
+        started
+    }
+
+    /// The name of the node.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.node.config.name
+    }
+
+    /// The address on which it listens for peers. A metered node does not listen there.
+    #[must_use]
+    pub const fn peer_addr(&self) -> SocketAddr {
+        self.peer_addr
+    }
+
+    /// The leases of the cluster; `None` if the node does not use that feature.
+    #[cfg(feature = "lease")]
+    #[must_use]
+    pub fn leasing(&self) -> Option<&grapevine_lease::Leasing> {
+        self.features.leases.as_ref().map(|leases| leases.leasing())
+    }
+
+    /// The operations that clients can ask of the node.
+    #[must_use]
+    pub const fn service(&self) -> &Arc<Service> {
+        &self.service
+    }
+
+    /// The data of the node.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.node.store
+    }
+
+    /// The state of the cluster, as this node knows it.
+    #[must_use]
+    pub fn cluster(&self) -> &dyn ClusterView {
+        &*self.cluster
+    }
+
+    /// The statistics of sync since the start.
+    #[must_use]
+    pub fn sync_totals(&self) -> DriverTotals {
+        self.node.driver.totals()
+    }
+
+    /// The counters of gossip since the start.
+    #[must_use]
+    pub fn gossip_totals(&self) -> GossipTotals {
+        self.node.gossip.totals()
+    }
+
+    /// Tells the other coordinators to use other replicas. A shutdown begins with this.
+    pub fn announce_stop(&self) {
+        *self.node.stop_announced.lock().expect("no holder panics") = true;
+        self.node.driver.set_phase(Condition::Stopping);
+    }
+
+    /// Stops the node: listeners end, sync sends the committed writes, the store closes its
+    /// files, and a hub gets the replica id for the next start.
+    pub async fn shutdown(self) {
+        self.announce_stop();
+        if self.service.is_sharded() {
+            tokio::time::sleep(STOP_NOTICE).await;
+        }
+        self.service.close();
+        // Workers end at once, while calls may still finish. So no call may wait for a worker.
+        self.node.stopping.cancel();
+        self.node.tasks.close();
+        self.node.tasks.wait().await;
+        // With this checkpoint, clients can continue on another node and get no change twice.
+        if let Err(error) = self.node.checkpoints.publish().await {
+            tracing::debug!(%error, "cannot write the last checkpoint");
+        }
+        self.features.shutdown().await;
+        // This comes after the last write, so that the other members get all of them.
+        if self.node.config.ephemeral
+            && !self.node.is_leaving()
+            && let Err(error) = self.cluster.leave(EPHEMERAL_LEAVE_TIMEOUT).await
+        {
+            tracing::warn!(%error, "this ephemeral node could not leave its cluster");
+        }
+        self.node.driver.shutdown().await;
+        if let Some(audit) = self.audit
+            && let Err(error) = audit.round().await
+        {
+            tracing::warn!(%error, "{}", audit.failure());
+        }
+        self.node.gossip.shutdown().await;
+        let seeds = self.node.seeds.borrow().clone();
+        let is_member = !self.node.is_leaving();
+        self.handover
+            .close_and_deposit(&self.node.driver, &seeds, is_member)
+            .await;
+    }
+
+    /// Starts everything above the store.
+    async fn run(
+        config: NodeConfig,
+        addresses: PeerAddresses,
+        advertiser: Advertiser,
+        store: Store,
+        clock: Arc<dyn WallClock>,
+    ) -> Result<Self, NodeError> {
+        let state = store.snapshot().state().clone();
+        let is_new = state.cluster_mark() != ClusterMark::Founded && !state.is_standalone();
+        let is_founder = config.seeds.is_empty() || config.new_cluster;
+        if config.new_cluster {
+            found_cluster(&store).await?;
+        } else if is_founder {
+            start_without_seeds(&store).await?;
+        } else {
+            expect_cluster(&store).await?;
+        }
+        let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
+        let first_token = FirstAccessToken::open(&config, &store, &clock).await?;
+        let key_loader = KeyLoader::open(&config).await?;
+        let hints = open_hints(&config).await?;
+        let peer_addr = addresses.peer_addr;
+        let peering = peering::start(config, addresses, advertiser, store, clock).await?;
+        let node = peering.node;
+
+        let catch_up = CatchUp {
+            node: Arc::clone(&node),
+            writes_before: peering.writes_before,
+            expects_seeds,
+            first_token,
+        };
+        let metrics = WorkerMetrics::default();
+        let takeover = Takeover::new(node.config.weight, is_new && !node.config.new_cluster);
+        let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
+            node: Arc::clone(&node),
+            takeover: Arc::clone(&takeover),
+            started: Instant::now(),
+            metrics: metrics.clone(),
+            seeds: SeedCheck::start(&node),
+            catching_up: catch_up.start(),
+        });
+        start_workers(&node, &cluster, metrics);
+        hub_server::start(&node, Arc::clone(&cluster));
+
+        let mut options = ServiceOptions {
+            clock: Arc::clone(&node.clock),
+            checkpoints: Some(Arc::clone(&node.checkpoints)),
+            peers: Some(node.keyring.clone()),
+            hints,
+            issuer: key_loader.as_ref().map(KeyLoader::issuer),
+            ..ServiceOptions::from(&node.config)
+        };
+        peering
+            .features
+            .add_hooks(node.config.features, &mut options);
+        let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
+        node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
+        if let Some(key_loader) = key_loader {
+            node.spawn(key_loader.run());
+        }
+        node.spawn(takeover.run(Arc::clone(&service)));
+        let features = peering.features.finish(&node, &service);
+        if let Some(audit) = &peering.audit {
+            node.spawn_worker(audit.clone());
+        }
+        let calls = Arc::clone(&service).serve_calls(features.endpoint(), node.stopping.clone());
+        node.tasks.spawn(calls);
+        Ok(Self {
+            node,
+            api: OnceLock::new(),
+            peer_addr,
+            cluster,
+            features,
+            service,
+            handover: peering.handover,
+            audit: peering.audit,
+        })
+    }
+}
+
+impl std::fmt::Debug for NodeCore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node")
+            .field("name", &self.node.config.name)
+            .field("peer_addr", &self.peer_addr)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the features.
+pub(crate) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
+    if let Some(path) = &config.cluster_secret_file
+        && config.cluster_secrets.is_empty()
+    {
+        config.cluster_secrets = Secrets::read(path)?;
+    }
+    config.validate()?;
+    // As an owner of partitions, it would count in their majorities.
+    if config.ephemeral {
+        config.weight = 0;
+    }
+    Ok(features::select(config)?)
+}
+
+/// Starts the workers that need no service.
+fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metrics: WorkerMetrics) {
+    node.spawn_worker(TrimWorker {
+        store: node.store.clone(),
+        cluster: cluster.clone(),
+        clock: node.clock.clone(),
+        last_scans: tokio::sync::Mutex::default(),
+    });
+    node.spawn_worker(DuplicateWorker::new(node.store.clone()));
+    node.spawn_worker(TopicRetention {
+        store: node.store.clone(),
+        cluster: cluster.clone(),
+        clock: node.clock.clone(),
+        max_retention: node.config.topic_retention(),
+        channel_max_age_ms: node.config.channel_max_age_s * 1_000,
+        schedule: Mutex::default(),
+    });
+    node.spawn_worker(Census {
+        node: Arc::clone(node),
+        last: metrics.census,
+        partitions: Mutex::default(),
+    });
+    node.spawn_worker(Expiry::new(node, cluster.clone(), metrics.expiry));
+    node.spawn_worker(CheckpointWorker {
+        node: Arc::clone(node),
+        cluster: cluster.clone(),
+        rounds: 0.into(),
+    });
+}
+
+/// Opens the store. A copy of another store gets an id of its own.
+async fn open_store(config: &NodeConfig, clock: &Arc<dyn WallClock>) -> Result<Store, StoreError> {
+    let open = |renew_id| {
+        let options = StoreOptions {
+            renew_id,
+            ..store_options(config)
+        };
+        let clock = Arc::clone(clock);
+        // Replaying the write-ahead log may take seconds.
+        blocking(move || Store::open(options, clock))
+    };
+    let store = open(false).await?;
+    let renews = prepare_new_store_id(config, &store).await;
+    if matches!(renews, Ok(false)) {
+        return Ok(store);
+    }
+    store.close().await;
+    drop(store);
+    renews?;
+    tracing::info!("the data directory may be a copy, so this node takes a new store id");
+    open(true).await
+}
+
+async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
+    let directory = config.data.clone();
+    let max_bytes = config.hints_max_mib * 1024 * 1024;
+    let opened = run_blocking(move || Hints::open(&directory, max_bytes)).await;
+    Ok(opened.map_err(|_panicked| StoreError::Closed)??)
+}
+
+/// Refuses to start if clients need tokens but peers need no secret, because any node could join
+/// and read everything.
+fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
+    let is_guarded = !config.cluster_secrets.accept_anybody() || config.insecure;
+    if !is_guarded && Grants::new(store.clone()).has_tokens()? {
+        return Err(NodeError::PeersUnguarded);
+    }
+    if !is_guarded && config.jwt_issuer.is_some() {
+        return Err(NodeError::Jwt(GrantError::PeersUnguarded.to_string()));
+    }
+    Ok(())
+}
+
+/// Returns the settings for `store`. A copy has its own cluster, whatever the settings say.
+fn config_for(config: &NodeConfig, store: &Store) -> Result<NodeConfig, NodeError> {
+    let mut config = config.clone();
+    if let Some(cluster) = cluster_of_copy(store)? {
+        tracing::info!(
+            cluster,
+            "this node belongs to a copy, and ignores the setting `cluster`"
+        );
+        config.cluster = cluster;
+    }
+    Ok(config)
+}
+
+fn store_options(config: &NodeConfig) -> StoreOptions {
+    StoreOptions {
+        cache_bytes: config.cache_mib * 1024 * 1024,
+        compact_at_start: config.compact_at_start,
+        history: HistoryLimits {
+            versions: config.contact_history_versions,
+            age_ms: config.contact_history_age_s.saturating_mul(1_000),
+        },
+        ..StoreOptions::new(config.data.clone(), features::schema(config.features))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_settings_of_the_storage_reach_the_store() {
+        let free = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut config = NodeConfig::new("ann", "data".into(), free, free);
+        assert!(!store_options(&config).compact_at_start);
+        config.compact_at_start = true;
+        config.cache_mib = 8;
+        config.contact_history_versions = 3;
+        config.contact_history_age_s = 60;
+        let options = store_options(&config);
+        assert!(options.compact_at_start);
+        assert_eq!(options.cache_bytes, 8 * 1024 * 1024);
+        let history = HistoryLimits {
+            versions: 3,
+            age_ms: 60_000,
+        };
+        assert_eq!(options.history, history);
+    }
+}

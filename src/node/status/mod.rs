@@ -1,0 +1,7 @@
+//! What an operator can ask a node: its `view` of the cluster, its `metrics`, and whether all
+//! members have the same writes (`barrier`).
+
+pub(crate) mod barrier;
+pub(crate) mod census;
+pub(crate) mod metrics;
+pub(crate) mod view;

@@ -1,0 +1,312 @@
+//! The state of the cluster, as this node knows it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use grapevine_cluster::{
+    ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus, NodeStatus,
+    RefusedStatus, Route, TransferStatus,
+    driver::{Driver, PeerReport},
+};
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::FeatureSet;
+use grapevine_sync::engine::BarrierKind;
+use grapevine_telemetry::metrics::Exposition;
+
+use super::{
+    barrier,
+    metrics::{self, WorkerMetrics},
+};
+use crate::{
+    context::{KnownMembers, NodeContext, read_member_list},
+    leaf::hub_requests::fetch_hub_view,
+    membership::takeover::Takeover,
+    startup::{
+        catching_up::{CatchUpStatus, has_downloaded},
+        seed_check::SeedCheck,
+    },
+};
+
+/// A member still counts as alive for this long after its links have ended. Links are made again
+/// at once when the cluster secret changes, for example.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(1);
+
+/// The view of the cluster from this node.
+pub(crate) struct NodeView {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) started: Instant,
+    pub(crate) metrics: WorkerMetrics,
+    pub(crate) seeds: Arc<SeedCheck>,
+    pub(crate) catching_up: CatchUpStatus,
+    pub(crate) takeover: Arc<Takeover>,
+}
+
+#[async_trait::async_trait]
+impl ClusterView for NodeView {
+    fn node(&self) -> NodeStatus {
+        NodeStatus {
+            name: self.node.config.name.clone(),
+            cluster: self.node.config.cluster.clone(),
+            replica: self.node.store.replica(),
+            http: self.node.driver.local().http.clone(),
+            peer: self.node.driver.local().peer.clone(),
+            root: self.node.store.snapshot().state().root(),
+            uptime: self.started.elapsed(),
+        }
+    }
+
+    async fn members(&self) -> Vec<MemberStatus> {
+        let mut members = self.known_members().await;
+        let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
+        if self.node.driver.local().metered
+            && !members.iter().all(is_known)
+            && let Some(view) = fetch_hub_view(&self.node.driver).await
+        {
+            view.apply(self.node().root, &mut members);
+        }
+        members
+    }
+
+    async fn known_members(&self) -> Vec<MemberStatus> {
+        let mut known = self.node.known();
+        match read_member_list(&self.node.member_list).await {
+            Ok(listed) => Arc::make_mut(&mut known).set_member_list(listed),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the member list; using the last known one");
+            }
+        }
+        self.member_statuses(&known, &self.node.driver.peers().await)
+    }
+
+    async fn health(&self) -> Health {
+        self.node.driver.health().await
+    }
+
+    async fn forget(&self, replica: ReplicaId) -> Result<(), ForgetError> {
+        if self.node.driver.local().metered {
+            return Err(ForgetError::Leaf);
+        }
+        let failed = |error: MemberListError| ForgetError::MemberList(error.to_string());
+        let member_list = read_member_list(&self.node.member_list)
+            .await
+            .map_err(failed)?;
+        if !member_list.incarnations().contains(&replica) {
+            return Err(ForgetError::Unknown);
+        }
+        let members = self.members().await;
+        let is_alive = |member: &MemberStatus| member.replica == replica && member.alive;
+        if members.iter().any(is_alive) {
+            return Err(ForgetError::Alive);
+        }
+        self.node.member_list.evict(replica).await.map_err(failed)
+    }
+
+    async fn leave(&self, wait: Duration) -> Result<(), LeaveError> {
+        self.node.leave(self, wait).await
+    }
+
+    fn driver(&self) -> Option<&Driver> {
+        Some(&self.node.driver)
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.node.is_leaving()
+    }
+
+    async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
+        match read_member_list(&self.node.member_list).await {
+            Ok(listed) => listed.namesakes(),
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the member list");
+                BTreeMap::new()
+            }
+        }
+    }
+
+    fn refused(&self) -> Vec<RefusedStatus> {
+        self.node.driver.refused()
+    }
+
+    fn membership_warnings(&self) -> Vec<String> {
+        let mut warnings = self.node.known().copy_warnings.clone();
+        warnings.extend(self.node.eviction_status.borrow().warnings());
+        warnings
+    }
+
+    fn clock_fault(&self) -> Option<String> {
+        self.node.driver.clock_fault()
+    }
+
+    fn future_timestamps_error(&self) -> Option<String> {
+        self.node.driver.future_timestamps_error()
+    }
+
+    fn unmet(&self) -> Option<String> {
+        self.seeds.unmet()
+    }
+
+    async fn unjoined_seed(&self) -> Option<String> {
+        let list = read_member_list(&self.node.member_list).await;
+        if self.node.config.new_cluster || list.is_ok_and(|list| list.into_stores().len() > 1) {
+            return None;
+        }
+        for seed in &self.node.config.seeds {
+            if self.node.driver.identify(seed).await != Ok(None) {
+                return Some(seed.clone());
+            }
+        }
+        None
+    }
+
+    fn catching_up(&self) -> Option<String> {
+        self.catching_up.borrow().clone()
+    }
+
+    async fn has_downloaded(&self) -> bool {
+        has_downloaded(&self.node).await
+    }
+
+    fn missing_partitions(&self) -> Option<String> {
+        let is_alone = self.node.known().incarnations.len() <= 1;
+        match self.node.driver.shards().borrow().as_deref() {
+            Some(map) => self.takeover.missing_partitions(map),
+            None => self.takeover.awaited_members().filter(|_| is_alone),
+        }
+    }
+
+    fn partition_bytes(&self) -> Vec<u64> {
+        let count = self.metrics.census.lock().expect("no holder panics");
+        let bytes = count.as_ref().map(|count| count.partition_bytes.clone());
+        bytes.unwrap_or_default()
+    }
+
+    async fn measure(&self, out: &mut Exposition) {
+        metrics::export(&self.node, &self.metrics, self, out).await;
+    }
+
+    async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
+        barrier::wait(&self.node, self, BarrierKind::Convergence, wait).await
+    }
+
+    fn probe_peers(&self) {
+        self.node.driver.probe_all();
+    }
+}
+
+impl NodeView {
+    /// Combines the member list and the reports into one list, sorted by name. It includes connected
+    /// nodes that are not on the member list yet.
+    fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
+        let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
+        for (replica, member) in &known.member_list {
+            let status = MemberStatus {
+                version: member.version_number().to_owned(),
+                features: member.features(),
+                leaf: member.metered,
+                ephemeral: member.ephemeral,
+                secret_fingerprints: member.secret_fingerprints.clone(),
+                ..unheard_member(*replica, &member.name, &member.http, &member.peer)
+            };
+            members.insert(*replica, status);
+        }
+        for info in reports.iter().filter_map(|report| report.info.as_ref()) {
+            let entry = || unheard_member(info.replica, &info.name, &info.http, &info.peer);
+            let member = members.entry(info.replica).or_insert_with(entry);
+            member.leaf = info.metered;
+            member.ephemeral = info.ephemeral;
+        }
+        let traffic = self.node.driver.traffic_by_peer();
+        let conditions = self.node.driver.conditions();
+        for report in reports {
+            let status = &report.status;
+            let name = |relay| {
+                members
+                    .get(relay)
+                    .map_or_else(|| relay.to_string(), |member| member.name.clone())
+            };
+            let route = match status.relays.as_deref() {
+                None if status.bundle.is_some() => Route::Bundle,
+                None => Route::Unreachable,
+                Some([]) => Route::Direct,
+                Some(relays) => Route::Relayed(relays.iter().map(name).collect()),
+            };
+            let Some(member) = members.get_mut(&status.replica) else {
+                continue;
+            };
+            let traffic = traffic.get(&member.name).copied().unwrap_or_default();
+            member.condition = report
+                .info
+                .as_ref()
+                .and_then(|info| conditions.get(&info.store).copied());
+            member.agrees = status.agrees;
+            member.lag = status.backlog.map(|backlog| backlog.outgoing);
+            member.clock_offset_ms = report.clock_offset_ms;
+            member.last_heard = status.last_heard_ms.map(Duration::from_millis);
+            member.alive = member
+                .last_heard
+                .is_some_and(|away| away < RECONNECT_WITHIN);
+            member.route = route;
+            member.transfer = TransferStatus {
+                bytes_in: traffic.bytes_in,
+                bytes_out: traffic.bytes_out,
+                missing: status.backlog.map(|backlog| backlog.incoming),
+                remaining: status.remaining_ms.map(Duration::from_millis),
+                stalled: status.is_stalled,
+                behind: status.behind_ms.map(Duration::from_millis),
+            };
+        }
+        if let Some(replica) = self.node.store.replica() {
+            let local = self.node.driver.local();
+            let listed = members.remove(&replica);
+            let ourselves = MemberStatus {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                features: self.node.config.features,
+                secret_fingerprints: listed
+                    .map(|member| member.secret_fingerprints)
+                    .unwrap_or_default(),
+                leaf: local.metered,
+                ephemeral: local.ephemeral,
+                alive: true,
+                condition: conditions
+                    .get(&self.node.store.identity().store_id)
+                    .copied(),
+                agrees: true,
+                lag: Some(0),
+                last_heard: Some(Duration::ZERO),
+                clock_offset_ms: Some(0),
+                route: Route::Local,
+                ..unheard_member(replica, &local.name, &local.http, &local.peer)
+            };
+            members.insert(replica, ourselves);
+        }
+        let mut members: Vec<_> = members.into_values().collect();
+        members.sort_by(|one, other| (&one.name, one.replica).cmp(&(&other.name, other.replica)));
+        members
+    }
+}
+
+/// Returns the status of a member that has not been heard from.
+fn unheard_member(replica: ReplicaId, name: &str, http: &str, peer: &str) -> MemberStatus {
+    MemberStatus {
+        name: name.to_owned(),
+        replica,
+        http: http.to_owned(),
+        peer: peer.to_owned(),
+        version: String::new(),
+        features: FeatureSet::ALL,
+        secret_fingerprints: Vec::new(),
+        leaf: false,
+        ephemeral: false,
+        alive: false,
+        condition: None,
+        agrees: false,
+        lag: None,
+        last_heard: None,
+        clock_offset_ms: None,
+        route: Route::Unreachable,
+        transfer: TransferStatus::default(),
+    }
+}

@@ -1,0 +1,460 @@
+//! Cleans up expired key-values, maps, sets and counters, so that they can be garbage-collected.
+//!
+//! A renewal does not carry the value. So expired data stays until no renewal can arrive any more.
+//! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
+//! every clock. When the barrier is causally stable, this node has all that was renewed in time.
+//!
+//! An absent member blocks the barriers, and an evicted one delays the keys that it knew. If the
+//! expired values then take more space than the limit, the oldest are removed early. One live
+//! replica is chosen for each key.
+
+mod evicted;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    ops::{ControlFlow, Range},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use grapevine_cluster::ClusterView;
+use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, PnCounterView, VersionVector};
+use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
+use grapevine_service::SetCleanUp;
+use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+use grapevine_util::clock::WallClock;
+use tokio::sync::{Mutex, watch};
+
+use self::evicted::EvictedMembers;
+use super::worker::{WorkShare, Worker, blocking};
+use crate::context::NodeContext;
+
+/// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
+const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
+/// Maximum number of index rows in one step.
+const ROWS_PER_STEP: usize = 500;
+/// A commit ends after it has read values of this size, because other writes wait meanwhile.
+const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
+/// A commit ends after it has read so many members of sets.
+const MEMBERS_PER_COMMIT: usize = 2_000;
+/// An older barrier is written again, because a new holder of a lease can erase it.
+const MAX_BARRIER_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
+/// The pause between two steps.
+const STEP_PERIOD: Duration = Duration::from_millis(10);
+
+/// The loop that cleans up expired data.
+pub(crate) struct Expiry {
+    store: Store,
+    cluster: Arc<dyn ClusterView>,
+    clock: Arc<dyn WallClock>,
+    stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
+    max_clock_skew_ms: u64,
+    max_retained_bytes: u64,
+    remember_deletions_ms: u64,
+    metrics: Arc<ExpiryMetrics>,
+    state: Mutex<ExpiryState>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ExpiryMetrics {
+    retained_bytes: AtomicU64,
+    early_removals: AtomicU64,
+}
+
+#[derive(Default)]
+struct ExpiryState {
+    /// For each partition, its barrier and a time that all clocks had passed when it was written.
+    barriers: BTreeMap<PartitionId, (Dot, u64)>,
+    evicted: Option<Arc<EvictedMembers>>,
+    last_round: Option<RoundInput>,
+}
+
+/// The inputs that decide the result of a round.
+struct RoundInput {
+    commit: u64,
+    stable: BTreeMap<PartitionId, VersionVector>,
+    share: WorkShare,
+    before_ms: u64,
+}
+
+impl Worker for Expiry {
+    fn period(&self) -> Duration {
+        EXPIRY_PERIOD
+    }
+
+    fn failure(&self) -> &'static str {
+        "cannot clean up expired data"
+    }
+
+    async fn round(&self) -> Result<(), StoreError> {
+        let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
+            return Ok(());
+        };
+        let is_ours = |row: &ExpiryRow| share.includes(row.id.partition(), row.id.key());
+        let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
+        let mut state = self.state.lock().await;
+        let input = RoundInput {
+            commit: self.store.snapshot().commit_number(),
+            stable: self.stable.borrow().clone(),
+            share: share.clone(),
+            before_ms,
+        };
+        if let Some(last) = &state.last_round
+            && self.is_repetition(last, &input).await?
+        {
+            return Ok(());
+        }
+        self.read_evictions(&mut state).await?;
+        self.clean_up(&mut state, &is_ours).await?;
+        state
+            .barriers
+            .retain(|_, (_, at_ms)| at_ms.abs_diff(before_ms) < MAX_BARRIER_AGE_MS);
+        let retained = self.write_barriers(&mut state, before_ms, &is_ours).await?;
+        self.metrics
+            .retained_bytes
+            .store(retained, Ordering::Relaxed);
+        let excess = retained.saturating_sub(self.max_retained_bytes);
+        self.remove_early(excess, before_ms, &is_ours).await?;
+        state.last_round = Some(input);
+        Ok(())
+    }
+}
+
+/// Says whether this node is chosen for a key.
+type IsOurs<'a> = &'a (dyn Fn(&ExpiryRow) -> bool + Sync);
+
+impl Expiry {
+    pub(crate) fn new(
+        node: &NodeContext,
+        cluster: Arc<dyn ClusterView>,
+        metrics: Arc<ExpiryMetrics>,
+    ) -> Self {
+        let config = &node.config;
+        Self {
+            store: node.store.clone(),
+            cluster,
+            clock: node.clock.clone(),
+            stable: node.driver.stable(),
+            max_clock_skew_ms: config.max_clock_skew_ms,
+            max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
+            remember_deletions_ms: config.remember_deletions_s.saturating_mul(1_000),
+            metrics,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Returns true if a round would only read the rows again that wait for an absent member.
+    async fn is_repetition(&self, last: &RoundInput, now: &RoundInput) -> Result<bool, StoreError> {
+        let recent =
+            last.before_ms..last.before_ms + MAX_BARRIER_AGE_MS.min(self.remember_deletions_ms);
+        if (last.commit, &last.stable) != (now.commit, &now.stable)
+            || !last.share.is_same(&now.share)
+            || !recent.contains(&now.before_ms)
+        {
+            return Ok(false);
+        }
+        let ranges = std::iter::zip(self.scan(last.before_ms).0, self.scan(now.before_ms).0);
+        let ranges = ranges.map(|(last, now)| last.end..now.end);
+        let mut newly_due = DueRowScan(ranges.filter(|range| !range.is_empty()).collect());
+        while let Some(rows) = newly_due.next(&self.store).await? {
+            if !rows.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn scan(&self, before_ms: u64) -> DueRowScan {
+        let forgotten_ms = before_ms.saturating_sub(self.remember_deletions_ms);
+        DueRowScan(ExpiryRow::due(before_ms, forgotten_ms).into())
+    }
+
+    async fn read_evictions(&self, state: &mut ExpiryState) -> Result<(), StoreError> {
+        let store = self.store.clone();
+        let evicted = blocking(move || EvictedMembers::read(&store)).await?;
+        if evicted.as_ref() != state.evicted.as_deref() {
+            // They may have become stable without a member that has returned since.
+            state.barriers.clear();
+            state.evicted = evicted.map(Arc::new);
+        }
+        Ok(())
+    }
+
+    /// Leaves out the rows whose clean-up waits for an evicted member.
+    async fn without_delayed(
+        &self,
+        state: &ExpiryState,
+        mut rows: Vec<ExpiryRow>,
+    ) -> Result<Vec<ExpiryRow>, StoreError> {
+        let Some(evicted) = state.evicted.clone() else {
+            return Ok(rows);
+        };
+        let forgotten_ms = self
+            .clock
+            .unix_ms()
+            .saturating_sub(self.remember_deletions_ms);
+        let snapshot = self.store.snapshot();
+        blocking(move || {
+            rows.retain(|row| row.due_ms < forgotten_ms || !evicted.may_need(&snapshot, row));
+            Ok(rows)
+        })
+        .await
+    }
+
+    /// Cleans up the partitions whose barriers are stable, and forgets these barriers.
+    async fn clean_up(
+        &self,
+        state: &mut ExpiryState,
+        is_ours: IsOurs<'_>,
+    ) -> Result<(), StoreError> {
+        let stable = self.stable.borrow().clone();
+        let mut passed = BTreeMap::new();
+        state.barriers.retain(|partition, (dot, before_ms)| {
+            let stable = stable.get(partition).filter(|stable| stable.covers(*dot));
+            passed.extend(stable.map(|stable| (*partition, (stable.clone(), *before_ms))));
+            stable.is_none()
+        });
+        let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
+            return Ok(());
+        };
+        let passed = Arc::new(passed);
+        let mut scan = self.scan(latest_ms);
+        while let Some(mut rows) = scan.next(&self.store).await? {
+            rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
+            let mut rows = self.without_delayed(state, rows).await?;
+            let mut sets = BTreeSet::new();
+            rows.retain(|row| {
+                SetKey::from_id(&row.id)
+                    .map(|set| sets.insert(set))
+                    .is_none()
+            });
+            let sets = sets.into_iter().map(|set| {
+                let (stable, before_ms) = &passed[&set.id().partition()];
+                SetCleanUp::new(set, stable.clone(), *before_ms)
+            });
+            self.clean_up_sets(sets.collect()).await?;
+            let passed = Arc::clone(&passed);
+            let remember_ms = self.remember_deletions_ms;
+            let removed = self.write(rows, move |row, edit| {
+                let (stable, before_ms) = &passed[&row.id.partition()];
+                clean_up_entity(row, edit, stable, *before_ms, remember_ms)
+            });
+            removed.await?;
+        }
+        Ok(())
+    }
+
+    async fn clean_up_sets(&self, mut sets: Vec<SetCleanUp>) -> Result<(), StoreError> {
+        while !sets.is_empty() {
+            let commit = self.store.write_batch(move |batch| {
+                let mut budget = MEMBERS_PER_COMMIT;
+                while budget > 0
+                    && let Some(mut set) = sets.pop()
+                {
+                    match set.step(batch, &mut budget) {
+                        Ok(false) => sets.push(set),
+                        // A damaged row or a released partition must not block the others.
+                        Ok(true) | Err(StoreError::Damaged(_) | StoreError::NotReplica(_)) => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+                Ok(sets)
+            });
+            sets = commit.await??;
+        }
+        Ok(())
+    }
+
+    /// Writes a barrier into each partition that needs one. Returns the size of the expired values.
+    async fn write_barriers(
+        &self,
+        state: &mut ExpiryState,
+        before_ms: u64,
+        is_ours: IsOurs<'_>,
+    ) -> Result<u64, StoreError> {
+        let mut retained = 0;
+        let mut scan = self.scan(before_ms);
+        while let Some(mut rows) = scan.next(&self.store).await? {
+            retained += rows.iter().map(|row| row.bytes).sum::<u64>();
+            rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
+            let rows = self.without_delayed(state, rows).await?;
+            let mut done = BTreeSet::new();
+            let remember_ms = self.remember_deletions_ms;
+            let written = self.write(rows, move |row, edit| {
+                let map = OrMapView::new(edit.entity);
+                let is_useless = || match SetKey::from_id(&row.id) {
+                    Some(set) => {
+                        let clean_up = SetCleanUp::new(set, edit.vector.clone(), before_ms);
+                        !clean_up.has_work(edit).unwrap_or(false)
+                    }
+                    None => {
+                        clean_up_entity(row, edit, edit.vector, before_ms, remember_ms).is_empty()
+                    }
+                };
+                if done.contains(&row.id.partition()) || is_useless() {
+                    return Vec::new();
+                }
+                done.insert(row.id.partition());
+                map.write(edit.dot, edit.time, before_ms).touch().finish()
+            });
+            for (row, dot) in written.await? {
+                state.barriers.insert(row.id.partition(), (dot, before_ms));
+            }
+        }
+        Ok(retained)
+    }
+
+    /// Removes this node's share of the oldest expired values that have `excess` bytes together.
+    async fn remove_early(
+        &self,
+        mut excess: u64,
+        before_ms: u64,
+        is_ours: IsOurs<'_>,
+    ) -> Result<(), StoreError> {
+        let mut keys = 0;
+        let mut scan = self.scan(before_ms);
+        while excess > 0
+            && let Some(mut rows) = scan.next(&self.store).await?
+        {
+            rows.retain(|row| {
+                let is_excess = excess > 0 && row.bytes > 0;
+                excess = excess.saturating_sub(row.bytes);
+                is_excess && is_ours(row)
+            });
+            let removed = self.write(rows, |row, edit| {
+                OrMapView::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
+            });
+            let removed = removed.await?.len();
+            let early_removals = &self.metrics.early_removals;
+            early_removals.fetch_add(removed as u64, Ordering::Relaxed);
+            keys += removed;
+        }
+        if keys > 0 {
+            tracing::warn!(
+                keys,
+                "expired values exceed retain_expired_mib; removed the oldest, whose late renewals are lost"
+            );
+        }
+        Ok(())
+    }
+
+    /// Writes the cells that `decide` returns for each row. Returns the writes that were made.
+    async fn write(
+        &self,
+        mut rows: Vec<ExpiryRow>,
+        mut decide: impl FnMut(&ExpiryRow, &Edit<'_>) -> Vec<FieldCell> + Send + 'static,
+    ) -> Result<Vec<(ExpiryRow, Dot)>, StoreError> {
+        let mut written = Vec::new();
+        while !rows.is_empty() {
+            let commit = self.store.write_batch(move |batch| {
+                let mut bytes = 0;
+                while bytes < BYTES_PER_COMMIT
+                    && let Some(row) = rows.pop()
+                {
+                    let dot = batch.write(&row.id, |edit| {
+                        bytes += edit
+                            .entity
+                            .cells()
+                            .map(|(_, cell)| cell.value.size())
+                            .sum::<usize>();
+                        let cells = decide(&row, &edit);
+                        let dot = (!cells.is_empty()).then_some(edit.dot);
+                        Ok::<_, Infallible>((cells, dot))
+                    });
+                    match dot {
+                        Ok(dot) => written.extend(dot.map(|dot| (row, dot))),
+                        // A damaged row or a released partition must not block the others.
+                        Err(WriteError::Store(
+                            StoreError::Damaged(_) | StoreError::NotReplica(_),
+                        )) => {}
+                        Err(WriteError::Store(error)) => return Err(error),
+                    }
+                }
+                Ok((rows, decide, written))
+            });
+            (rows, decide, written) = commit.await??;
+        }
+        Ok(written)
+    }
+}
+
+/// Returns the cells that clean up a key-value, a map or a counter.
+fn clean_up_entity(
+    row: &ExpiryRow,
+    edit: &Edit<'_>,
+    stable: &VersionVector,
+    before_ms: u64,
+    remember_ms: u64,
+) -> Vec<FieldCell> {
+    if row.id.collection() == Collection::Counters {
+        let forgotten_ms = before_ms.saturating_sub(remember_ms);
+        PnCounterView::new(edit.entity, before_ms).clean_up(
+            stable,
+            forgotten_ms,
+            edit.dot,
+            edit.time,
+        )
+    } else {
+        OrMapView::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+    }
+}
+
+/// Reads the index rows that are due, the oldest first. It has the ranges that are left.
+pub(crate) struct DueRowScan(pub(crate) Vec<Range<Vec<u8>>>);
+
+impl DueRowScan {
+    pub(crate) async fn next(
+        &mut self,
+        store: &Store,
+    ) -> Result<Option<Vec<ExpiryRow>>, StoreError> {
+        let Some(Range { start: after, end }) = self.0.pop() else {
+            return Ok(None);
+        };
+        let snapshot = store.snapshot();
+        let page = blocking(move || {
+            let mut rows = Vec::new();
+            let mut cursor = None;
+            snapshot.scan(Table::Search.range_after(&after, &end), &mut |row, _| {
+                rows.extend(ExpiryRow::read(row));
+                if rows.len() < ROWS_PER_STEP {
+                    return ControlFlow::Continue(());
+                }
+                cursor = Some(row.to_vec()..end.clone());
+                ControlFlow::Break(())
+            })?;
+            // A partition that is being copied or deleted has rows too.
+            let present = snapshot.state().present();
+            rows.retain(|row| present.contains(row.id.partition()));
+            Ok((rows, cursor))
+        });
+        let (rows, cursor) = page.await?;
+        if let Some(rest) = cursor {
+            self.0.push(rest);
+            tokio::time::sleep(STEP_PERIOD).await;
+        }
+        Ok(Some(rows))
+    }
+}
+
+impl ExpiryMetrics {
+    pub(crate) fn export(&self, out: &mut Exposition) {
+        out.gauge(
+            "grapevine_expired_retained_bytes",
+            "Expired values that stay until no member can have renewed them",
+            to_f64(self.retained_bytes.load(Ordering::Relaxed)),
+        );
+        out.count(
+            "grapevine_expired_early_removals",
+            "Expired keys that were removed without waiting for a member, above retain_expired_mib",
+            self.early_removals.load(Ordering::Relaxed),
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests;

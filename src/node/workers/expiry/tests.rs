@@ -1,0 +1,310 @@
+use grapevine_cluster::{Member, MemberList};
+use grapevine_crdt::raw::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
+use grapevine_model::{Collection, EntityId, kv, set};
+use grapevine_store::{StoreOptions, family_size};
+use grapevine_util::clock::SystemClock;
+
+use super::*;
+use crate::workers::worker::tests::Alive;
+
+/// The size of each value, with its content type.
+const VALUE_BYTES: u64 = 6;
+/// More than one step reads.
+const OLD_KEYS: u64 = 600;
+
+struct Fixture {
+    expiry: Expiry,
+    stable: watch::Sender<BTreeMap<PartitionId, VersionVector>>,
+    _directory: tempfile::TempDir,
+}
+
+fn id(key: u64) -> EntityId {
+    EntityId::new(Collection::Kv, key.to_string()).expect("a valid key")
+}
+
+impl Fixture {
+    /// Stores [`OLD_KEYS`] values that have expired on every clock, the oldest first, and three
+    /// that have not.
+    async fn new(max_retained_bytes: u64) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(
+            StoreOptions::new(directory.path(), grapevine_model::Schema::CORE),
+            Arc::new(SystemClock),
+        );
+        let store = store.expect("a new store opens");
+        let now_ms = SystemClock.unix_ms();
+        let deadlines = (1..=OLD_KEYS)
+            .map(Some)
+            .chain([Some(now_ms - 1), Some(now_ms * 2), None]);
+        let commit = store.write_batch(|batch| {
+            for (key, expires_ms) in (0..).zip(deadlines) {
+                let value = kv::encode("a/b", b"hi", expires_ms).expect("a valid value");
+                let put = batch.write(&id(key), |edit| {
+                    Ok::<_, Infallible>((kv::put(edit.entity, value, edit.dot, edit.time), ()))
+                });
+                put.expect("the value is written");
+            }
+        });
+        commit.await.expect("the values are written");
+        let cluster = Arc::new(Alive::default());
+        let stable = watch::Sender::default();
+        cluster.set(vec![store.replica().expect("the store has written")]);
+        let expiry = Expiry {
+            store,
+            cluster,
+            clock: Arc::new(SystemClock),
+            stable: stable.subscribe(),
+            max_clock_skew_ms: 600_000,
+            max_retained_bytes,
+            remember_deletions_ms: u64::MAX,
+            metrics: Arc::default(),
+            state: Mutex::default(),
+        };
+        Self {
+            expiry,
+            stable,
+            _directory: directory,
+        }
+    }
+
+    /// Evicts the incarnation of the store, as if it belonged to another node.
+    async fn evict_writer(&self) {
+        let member = Member {
+            name: "ship".to_owned(),
+            http: String::new(),
+            peer: String::new(),
+            metered: false,
+            ephemeral: false,
+            zone: String::new(),
+            weight: 1,
+            store_id: [1_u8; 16].to_vec().try_into().expect("16 bytes"),
+            version: String::new(),
+            secret_fingerprints: Vec::new(),
+        };
+        let list = MemberList::new(self.expiry.store.clone());
+        let replica = list.enter(&member).await.expect("the entry is written");
+        list.evict(replica).await.expect("the eviction is written");
+    }
+
+    /// Writes to a key, and returns its entity.
+    async fn write(&self, key: u64, cells: fn(&Edit<'_>) -> Vec<FieldCell>) -> Entity {
+        let write = move |edit: Edit<'_>| Ok::<_, Infallible>((cells(&edit), ()));
+        self.expiry
+            .store
+            .write(id(key), write)
+            .await
+            .expect("the store is open");
+        let entity = self.expiry.store.snapshot().entity(&id(key));
+        entity.expect("the store can be read").unwrap_or_default()
+    }
+
+    /// Lets all members acknowledge all writes so far.
+    fn acknowledge(&self) {
+        let snapshot = self.expiry.store.snapshot();
+        let vectors = PartitionId::all().map(|partition| {
+            (
+                partition,
+                snapshot.state().partition(partition).vector.clone(),
+            )
+        });
+        self.stable.send_replace(vectors.collect());
+    }
+
+    /// Runs a round. Checks that exactly the `oldest` values are removed, `early` of them early.
+    async fn assert_round_leaves_out(&self, oldest: u64, early: u64) {
+        self.expiry.round().await.expect("the round succeeds");
+        let snapshot = self.expiry.store.snapshot();
+        for key in 0..OLD_KEYS + 3 {
+            let entity = snapshot.entity(&id(key)).expect("the store can be read");
+            assert_eq!(
+                entity.is_some_and(|entity| entity.is_visible()),
+                key >= oldest,
+                "{key}"
+            );
+        }
+        assert_eq!(
+            self.expiry.metrics.early_removals.load(Ordering::Relaxed),
+            early
+        );
+    }
+}
+
+#[tokio::test]
+async fn expired_values_stay_until_all_members_acknowledge_a_later_write() {
+    let fixture = Fixture::new(u64::MAX).await;
+    let root = || fixture.expiry.store.snapshot().state().root();
+    for (removed, retained) in [(0, OLD_KEYS * VALUE_BYTES), (OLD_KEYS, 0)] {
+        fixture.acknowledge();
+        fixture.assert_round_leaves_out(removed, 0).await;
+        let before = root();
+        fixture.assert_round_leaves_out(removed, 0).await;
+        assert_eq!(root(), before, "a second round writes nothing");
+        assert_eq!(
+            fixture
+                .expiry
+                .metrics
+                .retained_bytes
+                .load(Ordering::Relaxed),
+            retained
+        );
+    }
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn above_the_limit_the_oldest_values_are_removed_and_counted() {
+    let fixture = Fixture::new(50 * VALUE_BYTES).await;
+    for _ in 0..2 {
+        fixture
+            .assert_round_leaves_out(OLD_KEYS - 50, OLD_KEYS - 50)
+            .await;
+    }
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn keys_that_an_evicted_member_knew_stay_while_deletions_are_remembered() {
+    let number = 1_000;
+    let later = 1_001;
+    let mut fixture = Fixture::new(u64::MAX).await;
+    let add = |edit: &Edit<'_>| {
+        OrMapView::new(edit.entity)
+            .write(edit.dot, edit.time, 0)
+            .add("", 100)
+            .finish()
+    };
+    let mut on_ship = fixture.write(number, add).await;
+    let time = fixture.expiry.store.clock();
+    let dot = Dot::new(
+        fixture.expiry.store.replica().expect("it has written"),
+        Seq::new(9_999),
+    );
+    on_ship.merge_under(
+        None,
+        OrMapView::new(&on_ship)
+            .write(dot, time, 0)
+            .add("", 7)
+            .finish(),
+    );
+    fixture.evict_writer().await;
+    // The deletion is long past on every clock.
+    let delete = |edit: &Edit<'_>| {
+        OrMapView::new(edit.entity)
+            .write(edit.dot, Timestamp::from_unix_ms(1), 0)
+            .clear()
+            .finish()
+    };
+    fixture.write(number, delete).await;
+    let put = |edit: &Edit<'_>| {
+        let value = kv::encode("a/b", b"hi", Some(1)).expect("a valid value");
+        kv::put(edit.entity, value, edit.dot, edit.time)
+    };
+    fixture.write(later, put).await;
+    for _ in 0..2 {
+        fixture.assert_round_leaves_out(0, 0).await;
+        fixture.acknowledge();
+    }
+    assert!(!fixture.write(later, |_| Vec::new()).await.is_visible());
+    on_ship.merge(&fixture.write(number, |_| Vec::new()).await);
+    assert_eq!(
+        OrMapView::new(&on_ship).get("", 0).map(|value| value.sum),
+        Some(7)
+    );
+
+    fixture.expiry.remember_deletions_ms = 1_000;
+    fixture.assert_round_leaves_out(0, 0).await;
+    fixture.acknowledge();
+    fixture.assert_round_leaves_out(OLD_KEYS, 0).await;
+    assert!(!fixture.write(number, |_| Vec::new()).await.is_visible());
+    fixture.expiry.store.close().await;
+}
+
+#[tokio::test]
+async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
+    let mut fixture = Fixture::new(u64::MAX).await;
+    fixture.expiry.max_clock_skew_ms = 0;
+    let store = &fixture.expiry.store;
+    let key = SetKey::new("k").expect("a valid key");
+    let id = key.id();
+    let members = MEMBERS_PER_COMMIT as u64 + 5;
+    let commit = store.write_batch(move |batch| {
+        let mut generation = None;
+        let mut in_use = BTreeSet::new();
+        for member in (0..members).map(u64::to_be_bytes) {
+            let added = batch.write(&key.member_id(&member), |edit| {
+                let mut cells = set::add(&key, &member, edit.entity, edit.dot, edit.time);
+                set::join(
+                    &mut cells,
+                    *generation.get_or_insert(GenerationId::new(edit.dot, edit.time)),
+                );
+                in_use.extend(generation);
+                Ok::<_, Infallible>((cells, ()))
+            });
+            added.expect("the member is written");
+        }
+        batch.write(&key.id(), |edit| {
+            let lifetimes = SharedLifetimes::default();
+            let stamp = (edit.dot, edit.time);
+            Ok::<_, Infallible>((lifetimes.expire(&in_use, Some(1).into(), 0, stamp), ()))
+        })
+    });
+    commit
+        .await
+        .expect("the store is open")
+        .expect("it expires");
+    let stored = || {
+        let snapshot = store.snapshot();
+        let size = family_size(&*snapshot, id.partition(), Collection::Sets, "k");
+        let lifetimes = snapshot.entity(&id).expect("the store can be read");
+        let size = size.expect("the store can be read").count(|_| true);
+        (size, lifetimes.is_some_and(|entity| entity.is_visible()))
+    };
+    for _ in 0..2 {
+        fixture.expiry.round().await.expect("the round succeeds");
+        assert_eq!(stored(), (members, true));
+    }
+    for expected in [(0, true), (0, false)] {
+        fixture.acknowledge();
+        // The first round removes, and the second one writes the next barrier.
+        for _ in 0..2 {
+            fixture.expiry.round().await.expect("the round succeeds");
+        }
+        assert_eq!(stored(), expected);
+    }
+    store.close().await;
+}
+
+#[tokio::test]
+async fn a_deleted_counter_is_cleaned_up_and_its_external_counts_when_deletions_are_forgotten() {
+    let mut fixture = Fixture::new(u64::MAX).await;
+    let id = EntityId::new(Collection::Counters, "day").expect("a valid key");
+    for step in 0..3 {
+        let written =
+            crate::workers::worker::write(&fixture.expiry.store, id.clone(), move |edit| {
+                let counter = PnCounterView::new(edit.entity, 0);
+                let time = Timestamp::from_unix_ms(1);
+                let cells = match step {
+                    0 => counter.add(1, None, edit.dot, time),
+                    1 => counter.raise_tally("kiosk", 5, edit.dot, time),
+                    _ => Ok(counter.delete(edit.dot, time)),
+                };
+                cells.expect("the counts are small")
+            });
+        written.await.expect("the store is open");
+    }
+    for (remember_ms, cells) in [(u64::MAX, 1), (0, 0)] {
+        fixture.expiry.remember_deletions_ms = remember_ms;
+        for _ in 0..2 {
+            fixture.acknowledge();
+            fixture.expiry.round().await.expect("the round succeeds");
+        }
+        let entity = fixture
+            .expiry
+            .store
+            .snapshot()
+            .entity(&id)
+            .expect("the store can be read");
+        assert_eq!(entity.unwrap_or_default().digested().count(), cells);
+    }
+    fixture.expiry.store.close().await;
+}

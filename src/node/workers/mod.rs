@@ -1,0 +1,10 @@
+//! Background work that deletes what is no longer needed. `worker` has the code that all of it
+//! shares.
+
+pub(crate) mod checkpoints;
+pub(crate) mod duplicates;
+pub(crate) mod expiry;
+pub(crate) mod idempotency;
+pub(crate) mod retention;
+pub(crate) mod trimming;
+pub(crate) mod worker;
