@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     Command, CommandWriter, EditSource, FeatureCommand, HintedChange, OfflineCommand,
-    RecoverCommand, Reply, ServiceError, Write, commands::HintEdit,
+    RecoverCommand, Reply, ServiceError, Write, write::HintEdit,
 };
 
 /// A feature that has commands.

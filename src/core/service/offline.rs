@@ -3,6 +3,8 @@
 //!
 //! The edits are commands. They run in their order, in as many commits as they need.
 
+pub(crate) mod command;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
@@ -16,8 +18,9 @@ use serde_json::Value;
 
 use super::{
     Caller, Command, EditSource, Features, OfflineCommand, PendingWrites, Reply, Service,
-    ServiceError, Session, Write, Writes, commands::Destination, to_api,
+    ServiceError, Session, Write, Writes,
 };
+use crate::{data::to_api, write::Destination};
 
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
 /// milliseconds.

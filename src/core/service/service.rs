@@ -25,8 +25,8 @@ use crate::{
     access::{Grants, Guard, Issuer, Principal, Refusal},
     audit,
     calls::Router,
-    concern::Confirmations,
-    limits::Limits,
+    request::limits::Limits,
+    write::concern::Confirmations,
 };
 
 /// The interface of the service to the feature `lease`.

@@ -9,11 +9,11 @@ use super::request::{Request, Response, ServiceCall, UnknownVector};
 use crate::{
     Coordinator, Service,
     cbor::Cbor,
-    concern::{ConfirmCall, ConfirmOnHubsCall},
-    hints::deliver_hints,
     sharding::{
         CapacityCall, ChangesCall, MessagesCall, RowsCall, SessionCall, VectorsCall, WriteCall,
+        hints::deliver_hints,
     },
+    write::concern::{ConfirmCall, ConfirmOnHubsCall},
 };
 
 /// The time between two checks for connections that nobody uses.

@@ -20,12 +20,11 @@ use tokio::runtime::Handle;
 
 use crate::{
     Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, Filter, PositionError,
-    Positions, Service, ServiceError, Session, long_read,
-    long_read::begin_remote_read,
-    maps::map_change,
-    session::{behind, missing_writes},
-    to_api,
-    topics::listed_message,
+    Positions, Service, ServiceError, Session,
+    data::{maps::reads::map_change, to_api, topics::listed_message},
+    long_read,
+    read::long_read::begin_remote_read,
+    request::session::{behind, missing_writes},
 };
 
 /// A page ends after the entity with which it reaches this size.

@@ -8,7 +8,7 @@ use grapevine_store::{
     DeltaBudget, Range, Snapshot, StoreError, break_if, break_on_error, list_range,
 };
 
-use crate::{ChangeItem, topics::listed_message};
+use crate::{ChangeItem, data::topics::listed_message};
 
 /// The size of a page of missed changes or messages.
 pub(crate) const PAGE: DeltaBudget = DeltaBudget {

@@ -20,7 +20,7 @@ use crate::{
     ServiceError, Write, WriteReceipt,
     calls::Routes,
     cbor::Cbor,
-    commands::{EncodedWrite, Full, try_map},
+    write::{EncodedWrite, Full, try_map},
 };
 
 /// The approximate size limit for the replies of all replicas to one request. Further writes are

@@ -23,8 +23,8 @@ use crate::{
     Reader, Reply, RequiredWrites, Service, ServiceCall, ServiceError, Write, WriteReceipt,
     calls::Routes,
     cbor::{self, Cbor},
-    commands::{EncodedReply, EncodedWrite, Full, try_map},
     run_all,
+    write::{EncodedReply, EncodedWrite, Full, try_map},
 };
 
 /// The maximum number of commits for one call.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::{Coordinator, Origin};
 use crate::{
     Call, Caller, CutView, Handler, Service, ServiceCall, ServiceError, Session,
-    session::{MAX_CHARS_LACKING, behind, missing_writes},
+    request::session::{MAX_CHARS_LACKING, behind, missing_writes},
 };
 
 /// Waits until a replica has the writes of a session, within the limits of its client.

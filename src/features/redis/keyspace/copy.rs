@@ -9,7 +9,7 @@ use grapevine_model::{
 };
 use grapevine_service::{
     ServiceError,
-    commands::sets::{self, MAX_CLEARED_MEMBERS},
+    set_commands::{self, MAX_CLEARED_MEMBERS},
 };
 
 use super::{
@@ -47,7 +47,7 @@ impl KeyEdit<'_, '_, '_> {
                 let sources = std::slice::from_ref(source_id);
                 self.store_combined(SetOperation::Union, sources)?;
                 if expires_ms.is_some() {
-                    sets::expire(&SetKey::new(self.id.key())?, expires_ms, self.writer)?;
+                    set_commands::expire(&SetKey::new(self.id.key())?, expires_ms, self.writer)?;
                 }
             }
         }
@@ -67,7 +67,7 @@ impl KeyEdit<'_, '_, '_> {
         if is_member {
             self.clear(Some(KeyType::Set))?;
             let target = SetKey::new(self.id.key())?;
-            sets::add(&target, std::slice::from_ref(member), self.writer)?;
+            set_commands::add(&target, std::slice::from_ref(member), self.writer)?;
         }
         Ok(KeyReply::Number(is_member.into()))
     }
@@ -86,7 +86,7 @@ impl KeyEdit<'_, '_, '_> {
             return Err(sets_too_large());
         }
         self.clear(None)?;
-        sets::add(&SetKey::new(self.id.key())?, members, self.writer).map(KeyReply::count)
+        set_commands::add(&SetKey::new(self.id.key())?, members, self.writer).map(KeyReply::count)
     }
 }
 

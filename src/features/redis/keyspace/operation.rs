@@ -9,7 +9,7 @@ use grapevine_model::{
     map::{self, FieldValue},
     set::SetKey,
 };
-use grapevine_service::{CommandWriter, ServiceError, commands::sets};
+use grapevine_service::{CommandWriter, ServiceError, set_commands};
 
 use super::{
     ExpiryCondition, KeyOperation, KeyReply, KeyType,
@@ -108,11 +108,11 @@ impl KeyOperation {
             Self::AddToField(name, by) => key.add_to_field(name, *by),
             Self::AddMembers(set, members) => {
                 key.clear(Some(KeyType::Set))?;
-                sets::add(set, members, key.writer).map(KeyReply::count)
+                set_commands::add(set, members, key.writer).map(KeyReply::count)
             }
             Self::RemoveMembers(set, members) => {
                 let members = members.iter().map(|member| set.member_id(member));
-                sets::remove(set, members, key.writer).map(KeyReply::count)
+                set_commands::remove(set, members, key.writer).map(KeyReply::count)
             }
             Self::PopMembers(set, count) => key.pop(set, *count),
             Self::Copy { source, replaces } => key.copy_key(source, *replaces),
@@ -133,13 +133,13 @@ impl KeyEdit<'_, '_, '_> {
     /// Removes random members, and returns them.
     fn pop(&mut self, set: &SetKey, count: u64) -> Result<KeyReply> {
         let count = count.min(self.visible.set().map_or(0, |set| set.state.size()));
-        if count > sets::MAX_CLEARED_MEMBERS {
-            let max = sets::MAX_CLEARED_MEMBERS;
+        if count > set_commands::MAX_CLEARED_MEMBERS {
+            let max = set_commands::MAX_CLEARED_MEMBERS;
             let detail = format!("a command can pop at most {max} members");
             return Err(ServiceError::too_large(None, detail));
         }
         let members = random_members(self.visible.set(), count.cast_signed(), self.writer)?;
-        sets::remove(
+        set_commands::remove(
             set,
             members.iter().map(|member| set.member_id(member)),
             self.writer,
@@ -227,7 +227,7 @@ impl KeyEdit<'_, '_, '_> {
                 Ok((write.expire(expires_ms.into()).finish(), ()))
             })?,
             VisibleValue::Map(_) => self.write_map(|map| (map.expire(expires_ms), ()))?,
-            VisibleValue::Set(set) => sets::expire(&set.key, expires_ms, self.writer)?,
+            VisibleValue::Set(set) => set_commands::expire(&set.key, expires_ms, self.writer)?,
             VisibleValue::Counter(..) => {
                 let id = at(self.id, Collection::Counters);
                 self.writer.write(&id, |edit| {

@@ -6,7 +6,7 @@ use grapevine_model::{
     kv::{self, EncodedValue},
     map::MapEdit,
 };
-use grapevine_service::{CommandWriter, ServiceError, commands::sets, delete_value, map_edit};
+use grapevine_service::{CommandWriter, ServiceError, delete_value, map_edit, set_commands};
 
 use super::{
     KeyType,
@@ -71,7 +71,7 @@ impl KeyEdit<'_, '_, '_> {
         if let Some(set) = &entities.set
             && retained != Some(KeyType::Set)
         {
-            sets::clear(&set.key, &set.state, self.writer)?;
+            set_commands::clear(&set.key, &set.state, self.writer)?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, Role};
 use grapevine_service::{
     Caller, CommandPart, CommandWriter, Feature, FeatureCommand, FeatureReply, Preconditions,
     Reader, Reply, ServiceError, cbor, check_reply_size,
-    commands::sets::{self, Progress},
+    set_commands::{self, Progress},
 };
 
 use super::{
@@ -75,9 +75,9 @@ impl FeatureCommand for KeysCommand {
                 .any(|(_, operation)| !operation.other_keys().is_empty())
         {
             // Making room could shrink a source, which the next run would then copy.
-            sets::refuse_large_sets(true, writer).map_err(|_| sets_too_large())?;
+            set_commands::refuse_large_sets(true, writer).map_err(|_| sets_too_large())?;
         }
-        let reply = match sets::make_room(cursor, self.deletes(), writer)? {
+        let reply = match set_commands::make_room(cursor, self.deletes(), writer)? {
             Progress::Finished => KeysReply::Keys(replies),
             Progress::Unfinished(cursor) => {
                 let resume =

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     CallError, RequiredWrites, ServiceError,
     calls::{Router, Routes},
-    long_read::begin_remote_read,
+    read::long_read::begin_remote_read,
     sharding::Attempts,
 };
 

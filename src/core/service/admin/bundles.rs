@@ -1,0 +1,213 @@
+//! Bundles and backups, as streams of bytes.
+
+use std::{fs::File, io::BufReader};
+
+use grapevine_api::{BundleImported, BundleToken};
+use grapevine_cluster::BundleLink;
+use grapevine_model::{Cut, PartitionId, PartitionSet, Role};
+use grapevine_secret::Key;
+use grapevine_store::{
+    bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer},
+    run_blocking,
+};
+use tokio::sync::SemaphorePermit;
+
+use crate::{Caller, Service, ServiceError, access::Principal, audit::AuditEntry};
+
+/// The permission to import a bundle. Until it is dropped, other imports are refused.
+pub struct BundleImport<'a> {
+    service: &'a Service,
+    file_key: Option<Key>,
+    audited: AuditEntry,
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Service {
+    /// Exports a bundle of all changes that the bundle token `since` does not cover.
+    pub async fn export_bundle(
+        &self,
+        caller: &Caller,
+        since: Option<&str>,
+    ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
+        caller.require(Role::Read)?;
+        caller.require_everything()?;
+        caller.check_sees_cluster()?;
+        let since = since.map(Cut::from_text).transpose();
+        let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
+        let header = self.bundle_header(self.bundle_link()).await?;
+        let pieces = Export::new(self.store.clone(), header, since.unwrap_or_default())?;
+        Ok(self
+            .seal(pieces.skip_damaged(caller.skips_damaged))?
+            .map(|piece| Ok(piece?)))
+    }
+
+    /// Makes a backup: a bundle of everything that this node holds at this moment.
+    pub async fn backup(
+        &self,
+        caller: &Caller,
+    ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
+        caller.require(Role::Admin)?;
+        let Ok(permit) = self.limits.backups.clone().try_acquire_owned() else {
+            let detail = "another backup is being made; try again later";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        };
+        let audited = caller.begin(Role::Admin, "backup");
+        // A backup is not for another site, so it has no reports.
+        let link = BundleLink {
+            driver: None,
+            ..self.bundle_link()
+        };
+        let header = self.bundle_header(link).await;
+        let pieces = header.and_then(|header| {
+            self.seal(
+                Export::backup(self.store.snapshot(), header)?.skip_damaged(caller.skips_damaged),
+            )
+        });
+        Ok(audited.record(pieces)?.map(move |piece| {
+            let _until_the_end = &permit;
+            Ok(piece?)
+        }))
+    }
+
+    /// Returns a token for everything that this node holds.
+    pub fn bundle_token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
+        caller.require(Role::Read)?;
+        caller.require_everything()?;
+        Ok(BundleToken {
+            token: self.current_token(),
+        })
+    }
+
+    /// Begins an import, before the bundle is received. `file_key` opens a file whose secret this
+    /// node does not have. Such a file brings no access tokens and members.
+    pub fn begin_bundle_import(
+        &self,
+        caller: &Caller,
+        file_key: Option<&str>,
+    ) -> Result<BundleImport<'_>, ServiceError> {
+        // A bundle is a way to meet the cluster. It needs the cluster secret, as a peer does.
+        let is_open = matches!(caller.principal, Principal::Open);
+        if !is_open || file_key.is_some() || self.cluster.unmet().is_none() {
+            caller.require(Role::Admin)?;
+        }
+        let file_key = file_key.map(|text| {
+            let detail = "the key of a file must be 64 hexadecimal digits";
+            Key::from_hex(text).ok_or_else(|| ServiceError::malformed("Grapevine-File-Key", detail))
+        });
+        let file_key = file_key.transpose()?;
+        drop(self.begin_writing()?);
+        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
+            let detail = "another bundle is being imported; try again later";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        };
+        Ok(BundleImport {
+            service: self,
+            file_key,
+            audited: caller.begin(Role::Admin, "bundle import"),
+            _permit: permit,
+        })
+    }
+
+    /// Returns the token of everything that this node holds.
+    fn current_token(&self) -> String {
+        self.store.snapshot().state().cut().to_text()
+    }
+
+    /// Seals a file with the secret that this node sends with.
+    fn seal(&self, export: Export) -> Result<Export, ServiceError> {
+        let keys = self.keyring.keys();
+        Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
+    }
+
+    /// Returns the keys for files. A file needs the same secrets as a peer.
+    pub(crate) fn file_keys(&self) -> FileKeys {
+        let keys = self.keyring.keys();
+        FileKeys {
+            secrets: keys.iter().flatten().cloned().collect(),
+            file_key: None,
+            needs_seal: keys.iter().all(Option::is_some),
+        }
+    }
+
+    fn bundle_link(&self) -> BundleLink {
+        BundleLink {
+            store: self.store.clone(),
+            driver: self.cluster.driver().cloned(),
+        }
+    }
+
+    async fn bundle_header(&self, link: BundleLink) -> Result<BundleHeader, ServiceError> {
+        let membership = run_blocking(move || link.membership()).await;
+        let node = self.cluster.node();
+        Ok(BundleHeader {
+            cluster: node.cluster,
+            node: node.name,
+            store: self.store.identity().store_id,
+            unix_ms: self.now_ms(),
+            is_full: false,
+            partitions: PartitionSet::EMPTY,
+            membership: membership.map_err(ServiceError::internal)??,
+        })
+    }
+}
+
+impl BundleImport<'_> {
+    /// Imports the bundle in `file`. It is checked to its end before any of it is applied.
+    pub async fn run(self, file: File) -> Result<BundleImported, ServiceError> {
+        let service = self.service;
+        let _writing = service.begin_writing()?;
+        let import = Importer {
+            store: service.store.clone(),
+            cluster: service.cluster.node().cluster,
+            now_unix_ms: service.clock.unix_ms(),
+        };
+        let link = service.bundle_link();
+        let keys = FileKeys {
+            file_key: self.file_key,
+            ..service.file_keys()
+        };
+        let importing =
+            move || link.import(&import, BundleFile::open(BufReader::new(file), &keys)?);
+        let imported = run_blocking(importing).await;
+        let imported = imported.map_err(ServiceError::internal)?;
+        let imported = self.audited.record(imported.map_err(ServiceError::from))?;
+        Ok(BundleImported {
+            from: imported.from,
+            partitions: imported.partitions,
+            entities: imported.entities,
+            changes: imported.changes,
+            deferred: imported.deferred,
+            omitted: imported.omitted,
+            skipped: imported.skipped.into_iter().map(PartitionId::get).collect(),
+            token: service.current_token(),
+        })
+    }
+}
+
+impl From<BundleError> for ServiceError {
+    fn from(error: BundleError) -> Self {
+        let detail = error.to_string();
+        match error {
+            BundleError::NotABundle
+            | BundleError::OlderVersion
+            | BundleError::NewerVersion
+            | BundleError::CutOff
+            | BundleError::Damaged(_)
+            | BundleError::Impossible(_) => Self::malformed("body", detail),
+            BundleError::Foreign { .. }
+            | BundleError::Unsealed
+            | BundleError::Untrusted
+            | BundleError::OtherSecret(_)
+            | BundleError::Partial
+            | BundleError::Clock { .. }
+            | BundleError::Base { .. }
+            | BundleError::Frontier { .. }
+            | BundleError::Omission { .. }
+            | BundleError::TooLarge { .. }
+            | BundleError::ReaderEvicted
+            | BundleError::WriterEvicted => Self::conflict(Some("body"), detail),
+            BundleError::Store(error) => error.into(),
+            BundleError::Io(_) | BundleError::Codec(_) => Self::Internal(detail),
+        }
+    }
+}

@@ -1,0 +1,449 @@
+//! The cluster as this node sees it, and the node's own health, log level and metrics.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use grapevine_api::{
+    Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LogLevel, Member, Namesakes,
+    NodeStatus, RefusedPeer, Route,
+};
+use grapevine_cluster as cluster;
+use grapevine_cluster::{ForgetError, GcProgress, LeaveError, MemberStatus};
+use grapevine_config::logging::{self, LogLevelError};
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_model::{Collection, EntityId, FeatureName, Role, rfc3339};
+use grapevine_store::StoreError;
+use grapevine_telemetry::metrics::Exposition;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout_at},
+};
+use uuid::Uuid;
+
+use crate::{
+    Caller, Service, ServiceError, long_read,
+    sharding::{count_partitions, measure_sharding, missing_copies},
+};
+
+/// The key that is read to test the store. It need not exist.
+const PROBE_KEY: &str = "readiness";
+
+/// How often a request that waits for convergence looks whether absent members are back.
+const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
+/// The same at a leaf, which has to ask its hub.
+const LEAF_ABSENCE_PERIOD: Duration = Duration::from_secs(2);
+
+/// The members that are not known to hold the same data as this node.
+#[derive(Clone, Debug)]
+pub struct Convergence {
+    /// Live members that hold other data.
+    pub disagreeing: Vec<Member>,
+    /// Members that are not alive.
+    pub uncompared: Vec<Member>,
+}
+
+/// The result of a check: its name, and what is wrong, if something is.
+pub type HealthCheck = (&'static str, Option<String>);
+
+/// Maximum number of damaged entities that the status names.
+const MAX_DAMAGED_LISTED: usize = 1_000;
+
+impl Service {
+    /// Returns the state of the cluster.
+    pub async fn cluster_status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
+        caller.check_sees_cluster()?;
+        let members = self.cluster.members().await;
+        let health = self.cluster.health().await;
+        let namesakes = self.cluster.namesakes().await;
+        let namesakes = namesakes.into_iter().map(|(name, replicas)| Namesakes {
+            name,
+            replicas: replicas.iter().map(ReplicaId::to_string).collect(),
+        });
+        let divergences = health.divergences.iter().map(|divergence| Divergence {
+            name: MemberStatus::name_of(&members, divergence.peer),
+            replica: divergence.peer.to_string(),
+            partition: divergence.partition.get(),
+            lasted_ms: divergence.lasted_ms,
+        });
+        let snapshot = self.store.snapshot();
+        let damaged = snapshot
+            .state()
+            .damaged()
+            .iter()
+            .filter(|id| caller.may_see(id));
+        let mut status = ClusterStatus {
+            damaged: damaged
+                .take(MAX_DAMAGED_LISTED)
+                .map(EntityId::to_string)
+                .collect(),
+            node: self.node_status(),
+            sharding: self.router.map().as_deref().map(count_partitions),
+            refused: self.cluster.refused().into_iter().map(refused).collect(),
+            warnings: self.cluster.membership_warnings(),
+            namesakes: namesakes.collect(),
+            collection: garbage_collection(&health.collection, &members),
+            divergences: divergences.collect(),
+            members: members
+                .into_iter()
+                .map(|status| member(status, caller))
+                .collect(),
+            alarms: Alarms {
+                damaged: health.alarms.damaged,
+                divergences: health.alarms.divergences,
+                clashes: health.alarms.clashes,
+            },
+            hints: self.hints.summary(self.now_ms()),
+            failover_urls: self.settings.failover_urls.clone(),
+        };
+        if caller.scope().is_limited() {
+            status.node.root.clear();
+            status.collection.remembered_bytes = 0;
+            status.hints.bytes = 0;
+        }
+        Ok(status)
+    }
+
+    /// Waits until all members have the writes that any of them has now, at most for `wait`. With
+    /// `only_live`, it does not wait for members that are not alive. Fails if a partition still has
+    /// too few copies then.
+    pub async fn convergence(
+        &self,
+        caller: &Caller,
+        wait: Duration,
+        only_live: bool,
+    ) -> Result<Convergence, ServiceError> {
+        caller.check_sees_cluster()?;
+        let until = Instant::now() + wait;
+        let is_leaf = self
+            .cluster
+            .driver()
+            .is_some_and(|driver| driver.local().metered);
+        let absence_period = if is_leaf {
+            LEAF_ABSENCE_PERIOD
+        } else {
+            ABSENCE_PERIOD
+        };
+        self.unless_closing(async {
+            loop {
+                let mut maps = self.router.changes();
+                let has_copies =
+                    maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
+                drop(timeout_at(until, has_copies).await);
+                let convergence = self.compare(caller, until).await?;
+                match self.router.map().as_deref().and_then(missing_copies) {
+                    Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
+                    Some(detail) => return Err(ServiceError::NotConverged(detail)),
+                    None => {}
+                }
+                if only_live || convergence.uncompared.is_empty() {
+                    return Ok(convergence);
+                }
+                // A comparison costs bytes on every link. So the next one waits for all members.
+                loop {
+                    sleep_until(until.min(Instant::now() + absence_period)).await;
+                    if Instant::now() >= until {
+                        return Ok(convergence);
+                    }
+                    if self.absent_members().await.is_empty() {
+                        break;
+                    }
+                }
+            }
+        })
+        .await?
+    }
+
+    async fn compare(&self, caller: &Caller, until: Instant) -> Result<Convergence, ServiceError> {
+        // A member that comes or goes during the comparison may have had no part in it.
+        let mut absent = self.absent_members().await;
+        let corrections = self.idempotency.corrections();
+        let mut converged = self.cluster.converged(until - Instant::now()).await;
+        // The nodes may have agreed on a sum that still has a request twice.
+        let round = self.idempotency.round(&self.store, BTreeMap::new(), 0);
+        if converged.is_ok() && round.await.is_ok() && self.idempotency.corrections() > corrections
+        {
+            converged = self.cluster.converged(until - Instant::now()).await;
+        }
+        if converged.as_ref().is_err_and(Vec::is_empty) {
+            let just_met = || "this node has only just met its cluster".to_owned();
+            return Err(ServiceError::NotConverged(
+                self.cluster.unmet().unwrap_or_else(just_met),
+            ));
+        }
+        absent.extend(self.absent_members().await);
+        let disagreeing = converged.err().unwrap_or_default();
+        let to_api = |status| member(status, caller);
+        let mut uncompared: Vec<Member> = absent.into_values().map(to_api).collect();
+        uncompared.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Convergence {
+            disagreeing: disagreeing.into_iter().map(to_api).collect(),
+            uncompared,
+        })
+    }
+
+    async fn absent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
+        let members = self.cluster.members().await.into_iter();
+        let absent = members.filter(|member| !member.alive);
+        absent.map(|member| (member.replica, member)).collect()
+    }
+
+    /// Removes a member that will not come back.
+    pub async fn forget_member(
+        &self,
+        caller: &Caller,
+        replica: ReplicaId,
+    ) -> Result<(), ServiceError> {
+        caller.require(Role::Admin)?;
+        let _writing = self.begin_writing()?;
+        let id = EntityId::new(Collection::Members, replica.to_string());
+        let id = id.map_err(ServiceError::internal)?;
+        let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
+        let forgotten = self.cluster.forget(replica).await;
+        audited.record(forgotten.map_err(|error| match error {
+            ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
+            ForgetError::Alive | ForgetError::Leaf => {
+                ServiceError::conflict(None, error.to_string())
+            }
+            ForgetError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
+        }))
+    }
+
+    /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
+    /// have all of its data. Before that, `hand_over` gives its partitions to other members.
+    pub async fn leave_cluster(
+        &self,
+        caller: &Caller,
+        wait: Duration,
+        hand_over: impl Future<Output = Result<(), ServiceError>>,
+    ) -> Result<(), ServiceError> {
+        caller.require(Role::Admin)?;
+        self.require_cluster()?;
+        self.check_clock()?;
+        let audited = caller.begin(Role::Admin, "cluster leave");
+        let until = Instant::now() + wait;
+        let left = async {
+            hand_over.await?;
+            self.leave(until - Instant::now()).await
+        };
+        audited.record(left.await)
+    }
+
+    async fn leave(&self, wait: Duration) -> Result<(), ServiceError> {
+        let until = Instant::now() + wait;
+        self.wait_for_hints(until).await?;
+        // If another request already makes this node leave, `cluster.leave` returns an error that
+        // says so.
+        let _no_writes = if self.cluster.is_leaving() {
+            None
+        } else {
+            let written = timeout_at(until, self.writing.write()).await;
+            Some(written.map_err(|_elapsed| {
+                let detail = "writes are still in progress on this node; try again later";
+                ServiceError::NotConverged(detail.to_owned())
+            })?)
+        };
+        // A write that was in progress may have become a hint.
+        self.wait_for_hints(until).await?;
+        let left = self.cluster.leave(until - Instant::now()).await;
+        left.map_err(|error| match error {
+            LeaveError::Alone | LeaveError::Leaving | LeaveError::HasPartitions => {
+                ServiceError::conflict(None, error.to_string())
+            }
+            LeaveError::Behind(_) => ServiceError::NotConverged(error.to_string()),
+            LeaveError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
+        })
+    }
+
+    /// Refuses a request that the owners of partitions must help with, unless all of them have
+    /// `feature`. They may lack it if this node has joined since the last rebalance.
+    pub fn require_on_owners(&self, feature: FeatureName) -> Result<(), ServiceError> {
+        if self
+            .router
+            .map()
+            .is_some_and(|map| !map.replica_features.contains(feature))
+        {
+            return Err(ServiceError::Unavailable(format!(
+                "some owners of partitions lack the feature `{}`; start them with a build that has it",
+                feature.as_str()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the newest entry of each store on the member list.
+    pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, cluster::Member>, ServiceError> {
+        let member_list = cluster::MemberList::new(self.store.clone());
+        long_read(move || Ok(member_list.read()?.into_stores())).await
+    }
+
+    /// Returns a channel with the shard map, which is `None` without a layout.
+    #[must_use]
+    pub fn shard_maps(&self) -> watch::Receiver<Option<Arc<cluster::ShardMap>>> {
+        self.router.changes()
+    }
+
+    /// Returns the log level.
+    pub fn log_level(&self, caller: &Caller) -> Result<LogLevel, ServiceError> {
+        caller.require(Role::Admin)?;
+        let level = Some(logging::level()?);
+        Ok(LogLevel { level })
+    }
+
+    /// Sets the log level until the next restart.
+    pub fn set_log_level(&self, caller: &Caller, set: &LogLevel) -> Result<LogLevel, ServiceError> {
+        caller.require(Role::Admin)?;
+        let audited = caller.begin(Role::Admin, "log-level put");
+        let changed = logging::set_level(set.level.as_deref()).map_err(ServiceError::from);
+        audited.record(changed)?;
+        self.log_level(caller)
+    }
+
+    /// Adds the metrics of the store, sync, gossip and the members.
+    pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
+        caller.check_sees_cluster()?;
+        caller.require_everything()?;
+        self.cluster.measure(out).await;
+        measure_sharding(self.router.map().as_deref(), out);
+        self.confirmations.measure(out);
+        self.hints.measure(out, self.now_ms());
+        self.idempotency.measure(out);
+        self.router.counts.measure(out);
+        if let Some(leases) = &self.lease_hook {
+            leases.measure(out);
+        }
+        Ok(())
+    }
+
+    /// Checks whether the process should be restarted. This needs no access token.
+    #[must_use]
+    pub fn liveness(&self) -> [HealthCheck; 1] {
+        let has_ended = self.store.has_ended();
+        [("store", has_ended.then(|| StoreError::Closed.to_string()))]
+    }
+
+    /// Checks whether this node should get requests. This needs no access token.
+    pub fn readiness(&self) -> Result<[HealthCheck; 8], ServiceError> {
+        let probe = EntityId::new(Collection::Members, PROBE_KEY).expect("the key is short");
+        let read = self.store.snapshot().entity(&probe);
+        // A leaving node refuses writes, and its data gets old.
+        let leaving = "this node is leaving its cluster, or has left it; it takes no writes";
+        let is_leaving = self.cluster.is_leaving();
+        let clock = self.cluster.clock_fault();
+        let clock = clock.or_else(|| self.cluster.future_timestamps_error());
+        let disk = self
+            .store
+            .disk_fault()
+            .map(|condition| format!("the condition of this node is {}", condition.name()));
+        Ok([
+            ("leaving", is_leaving.then(|| leaving.to_owned())),
+            ("reads", read.err().map(|error| error.to_string())),
+            ("writes", self.store.write_fault().or(disk)),
+            ("cluster", self.cluster.unmet()),
+            ("caught_up", self.cluster.catching_up()),
+            ("partitions", self.cluster.missing_partitions()),
+            ("link", self.router.link_fault()),
+            ("clock", clock),
+        ])
+    }
+
+    fn node_status(&self) -> NodeStatus {
+        let node = self.cluster.node();
+        NodeStatus {
+            name: node.name,
+            cluster: node.cluster,
+            replica: node.replica.map(|replica| replica.to_string()),
+            http: node.http,
+            peer: node.peer,
+            root: node.root.to_string(),
+            unmet: self.cluster.unmet(),
+            clock_fault: self.cluster.clock_fault(),
+            uptime_ms: milliseconds(node.uptime),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
+}
+
+fn member(mut member: MemberStatus, caller: &Caller) -> Member {
+    // Links are compressed. So a client could write guesses at the values of others, and see from
+    // these figures which guess was right.
+    if caller.scope().is_limited() {
+        let transfer = &mut member.transfer;
+        transfer.bytes_in = 0;
+        transfer.bytes_out = 0;
+        transfer.remaining = None;
+    }
+    let (route, via) = match member.route {
+        cluster::Route::Local => (Route::Local, Vec::new()),
+        cluster::Route::Direct => (Route::Direct, Vec::new()),
+        cluster::Route::Relayed(via) => (Route::Relayed, via),
+        cluster::Route::Bundle => (Route::Bundle, Vec::new()),
+        cluster::Route::Unreachable => (Route::Unreachable, Vec::new()),
+    };
+    Member {
+        name: member.name,
+        replica: member.replica.to_string(),
+        http: member.http,
+        peer: member.peer,
+        version: member.version,
+        missing_features: member.features.missing().names(),
+        secret_fingerprints: member.secret_fingerprints,
+        leaf: member.leaf,
+        ephemeral: member.ephemeral,
+        alive: member.alive,
+        condition: member
+            .condition
+            .map(|condition| condition.name().to_owned()),
+        agrees: member.agrees,
+        lag: member.lag,
+        last_heard_ms: member.last_heard.map(milliseconds),
+        clock_offset_ms: member.clock_offset_ms,
+        route,
+        via,
+        received_bytes: member.transfer.bytes_in,
+        sent_bytes: member.transfer.bytes_out,
+        missing: member.transfer.missing,
+        remaining_ms: member.transfer.remaining.map(milliseconds),
+        stalled: member.transfer.stalled,
+        behind_ms: member.transfer.behind.map(milliseconds),
+    }
+}
+
+fn refused(peer: cluster::RefusedStatus) -> RefusedPeer {
+    RefusedPeer {
+        name: peer.name,
+        replica: peer.replica.map(|replica| replica.to_string()),
+        address: peer.address,
+        reason: peer.reason,
+        offset_ms: peer.offset_ms,
+        since: rfc3339(Timestamp::from_unix_ms(peer.since_unix_ms)),
+    }
+}
+
+fn garbage_collection(collection: &GcProgress, members: &[MemberStatus]) -> GarbageCollection {
+    let blocked_by = collection.blocked_by.iter().map(|blocker| Blocker {
+        name: MemberStatus::name_of(members, blocker.replica),
+        replica: blocker.replica.to_string(),
+        why: blocker.why.name().to_owned(),
+        blocked_ms: blocker.blocked_ms,
+    });
+    GarbageCollection {
+        partitions_collected: collection.partitions_collected,
+        garbage: collection.garbage,
+        remembered: collection.remembered,
+        remembered_bytes: collection.remembered_bytes,
+        blocked_by: blocked_by.collect(),
+    }
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl From<LogLevelError> for ServiceError {
+    fn from(error: LogLevelError) -> Self {
+        let detail = error.to_string();
+        match error {
+            LogLevelError::NotAllowed(_) => Self::invalid("level", detail),
+            LogLevelError::NotOurs => Self::conflict(None, detail),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Accepts an item of metadata from an admin.
+
+use grapevine_model::{Collection, EntityId, Role};
+
+use super::item::{Metadata, MetadataItem, collection};
+use crate::{
+    Caller, Command, Service, ServiceError, Session, Write, Writes,
+    admin::metadata::command::{fence, invalid},
+    fencing::holders::record_holder,
+};
+
+impl Service {
+    /// Writes one item of [`Self::list_metadata`]. Returns the new session token.
+    pub async fn load_metadata(
+        &self,
+        caller: &Caller,
+        session: Session,
+        item: MetadataItem,
+    ) -> Result<String, ServiceError> {
+        caller.require(Role::Admin)?;
+        caller.require_everything()?;
+        let id = EntityId::new(collection(&item.collection)?, item.key);
+        let id = id.map_err(|error| ServiceError::key("key", error))?;
+        if id.collection() != Collection::Fences {
+            let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
+            return Ok(self.write(caller, session, write).await?.1);
+        }
+        // Every node has the fences, so this write goes to no replica.
+        let Metadata::Holder(token) = item.data else {
+            return Err(invalid());
+        };
+        let holder = fence(id.key(), token)?;
+        let _writing = self.begin_writing()?;
+        self.check_concern(caller)?;
+        let audited = caller.begin(Role::Admin, "load metadata").with_entity(&id);
+        audited.record(
+            self.store
+                .write_batch(move |batch| record_holder(&holder, batch))
+                .await?,
+        )?;
+        self.confirm_system_writes(caller, id.partition());
+        self.token_after(caller, session, Writes::default()).await
+    }
+}

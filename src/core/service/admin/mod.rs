@@ -1,0 +1,8 @@
+//! The operations of admins: members, access tokens, backups and dumps.
+
+pub(crate) mod bundles;
+pub(crate) mod cluster;
+pub(crate) mod metadata;
+pub(crate) mod recovery;
+pub(crate) mod token_rights;
+mod tokens;

@@ -1,0 +1,282 @@
+//! Runs a recovery: reads the backup in chunks, plans each on a snapshot, and commits its writes.
+
+use std::{fs::File, io::BufReader, time::Duration};
+
+use grapevine_api::{
+    MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+};
+use grapevine_crdt::raw::Entity;
+use grapevine_model::{
+    Collection, EntityCells, EntityId, PartitionSet, RecoveryFilter, Retention, Role, TopicEntity,
+    read_topic_key,
+};
+use grapevine_store::{
+    bundle::{BundleFile, Selection},
+    run_blocking,
+};
+use tokio::{
+    sync::{SemaphorePermit, mpsc},
+    time::{Instant, sleep},
+};
+
+use super::{plan, topic_cutoffs::TopicCutoffs};
+use crate::{
+    Caller, Command, Features, Reader, Reply, Service, ServiceError, Session, Write, Writes,
+    data::sets::with_lifetimes, long_read, write::RecoverCommand,
+};
+
+/// The number of rows that the search for outdated copies first fetches from other nodes.
+const COPIES_READ_AHEAD: usize = 500;
+/// The maximum wait for a node that has just started to catch up.
+const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(30);
+/// The pause between two checks whether the node has caught up.
+const CATCH_UP_CHECK_PERIOD: Duration = Duration::from_millis(50);
+
+/// The permission to run a recovery. Until it is dropped, other recoveries and imports of bundles
+/// are refused.
+pub struct Recovery<'a> {
+    service: &'a Service,
+    caller: &'a Caller,
+    options: RecoveryOptions,
+    filter: RecoveryFilter,
+    _permit: SemaphorePermit<'a>,
+}
+
+/// An entity of the backup, and what happens to it.
+type PlannedEntity = (EntityId, Entity, RecoveryOutcome);
+
+impl Service {
+    /// Begins a recovery, before the backup is received.
+    pub fn begin_recovery<'a>(
+        &'a self,
+        caller: &'a Caller,
+        options: RecoveryOptions,
+    ) -> Result<Recovery<'a>, ServiceError> {
+        caller.require(Role::Admin)?;
+        let filter = RecoveryFilter::new(&options.collections, &options.prefix);
+        let filter =
+            filter.map_err(|error| ServiceError::malformed("collection", error.to_string()))?;
+        if !options.dry_run {
+            // An earlier attempt may have recovered what is now unchanged.
+            self.confirm_later(caller, PartitionSet::USER)?;
+        }
+        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
+            let detail = "another backup or bundle is being read; try again later";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        };
+        Ok(Recovery {
+            service: self,
+            caller,
+            options,
+            filter,
+            _permit: permit,
+        })
+    }
+}
+
+impl Recovery<'_> {
+    /// Recovers from the backup in `file`, and returns the report and the new session token. The
+    /// file is checked to its end before anything is written. After another error, the writes so
+    /// far stay.
+    pub async fn run(
+        self,
+        session: Session,
+        file: File,
+    ) -> Result<(RecoveryReport, String), ServiceError> {
+        let audited = self.caller.begin(Role::Admin, "recover");
+        audited.record(self.recover_all(session, file).await)
+    }
+
+    async fn recover_all(
+        &self,
+        session: Session,
+        file: File,
+    ) -> Result<(RecoveryReport, String), ServiceError> {
+        let service = self.service;
+        let caller = self.caller;
+        // Data that is still on its way would look missing, and a counter would count it twice.
+        service.wait_until_caught_up().await?;
+        service.read(caller, &session).await?;
+        let (sender, mut chunks) = mpsc::channel(1);
+        let filter = self.filter.clone();
+        let mut keys = service.file_keys();
+        keys.needs_seal &= !self.options.foreign;
+        let reading = run_blocking(move || {
+            let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);
+            let file = BundleFile::open(BufReader::new(file), &keys)?;
+            Selection::new(file, filter)?.for_each_chunk(send)
+        });
+        let mut report = RecoveryReport::default();
+        let mut written = Writes::default();
+        while let Some(chunk) = chunks.recv().await {
+            let reader = service.read(caller, &session).await?;
+            let retention = service.settings.retention;
+            let features = service.features.clone();
+            let overwrite = self.options.overwrite;
+            let planned =
+                long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
+            self.commit(planned.await?, &session, &mut written, &mut report)
+                .await?;
+        }
+        reading.await.map_err(ServiceError::internal)??;
+        if !self.options.dry_run && report.counts.recovered + report.counts.overwritten > 0 {
+            for collection in Collection::ALL {
+                service.update_copies(caller, collection).await?;
+            }
+        }
+        Ok((report, service.token_after(caller, session, written).await?))
+    }
+
+    /// Makes the planned writes, and adds all outcomes to `report`.
+    async fn commit(
+        &self,
+        planned: Vec<PlannedEntity>,
+        session: &Session,
+        written: &mut Writes,
+        report: &mut RecoveryReport,
+    ) -> Result<(), ServiceError> {
+        let mut ids = Vec::new();
+        let mut writes = Vec::new();
+        for (id, backup, outcome) in planned {
+            let is_written = matches!(
+                outcome,
+                RecoveryOutcome::Recovered | RecoveryOutcome::Overwritten
+            );
+            if self.options.dry_run || !is_written {
+                record(report, &id, outcome);
+                continue;
+            }
+            let overwrite = self.options.overwrite;
+            ids.push(id.clone());
+            let command = Box::new(RecoverCommand { backup, overwrite });
+            writes.push(Write::new(id, Command::Recover(command)));
+        }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        let service = self.service;
+        let caller = self.caller;
+        let replies = service.write_all(caller, session, writes, written).await?;
+        for (id, reply) in ids.iter().zip(replies) {
+            if let Reply::Recovered(outcome) = reply? {
+                record(report, id, outcome);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Service {
+    /// Waits, for a limited time, until a node that has just started has the data of the others.
+    pub(crate) async fn wait_until_caught_up(&self) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
+        while let Some(reason) = self.cluster.catching_up() {
+            if Instant::now() >= deadline {
+                let detail = format!("this node is catching up: {reason}; try again later");
+                return Err(ServiceError::Unavailable(detail));
+            }
+            let pause = sleep(CATCH_UP_CHECK_PERIOD);
+            self.unless_closing(pause).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the copies that the entities of a feature keep of other entities: see
+    /// [`FeatureCollection::outdated_copies`](crate::FeatureCollection::outdated_copies).
+    pub async fn update_copies(
+        &self,
+        caller: &Caller,
+        collection: Collection,
+    ) -> Result<(), ServiceError> {
+        let Some(rules) = self.features.collection(collection) else {
+            return Ok(());
+        };
+        let data = self.view()?;
+        let writes = long_read(move || {
+            let outdated = || rules.outdated_copies(&data);
+            data.read_ahead(COPIES_READ_AHEAD, outdated)?
+                .unwrap_or_else(outdated)
+        });
+        self.write_in_chunks(caller, writes.await?).await
+    }
+}
+
+/// Plans the entities of a chunk. `retention` has the limits of the node for all topics.
+fn plan_chunk(
+    reader: &Reader,
+    features: &Features,
+    chunk: Vec<EntityCells>,
+    retention: Retention,
+    overwrite: bool,
+) -> Result<Vec<PlannedEntity>, ServiceError> {
+    let view = &reader.view;
+    view.read_ahead(chunk.len() + 1, || {
+        let collections = Collection::ALL.into_iter();
+        for rules in collections.filter_map(|collection| features.collection(collection)) {
+            rules.read_ahead(view);
+        }
+        chunk
+            .iter()
+            .filter(|entity| with_lifetimes(view, &entity.id, Entity::default()).is_ok())
+            .filter(|entity| view.entity(&entity.id).is_ok())
+            .count()
+    })?;
+    let mut cutoffs = TopicCutoffs::new(&reader.view, retention, reader.now_ms);
+    let mut planned = Vec::new();
+    for EntityCells { id, fence, cells } in chunk {
+        let mut backup = Entity::default();
+        backup.merge_under(fence.as_ref(), cells);
+        let current = with_lifetimes(view, &id, reader.entity(&id)?)?;
+        if backup.is_visible() {
+            features.require(id.collection())?;
+        }
+        let rules = features.collection(id.collection());
+        let shows_same =
+            |one: &_, other: &_| rules.is_some_and(|rules| rules.shows_same(one, other));
+        let entities = [&backup, &current];
+        let Some(mut outcome) = plan(&id, entities, reader.now_ms, overwrite, shows_same) else {
+            continue;
+        };
+        if outcome == RecoveryOutcome::Recovered {
+            if id.collection() == Collection::Topics && cutoffs.is_too_old(&id, &backup)? {
+                outcome = RecoveryOutcome::Expired;
+            } else if let Some(rules) = rules.filter(|_| !overwrite)
+                && rules.is_replaced(view, &id)?
+            {
+                // Its content is not missing, and would be there twice.
+                outcome = RecoveryOutcome::Kept;
+            }
+        }
+        planned.push((id, backup, outcome));
+    }
+    Ok(planned)
+}
+
+/// Adds the outcome of `id` to `report`. Users do not see the records of idempotency keys.
+fn record(report: &mut RecoveryReport, id: &EntityId, outcome: RecoveryOutcome) {
+    let collection = id.collection();
+    let key = id.display_key();
+    if collection == Collection::Topics
+        && matches!(read_topic_key(key), Some((_, TopicEntity::Request)))
+    {
+        return;
+    }
+    let counts = &mut report.counts;
+    let (count, list) = match outcome {
+        RecoveryOutcome::Unchanged => (&mut counts.unchanged, None),
+        RecoveryOutcome::Recovered => (&mut counts.recovered, Some(&mut report.differing)),
+        RecoveryOutcome::Overwritten => (&mut counts.overwritten, Some(&mut report.differing)),
+        RecoveryOutcome::Kept => (&mut counts.kept, Some(&mut report.differing)),
+        RecoveryOutcome::Expired | RecoveryOutcome::Fenced | RecoveryOutcome::Overflow => {
+            (&mut counts.skipped, Some(&mut report.skipped))
+        }
+    };
+    *count += 1;
+    if let Some(list) = list.filter(|list| list.len() < MAX_RECOVERY_KEYS) {
+        list.push(RecoveryKey {
+            collection: collection.name().to_owned(),
+            key: key.to_owned(),
+            outcome,
+        });
+    }
+}

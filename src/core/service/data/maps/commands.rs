@@ -1,0 +1,176 @@
+//! Changes of maps.
+
+use grapevine_api::FieldNumber;
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
+use grapevine_model::{
+    EntityId,
+    conflict::Settlement,
+    map::{self, FieldValue, Map, Patch},
+    merged,
+};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map as Object, Value};
+
+use crate::{
+    Preconditions, ServiceError, Tag,
+    data::maps::reads::no_map,
+    write::{CommandWriter, Lifetime, Reply, map_edit},
+};
+
+/// A change of a map.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum MapCommand {
+    /// Replaces all fields, and sets when the map expires.
+    Put {
+        /// The fields.
+        fields: Object<String, Value>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is
+    /// missing.
+    Patch {
+        /// The changes. A null deletes its field.
+        patch: Object<String, Value>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Replaces some fields, each as a whole. A null deletes its field.
+    PutFields(Object<String, Value>, Lifetime),
+    /// Sets one field.
+    PutField(String, Value, Lifetime),
+    /// Deletes one field.
+    DeleteField(String),
+    /// Adds to the number in a field. A missing field stands at 0.
+    Add(String, i64, Lifetime),
+    /// Deletes the map.
+    Delete,
+    /// Settles the conflict with this id, and all others of its path.
+    Settle(String, Settlement),
+}
+
+impl MapCommand {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Put { .. } => "maps put",
+            Self::Patch { .. } | Self::PutFields(..) => "maps patch",
+            Self::PutField(..) => "maps put field",
+            Self::DeleteField(_) => "maps delete field",
+            Self::Add(..) => "maps increment",
+            Self::Delete => "maps delete",
+            Self::Settle(..) => "maps settle",
+        }
+    }
+
+    pub(crate) fn run(
+        self,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let now_ms = writer.context.now_ms;
+        writer.write(id, |edit| {
+            let write = map_edit(edit, now_ms);
+            preconditions.check_write(|| match &self {
+                Self::PutField(name, ..) | Self::DeleteField(name) | Self::Add(name, ..) => {
+                    let value = write.get(name);
+                    value
+                        .map(|value| Tag::from_json(&value.to_json()))
+                        .transpose()
+                }
+                Self::Put { .. }
+                | Self::Patch { .. }
+                | Self::PutFields(..)
+                | Self::Delete
+                | Self::Settle(..) => {
+                    let map = Map::read(edit.entity, now_ms);
+                    map.map(|map| Tag::from_json(&map.to_json())).transpose()
+                }
+            })?;
+            let is_new = !write.exists();
+            let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
+            let with_lifetime = |mut cells, lifetime: Lifetime| {
+                lifetime.add_cells(&mut cells, edit, now_ms);
+                cells
+            };
+            match self {
+                Self::Put { fields, lifetime } => {
+                    let fields = Patch::from_fields(fields)?;
+                    if !fields.has_values() {
+                        let detail = "a map has at least one field; to remove it, delete it";
+                        return Err(ServiceError::invalid("body", detail));
+                    }
+                    let expires_ms =
+                        lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
+                    written(write.put(&fields, expires_ms))
+                }
+                Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
+                Self::Patch { patch, lifetime } => {
+                    let cells = write.patch(&Patch::from_json(patch)?);
+                    written(with_lifetime(cells, lifetime))
+                }
+                Self::PutFields(fields, lifetime) => {
+                    let cells = write.patch(&Patch::from_fields(fields)?);
+                    written(with_lifetime(cells, lifetime))
+                }
+                Self::PutField(name, value, lifetime) => {
+                    map::check_field(&name)?;
+                    let is_new = write.get(&name).is_none();
+                    let value = FieldValue::from_json(value)?;
+                    let json = value.to_json();
+                    let cells = write.patch(&Patch::from_iter([(&*name, value)]));
+                    Ok((
+                        with_lifetime(cells, lifetime),
+                        Reply::Field { json, is_new },
+                    ))
+                }
+                Self::Settle(conflict, settlement) => {
+                    let cells = write
+                        .settle(&conflict, settlement)
+                        .ok_or_else(no_conflict)?;
+                    Ok(reply(edit.entity, cells, now_ms, false))
+                }
+                Self::DeleteField(name) => {
+                    Ok((write.patch(&Patch::removing(name)), Reply::Deleted))
+                }
+                Self::Add(name, by, lifetime) => {
+                    map::check_field(&name)?;
+                    let (cells, value) = if preconditions.if_match.is_some() {
+                        write.add_to_existing(&name, by)?
+                    } else {
+                        write.add(&name, by)?
+                    };
+                    let number = FieldNumber {
+                        key: id.key().to_owned(),
+                        field: name,
+                        value,
+                    };
+                    Ok((with_lifetime(cells, lifetime), Reply::FieldNumber(number)))
+                }
+                Self::Delete => Ok((write.delete(), Reply::Deleted)),
+            }
+        })
+    }
+}
+
+fn no_conflict() -> ServiceError {
+    ServiceError::NotFound("the map has no such conflict, or it is already settled".to_owned())
+}
+
+/// Returns `cells` and a reply with the changed map.
+fn reply(
+    entity: &Entity,
+    cells: Vec<FieldCell>,
+    now_ms: u64,
+    is_new: bool,
+) -> (Vec<FieldCell>, Reply) {
+    let after = merged(entity, &cells);
+    let map = Map::read(&after, now_ms);
+    let reply = Reply::Map {
+        fields: map.as_ref().map(Map::to_json).unwrap_or_default(),
+        is_new: is_new && map.is_some(),
+        expires_ms: map.and_then(|map| map.expires_ms),
+    };
+    (cells, reply)
+}

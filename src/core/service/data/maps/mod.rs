@@ -1,0 +1,4 @@
+//! Maps: JSON objects whose fields merge one by one.
+
+pub(crate) mod commands;
+pub(crate) mod reads;

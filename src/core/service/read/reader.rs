@@ -1,0 +1,154 @@
+//! Reads: what a client can see of the data that this node holds at one moment.
+
+use grapevine_api::{Counter, Tally};
+use grapevine_crdt::raw::{Entity, PnCounterView};
+use grapevine_model::{Collection, EntityId, kv::KeyValue};
+use grapevine_store::break_if;
+
+use crate::{
+    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError,
+    data::to_api,
+    long_read,
+    write::idempotency::{has_all_records, with_corrections},
+};
+
+/// The number of rows that a page fetches in advance beside those of its items.
+const EXTRA_ROWS: usize = 32;
+
+/// The data that a client may see. Without a layout, it is one snapshot of this node.
+#[derive(Clone)]
+pub struct Reader {
+    /// The data. Its reads do not check the rights of the client.
+    pub view: DataView,
+    /// The client.
+    pub caller: Caller,
+    /// The time of the read (milliseconds since 1970).
+    pub now_ms: u64,
+}
+
+impl Reader {
+    /// Returns an entity; an empty one if nothing is stored.
+    pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
+        self.caller.check(id)?;
+        Ok(self.view.entity(id)?.unwrap_or_default())
+    }
+
+    /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
+    /// effect.
+    pub async fn page<T: Send + 'static>(
+        self,
+        limit: usize,
+        read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        long_read(move || {
+            let rows = limit.saturating_add(EXTRA_ROWS);
+            let complete = self.view.read_ahead(rows, || read(&self))?;
+            complete.unwrap_or_else(|| read(&self))
+        })
+        .await
+    }
+
+    /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.
+    pub async fn list(
+        self,
+        collection: Collection,
+        request: PageRequest,
+        show: impl Fn(&Self, &EntityId, &Entity) -> Result<Option<Vec<u8>>, ServiceError>
+        + Send
+        + 'static,
+    ) -> Result<Page, ServiceError> {
+        let ranges = self.caller.narrow_list(collection, &request.prefix)?;
+        self.page(request.limit, move |reader| {
+            let mut page = PageBuilder::new(request.limit);
+            page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
+                Ok(reader.view.list(listing, &mut |id, entity| {
+                    break_if(range.is_exact && !range.allows(&id))?;
+                    let flow = page.take(id.key(), || show(reader, &id, &entity));
+                    page.count(&entity);
+                    flow
+                })?)
+            })?;
+            page.finish()
+        })
+        .await
+    }
+
+    /// Reads a key-value. `use_value` gets the value, or `None` if there is none.
+    pub fn value<T>(
+        &self,
+        id: &EntityId,
+        use_value: impl FnOnce(Option<KeyValue<'_>>) -> T,
+    ) -> Result<T, ServiceError> {
+        let entity = self.entity(id)?;
+        Ok(use_value(KeyValue::read(&entity, self.now_ms)))
+    }
+
+    /// Lists key-values.
+    pub async fn values(
+        self,
+        request: PageRequest,
+        render: impl Fn(&str, &KeyValue<'_>) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+    ) -> Result<Page, ServiceError> {
+        self.list(Collection::Kv, request, move |reader, id, entity| {
+            let value = KeyValue::read(entity, reader.now_ms);
+            value.map(|value| render(id.key(), &value)).transpose()
+        })
+        .await
+    }
+
+    /// Returns a counter. One that was never changed stands at 0.
+    pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
+        let entity = self.entity(id)?;
+        let counter = PnCounterView::new(&entity, self.now_ms);
+        Ok(Counter {
+            key: id.key().to_owned(),
+            value: counter.value(),
+            expires_at: counter.expires_ms().map(to_api::time),
+        })
+    }
+
+    /// Returns a counter of this node without the duplicates that its records show. With
+    /// `needs_all_records`, it returns `None` while some of them may still be on their way.
+    pub(crate) fn corrected_counter(
+        &self,
+        id: &EntityId,
+        needs_all_records: bool,
+    ) -> Result<Option<Counter>, ServiceError> {
+        let DataView::Local(snapshot) = &self.view else {
+            return Err(ServiceError::internal("only a replica has the records"));
+        };
+        let entity = self.entity(id)?;
+        if needs_all_records && !has_all_records(snapshot.state(), id, &entity) {
+            return Ok(None);
+        }
+        let entity = with_corrections((&**snapshot, snapshot.state()), id, &entity)?;
+        let counter = PnCounterView::new(&entity, self.now_ms);
+        Ok(Some(to_api::counter(id.key(), &counter)))
+    }
+
+    /// Lists counters.
+    pub async fn counters(self, request: PageRequest) -> Result<Page, ServiceError> {
+        self.list(Collection::Counters, request, move |reader, id, entity| {
+            let counter = PnCounterView::new(entity, reader.now_ms);
+            let counter = counter
+                .exists()
+                .then(|| to_api::counter(id.key(), &counter));
+            counter.as_ref().map(to_api::json).transpose()
+        })
+        .await
+    }
+
+    /// Returns the external counts of a counter, in the order of their writers.
+    pub fn tallies(&self, id: &EntityId) -> Result<Vec<Tally>, ServiceError> {
+        let entity = self.entity(id)?;
+        let counter = PnCounterView::new(&entity, self.now_ms);
+        Ok(counter.tallies().map(to_api::tally).collect())
+    }
+
+    /// Returns the external count of a writer, if it has sent one.
+    pub fn tally(&self, id: &EntityId, writer: &str) -> Result<Option<Tally>, ServiceError> {
+        let entity = self.entity(id)?;
+        let counter = PnCounterView::new(&entity, self.now_ms);
+        Ok(counter.tally(writer).map(to_api::tally))
+    }
+}

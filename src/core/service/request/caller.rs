@@ -1,0 +1,281 @@
+//! The client of a request: its rights, and where the request comes from.
+
+use std::sync::Arc;
+
+use grapevine_config::AuditLog;
+use grapevine_model::{Collection, EntityId, Grant, Limit, Role, Scope};
+use grapevine_util::clock::WallClock;
+
+use crate::{
+    AuditEntry, RequestSource, ServiceError, WriteTracker,
+    access::{AccessEnded, Guard, Principal},
+    audit,
+};
+
+/// A client that was admitted, with its rights. Every operation of the service checks them.
+#[derive(Clone)]
+pub struct Caller {
+    pub(crate) principal: Principal,
+    pub(crate) source: RequestSource,
+    pub(crate) guard: Arc<Guard>,
+    pub(crate) clock: Arc<dyn WallClock>,
+    /// The changes that the audit log records.
+    pub(crate) audit: AuditLog,
+    /// The write concern and the writes so far. Without it, one replica is enough.
+    pub(crate) tracker: Option<WriteTracker>,
+    /// True if its lists and exports leave damaged entities out, instead of failing.
+    pub(crate) skips_damaged: bool,
+}
+
+impl Caller {
+    /// Returns how the client was admitted.
+    #[must_use]
+    pub const fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Sets the tracker that records the writes of this client for [`Service::confirm`].
+    ///
+    /// [`Service::confirm`]: crate::Service::confirm
+    #[must_use]
+    pub fn with_tracker(mut self, tracker: Option<WriteTracker>) -> Self {
+        self.tracker = tracker;
+        self
+    }
+
+    /// Makes the lists and exports of this client leave damaged entities out, instead of failing.
+    #[must_use]
+    pub const fn skip_damaged(mut self, skips_damaged: bool) -> Self {
+        self.skips_damaged = skips_damaged;
+        self
+    }
+
+    /// Returns the tracker of the client's writes, if it has one.
+    #[must_use]
+    pub const fn tracker(&self) -> Option<&WriteTracker> {
+        self.tracker.as_ref()
+    }
+
+    /// Returns an error if the client would not be admitted any more.
+    pub fn check_valid(&self) -> Result<(), AccessEnded> {
+        let now_ms = self.clock.unix_ms();
+        let is_valid = self.guard.still_admits(&self.principal, now_ms);
+        is_valid.then_some(()).ok_or(AccessEnded)
+    }
+
+    /// Refuses a client whose token has `role`, or a higher one, for no key.
+    pub fn require(&self, role: Role) -> Result<(), ServiceError> {
+        match self.grant() {
+            Some(grant) if grant.role() < role => {
+                let own = grant.role();
+                let detail = format!(
+                    "this request needs a token with the role {role}; the role of this token is {own}"
+                );
+                Err(self.refuse(None, detail))
+            }
+            None if role == Role::Admin && matches!(self.principal, Principal::Open) => {
+                self.require_open_cluster()
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// A client without a token is an admin only if the cluster is known to have no tokens.
+    fn require_open_cluster(&self) -> Result<(), ServiceError> {
+        if !self.guard.knows_tokens() {
+            let detail = "this node has not met its cluster, which may need a token with the role \
+                admin for this request; /readyz says what the node waits for";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        }
+        // The tokens may have arrived while the client was sending its request.
+        let detail = "this request needs a token with the role admin";
+        self.check_valid()
+            .map_err(|_| self.refuse(None, detail.to_owned()))
+    }
+
+    /// Refuses a client whose token is limited to a part of the data.
+    pub fn require_everything(&self) -> Result<(), ServiceError> {
+        self.ensure(!self.scope().is_limited(), Role::Read, None)
+    }
+
+    /// Refuses to read an entity that the token does not allow.
+    pub fn check(&self, id: &EntityId) -> Result<(), ServiceError> {
+        self.check_for(Role::Read, id)
+    }
+
+    /// Refuses a client whose token does not have `role` for an entity.
+    pub fn check_for(&self, role: Role, id: &EntityId) -> Result<(), ServiceError> {
+        self.require(role)?;
+        self.ensure(self.scope().allows(role, id), role, Some(id))
+    }
+
+    /// Returns true if the token may read an entity.
+    #[must_use]
+    pub fn may_see(&self, id: &EntityId) -> bool {
+        self.scope().allows(Role::Read, id)
+    }
+
+    /// Refuses to read the keys of `collection` that begin with `prefix`, unless the token allows
+    /// all of them.
+    pub fn check_all(&self, collection: Collection, prefix: &str) -> Result<(), ServiceError> {
+        self.check_all_for(Role::Read, collection, prefix)
+    }
+
+    /// Like [`Self::check_all`], for an operation that needs `role`.
+    pub fn check_all_for(
+        &self,
+        role: Role,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<(), ServiceError> {
+        self.require(role)?;
+        self.ensure(
+            self.scope().allows_prefix(role, collection, prefix),
+            role,
+            None,
+        )
+    }
+
+    /// Refuses access to `collection` if the token allows nothing in it.
+    pub(crate) fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
+        self.ensure(
+            self.scope().overlaps(Role::Read, collection),
+            Role::Read,
+            None,
+        )
+    }
+
+    /// Returns true if the token is one for public web pages, which everybody may know.
+    #[must_use]
+    pub fn is_public(&self) -> bool {
+        matches!(&self.principal, Principal::By(grant) if grant.role() == Role::Add)
+    }
+
+    /// Refuses to show the state of the cluster to a token for public web pages.
+    pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
+        if self.is_public() {
+            let detail = "a token with the role add does not show the state of the cluster";
+            return Err(self.refuse(None, detail.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Returns the ranges of `collection` under `prefix` that the token may read, sorted and
+    /// disjoint. Refuses a token that allows nothing in the collection.
+    pub fn narrow(&self, collection: Collection, prefix: &str) -> Result<Vec<Limit>, ServiceError> {
+        self.check_collection(collection)?;
+        let requested = Limit::prefix(collection, prefix.to_owned());
+        let Some(limits) = self.scope().limits(Role::Read) else {
+            return Ok(vec![requested]);
+        };
+        let ranges = limits.filter_map(|limit| limit.intersection(&requested));
+        Ok(Limit::disjoint(ranges.collect()))
+    }
+
+    /// Like [`Self::narrow`], for a list of keys. A token for one key gets no list.
+    pub fn narrow_list(
+        &self,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<Vec<Limit>, ServiceError> {
+        let is_one_key = matches!(self.scope(), Scope::One(limit) if limit.is_exact);
+        self.ensure(!is_one_key, Role::Read, None)?;
+        self.narrow(collection, prefix)
+    }
+
+    /// Returns the ranges that the token may read, sorted and disjoint; `None` for all data.
+    #[must_use]
+    pub fn limits(&self) -> Option<Vec<Limit>> {
+        Some(Limit::disjoint(
+            self.scope().limits(Role::Read)?.cloned().collect(),
+        ))
+    }
+
+    /// Returns the data that the client may use.
+    #[must_use]
+    pub fn scope(&self) -> &Scope {
+        self.grant().map_or(&Scope::All, |grant| grant.scope())
+    }
+
+    /// Returns the rights of the client's token, if it has one.
+    pub(crate) fn grant(&self) -> Option<&Arc<Grant>> {
+        self.principal.grant()
+    }
+
+    /// Returns a short digest of the id of the access token, or zeros without a token.
+    #[must_use]
+    pub fn writer(&self) -> [u8; 2] {
+        self.grant().map_or([0; 2], |grant| grant.id().digest())
+    }
+
+    /// Returns true if the log records operations that need `role`.
+    pub(crate) fn is_audited(&self, role: Role) -> bool {
+        match self.audit {
+            AuditLog::Off => false,
+            AuditLog::Admin => role == Role::Admin,
+            AuditLog::Writes => role >= Role::Write,
+        }
+    }
+
+    /// Begins an operation that needs `role`.
+    pub fn begin(&self, role: Role, operation: &'static str) -> AuditEntry {
+        let client = || (self.source.clone(), self.principal.clone());
+        AuditEntry::new(self.is_audited(role).then(client), operation)
+    }
+
+    /// Refuses the request unless `is_allowed`, and says where the token has `role`.
+    fn ensure(
+        &self,
+        is_allowed: bool,
+        role: Role,
+        id: Option<&EntityId>,
+    ) -> Result<(), ServiceError> {
+        if is_allowed {
+            return Ok(());
+        }
+        let detail = match self.scope() {
+            Scope::One(limit) => format!("this token allows only {}", describe(limit)),
+            Scope::All | Scope::Many(_) => {
+                format!("this token may not {role} this data; GET /v1/tokens/self lists its rights")
+            }
+        };
+        Err(self.refuse(id, detail))
+    }
+
+    /// Returns the error for a request that the token does not allow. The audit log has an entry
+    /// for each.
+    #[must_use]
+    pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
+        audit::refused(self.audit, &self.source, Some(&self.principal), id);
+        ServiceError::Forbidden(detail)
+    }
+}
+
+fn describe(limit: &Limit) -> String {
+    let collection = limit.collection;
+    let prefix = &limit.prefix;
+    if limit.is_exact {
+        format!("the key {prefix:?} in {collection}")
+    } else if prefix.is_empty() {
+        format!("the collection {collection}")
+    } else {
+        format!("keys in {collection} that begin with {prefix:?}")
+    }
+}
+
+/// Returns the name under which an access token appears in the history and conflicts of contacts.
+#[must_use]
+pub fn author(grant: &Grant) -> String {
+    match grant.name() {
+        "" => grant.id().to_string(),
+        name => name.to_owned(),
+    }
+}
+
+impl std::fmt::Debug for Caller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Caller")
+            .field("source", &self.source)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,8 @@
+//! What a request has beside its operation: its caller, its session, its preconditions and its
+//! limits.
+
+pub(crate) mod caller;
+pub(crate) mod limits;
+pub(crate) mod preconditions;
+pub(crate) mod session;
+pub(crate) mod tag;

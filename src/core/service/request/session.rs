@@ -1,0 +1,232 @@
+//! Sessions: a client that sends back the token of its last write sees that write on every node.
+//!
+//! A read with a token is answered once this node's version vectors cover the token. Until then,
+//! the read waits for a short time, and the node asks its peers. If the time is not enough, the
+//! read is refused. Every write waits too, but only for the partition of its entity. So it observes
+//! the earlier writes of its session, and gets a later timestamp. Without a token, nothing waits.
+//!
+//! A token has at most 500 characters. If a write would make it longer, the token names one
+//! *moment* instead: a commit of this node, which stands for everything that the node has at that
+//! time. Other nodes learn from a checkpoint of this node what the moment includes.
+//!
+//! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
+
+use grapevine_crdt::raw::{Dot, Timestamp};
+use grapevine_model::{Moment, PartitionId, PartitionSet, SessionToken};
+use grapevine_store::Snapshot;
+use tokio::time::{Instant, sleep_until};
+
+use super::limits::SYNC_REQUEST_PERIOD;
+use crate::{Caller, Service, ServiceError, Writes};
+
+/// The name of the session token in errors.
+const FIELD: &str = "Grapevine-Token";
+/// The maximum number of characters that a token may use for writes that this node lacks. The rest
+/// is space for the moment that stands for everything else.
+pub(crate) const MAX_CHARS_LACKING: usize = 440;
+
+/// The session that a request belongs to.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// The token that the client has sent.
+    pub token: Option<SessionToken>,
+    /// True if it has more than [`MAX_CHARS_LACKING`] characters.
+    pub(crate) is_long: bool,
+}
+
+impl Session {
+    /// Reads the session token of a request, if it has one.
+    pub fn parse(text: Option<&str>) -> Result<Self, ServiceError> {
+        let token = text.map(SessionToken::from_text).transpose();
+        Ok(Self {
+            token: token.map_err(|error| ServiceError::malformed(FIELD, error.to_string()))?,
+            is_long: text.is_some_and(|text| text.len() > MAX_CHARS_LACKING),
+        })
+    }
+}
+
+impl From<SessionToken> for Session {
+    fn from(token: SessionToken) -> Self {
+        Self {
+            is_long: token.to_text().len() > MAX_CHARS_LACKING,
+            token: Some(token),
+        }
+    }
+}
+
+/// The error for a node that lacks writes of the session.
+#[must_use]
+pub fn behind(detail: String) -> ServiceError {
+    let field = FIELD.to_owned();
+    ServiceError::Behind { field, detail }
+}
+
+/// Returns the detail of the error for a session with `missing` writes.
+pub(crate) fn missing_writes(missing: u64) -> String {
+    format!(
+        "{missing} writes of this session have not reached this node yet; try again, or ask another node"
+    )
+}
+
+impl Service {
+    /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in
+    /// a snapshot.
+    pub async fn wait_until(
+        &self,
+        caller: &Caller,
+        lacking: impl Fn(&Snapshot) -> u64 + Sync,
+    ) -> Result<(), ServiceError> {
+        if lacking(&self.store.snapshot()) == 0 {
+            return Ok(());
+        }
+        // Few requests wait, so the future of the others stays small.
+        Box::pin(self.wait_for_peers(caller, &lacking)).await
+    }
+
+    async fn wait_for_peers(
+        &self,
+        caller: &Caller,
+        lacking: &(dyn Fn(&Snapshot) -> u64 + Sync),
+    ) -> Result<(), ServiceError> {
+        let Some(permit) = self.limits.session_permit(caller) else {
+            let detail = "too many requests wait for writes from other nodes; try again";
+            return Err(behind(detail.to_owned()));
+        };
+        let deadline = Instant::now() + self.settings.token_wait;
+        let mut commits = self.store.changes();
+        loop {
+            commits.borrow_and_update();
+            let missing = lacking(&self.store.snapshot());
+            if missing == 0 {
+                self.limits.reset_backoff(caller);
+                return Ok(());
+            }
+            let now = Instant::now();
+            if now >= deadline {
+                return Err(behind(missing_writes(missing)));
+            }
+            self.limits.request_sync(&*self.cluster, Some(caller));
+            tokio::select! {
+                Ok(()) = commits.changed() => permit.pause().await,
+                () = self.closing.cancelled() => return Err(ServiceError::closing()),
+                () = sleep_until(deadline.min(now + SYNC_REQUEST_PERIOD)) => {}
+            }
+        }
+    }
+
+    /// Counts the writes of `token` that are missing in `snapshot`.
+    #[must_use]
+    pub fn lacking(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
+        self.lacking_in(token, PartitionSet::ALL, snapshot)
+    }
+
+    /// Like [`Self::lacking`], for some partitions.
+    #[must_use]
+    pub fn lacking_in(
+        &self,
+        token: &SessionToken,
+        partitions: PartitionSet,
+        snapshot: &Snapshot,
+    ) -> u64 {
+        let vector = |partition| &snapshot.state().partition(partition).vector;
+        let writes = token.lacking_in(|id| partitions.contains(id).then(|| vector(id)));
+        writes.saturating_add(self.lacking_moments(token, snapshot))
+    }
+
+    /// Waits until this node has the session's earlier writes to `partitions`.
+    pub(crate) async fn wait_for_writes(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        partitions: PartitionSet,
+    ) -> Result<(), ServiceError> {
+        if let Some(token) = &session.token
+            && !partitions.is_empty()
+        {
+            self.wait_until(caller, |snapshot| {
+                self.lacking_in(token, partitions, snapshot)
+            })
+            .await?;
+        }
+        self.make_space(caller, session).await
+    }
+
+    /// Makes sure that the token of the response will not be too long. The token names the writes
+    /// that this node lacks. It also needs space for a moment, which stands for all other writes,
+    /// including the new ones. If there is not enough space, this waits for
+    /// the missing writes.
+    async fn make_space(&self, caller: &Caller, session: &Session) -> Result<(), ServiceError> {
+        let Some(token) = session.token.as_ref().filter(|_| session.is_long) else {
+            return Ok(());
+        };
+        self.wait_until(caller, |snapshot| {
+            let state = snapshot.state();
+            let lacking = token.lacking(|partition| &state.partition(partition).vector);
+            if lacking == 0 {
+                return 0;
+            }
+            let mut left = token.clone();
+            left.forget(|partition| &state.partition(partition).vector);
+            let is_short = left.to_text().len() <= MAX_CHARS_LACKING;
+            if is_short { 0 } else { lacking }
+        })
+        .await
+    }
+
+    /// Returns 1 if the token has a moment that this node does not fully hold, or does not know
+    /// yet. The first such moment ends the search, because a forged token can have many.
+    fn lacking_moments(&self, token: &SessionToken, snapshot: &Snapshot) -> u64 {
+        let positions = self.checkpoints.positions();
+        let lacks = |moment: Moment| !positions.is_stored(snapshot, moment).unwrap_or(false);
+        u64::from(token.moments().any(lacks))
+    }
+
+    /// Makes the next writes through this node later than those of `session`. A client can forge the
+    /// time, so it counts only as far as the clocks of two members may differ.
+    pub(crate) fn observe_session(&self, caller: &Caller, session: &Session) {
+        let time = session.token.as_ref().and_then(SessionToken::time);
+        if let Some(time) = time.filter(|_| !caller.is_public()) {
+            let limit = Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms);
+            self.store.observe(time.min(limit));
+        }
+    }
+
+    /// Returns the token of the session after `writes`. If it gets too long, one moment stands for
+    /// everything that this node holds now.
+    pub async fn token_after(
+        &self,
+        caller: &Caller,
+        session: Session,
+        writes: Writes,
+    ) -> Result<String, ServiceError> {
+        let mut token = session.token.unwrap_or_default();
+        for ((partition, replica), seq) in writes.0 {
+            token.insert(partition, Dot::new(replica, seq));
+        }
+        if self.is_sharded() {
+            token.observe(self.store.clock());
+        }
+        match token.to_short_text() {
+            Some(text) => Ok(text),
+            None => Box::pin(self.shorten(caller, token)).await,
+        }
+    }
+
+    async fn shorten(
+        &self,
+        caller: &Caller,
+        mut token: SessionToken,
+    ) -> Result<String, ServiceError> {
+        self.checkpoints
+            .shorten(&mut token)
+            .await
+            .map_err(|error| {
+                ServiceError::Unavailable(format!(
+                    "the writes have happened, but their session token cannot be stored: {error}"
+                ))
+            })?;
+        // The token must survive the loss of as many disks as its writes do.
+        self.confirm_system_writes(caller, PartitionId::checkpoints());
+        Ok(token.to_text())
+    }
+}

@@ -1,0 +1,261 @@
+//! Runs the writes of one request on the writer thread.
+
+use grapevine_model::EntityId;
+use grapevine_store::{BatchWriter, StoreError};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Command, CommandWriter, CounterCommand, Replies, Reply, RequestContext, Write,
+    check_reply_size, idempotency::keyed_request::reserve_key, writer::MAX_READ_BYTES,
+};
+use crate::{
+    Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes, admin::metadata::command,
+    data::sets::commands::refuse_large_sets, fencing::checks::check_holder,
+    offline::command::EditDots,
+};
+
+/// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
+/// are refused before they run, because even a small write may return a large entity.
+const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
+
+/// Writes in their order. A write that could not be parsed, or that was refused, has its error.
+pub type WriteList = Vec<Result<Write, ServiceError>>;
+
+/// The reply to a write, with the writes that a node must have to show the result.
+pub type Outcome = Result<(Reply, Vec<WriteReceipt>), ServiceError>;
+
+/// The input with which the writer thread runs the writes of one request.
+#[derive(Clone, Debug)]
+pub struct CommitContext {
+    /// The request.
+    pub request: RequestContext,
+    /// The features of this node.
+    pub features: Features,
+}
+
+/// Passes the writes to `run` in order, until the commit is full or they have read `max_bytes`.
+/// `run` also gets the index of the write, and adds the size of the entities that it reads to its
+/// last argument.
+pub fn run_all(
+    writes: Vec<Result<Write, ServiceError>>,
+    batch: &mut BatchWriter<'_, '_>,
+    max_bytes: usize,
+    mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
+) -> CommitResult {
+    let mut bytes = 0_usize;
+    let mut read_bytes = 0;
+    let mut replies = Vec::with_capacity(writes.len());
+    let mut writes = writes.into_iter();
+    let mut full = None;
+    while full.is_none()
+        && let Some(write) = writes.next()
+    {
+        let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
+        bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
+        let is_unfinished =
+            matches!(&outcome, Ok((Reply::Feature(reply), _)) if reply.is_unfinished());
+        replies.push(outcome);
+        full = if is_unfinished {
+            Some(Full::Batch)
+        } else if bytes >= MAX_REPLY_BYTES {
+            Some(Full::Replies)
+        } else if read_bytes >= max_bytes.min(MAX_READ_BYTES) {
+            Some(Full::Reads)
+        } else {
+            batch.check_space().err().map(|_| Full::Batch)
+        };
+    }
+    CommitResult {
+        replies,
+        rest: writes.collect(),
+        full,
+        bytes: bytes.saturating_add(read_bytes),
+    }
+}
+
+impl Write {
+    /// Runs a command that only reads. Adds the size of the entities that it reads, and of its
+    /// reply, to `bytes`.
+    pub(crate) fn read(&self, reader: &Reader, bytes: &mut usize) -> Result<Reply, ServiceError> {
+        let reply = match &self.command {
+            Command::Counter(CounterCommand::Read) => Reply::Counter(reader.counter(&self.id)?),
+            Command::Counter(CounterCommand::ReadCorrected { needs_all_records }) => reader
+                .corrected_counter(&self.id, *needs_all_records)?
+                .map_or(Reply::Done, Reply::Counter),
+            Command::Feature(command) => command.read(reader, bytes)?,
+            _ => return Err(ServiceError::internal("this command is not a read")),
+        };
+        *bytes += reply.bytes();
+        Ok(reply)
+    }
+
+    /// Makes this write as a whole, or changes nothing.
+    pub fn run(
+        self,
+        CommitContext { request, features }: &CommitContext,
+        batch: &mut BatchWriter<'_, '_>,
+        read_bytes: &mut usize,
+    ) -> Outcome {
+        let fence = self.preconditions.lease.clone();
+        if let Some(fence) = &fence {
+            check_holder(fence, batch.rows())?;
+        }
+        let missed = || request.others.as_ref().map(|others| others.missed());
+        let missed_before = missed();
+        let undo = match &self.command {
+            Command::Offline(command) if request.others.is_some() => Some(command.edit_dots()),
+            _ => None,
+        };
+        batch.atomically(|batch| {
+            let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
+            let reply = run(
+                self.command,
+                &self.id,
+                &self.preconditions,
+                features,
+                &mut writer,
+            );
+            *read_bytes += writer.read_bytes;
+            if missed() != missed_before {
+                // The replica fetches the rows, and runs the write again.
+                undo.into_iter().for_each(EditDots::restore);
+                return Err(StoreError::Overloaded.into());
+            }
+            let mut reply = reply?;
+            if writer.is_replay {
+                reply = Reply::Replayed(Box::new(reply));
+            }
+            Ok((reply, writer.written))
+        })
+    }
+}
+
+fn run(
+    command: Command,
+    id: &EntityId,
+    preconditions: &Preconditions,
+    features: &Features,
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    match command {
+        Command::Kv(command) => command.run(id, preconditions, writer),
+        Command::Counter(command) => command.run(id, preconditions, writer),
+        Command::Topic(command) => command.run(id, preconditions, writer),
+        Command::Map(command) => command.run(id, preconditions, writer),
+        Command::Set(command) => command.run(preconditions, writer),
+        Command::Feature(command) => command.run(id, preconditions, writer),
+        Command::Offline(command) => {
+            if let Some(too_old) = command.too_old() {
+                return Ok(too_old);
+            }
+            writer.cancel_duplicates(id)?;
+            match features.collection(id.collection()) {
+                Some(rules) => rules.merge_offline(&command, id, writer),
+                None => command.run(id, writer),
+            }
+        }
+        Command::Recover(command) => match features.collection(id.collection()) {
+            Some(rules) => rules.recover(&command, id, writer),
+            None => command.run(id, writer),
+        },
+        Command::LoadMetadata(data) => command::load(id, *data, features, writer),
+        Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
+        Command::ReserveKey(key) => reserve_key(id, key, writer),
+        Command::Transaction(parts) => run_transaction(parts, features, writer),
+    }
+}
+
+fn run_transaction(
+    parts: Vec<Write>,
+    features: &Features,
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    let mut replies = Vec::with_capacity(parts.len());
+    let mut bytes = 0;
+    writer.is_in_transaction = true;
+    for write in parts {
+        if !replies.is_empty() && writer.batch.check_space().is_err() {
+            let detail = "the transaction changes too much data for one commit";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        writer.cleared_members = 0;
+        writer.large_sets.clear();
+        let reply = run(
+            write.command,
+            &write.id,
+            &write.preconditions,
+            features,
+            writer,
+        )?;
+        refuse_large_sets(false, writer)?;
+        bytes += reply.bytes();
+        check_reply_size(bytes)?;
+        replies.push(reply);
+    }
+    Ok(Reply::Transaction(replies))
+}
+
+/// The result of a commit.
+#[derive(Debug, Default)]
+pub struct CommitResult {
+    /// The outcomes of the writes that were tried.
+    pub replies: Vec<Outcome>,
+    /// The writes that were not tried.
+    pub(crate) rest: Vec<Result<Write, ServiceError>>,
+    /// The reason why they were not tried.
+    pub(crate) full: Option<Full>,
+    /// The approximate size of the replies and of the entities that were read, in bytes.
+    pub bytes: usize,
+}
+
+impl CommitResult {
+    /// Takes the replies, and adds to `written` what the next session token must name.
+    pub(crate) fn take_replies(&mut self, written: &mut Writes) -> Replies {
+        for receipt in self
+            .replies
+            .iter()
+            .flatten()
+            .flat_map(|(_, receipts)| receipts)
+        {
+            written.add(receipt);
+        }
+        self.replies
+            .drain(..)
+            .map(|outcome| outcome.map(|(reply, _)| reply))
+            .collect()
+    }
+}
+
+impl FromIterator<Outcome> for CommitResult {
+    fn from_iter<I: IntoIterator<Item = Outcome>>(outcomes: I) -> Self {
+        Self {
+            replies: outcomes.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The reason why a commit takes no more writes.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Full {
+    /// The replies are too large.
+    Replies,
+    /// The entities that were read are too large.
+    Reads,
+    /// The changed rows are too large.
+    Batch,
+}
+
+impl Full {
+    /// Returns the error of a write that was not tried.
+    pub(crate) fn error(self) -> ServiceError {
+        let detail = match self {
+            Self::Replies => format!(
+                "not tried, because the replies before it have {MAX_REPLY_BYTES} bytes; send it in another request"
+            ),
+            Self::Reads => "not tried, because the writes before it changed entities that are too large together; send it in another request".to_owned(),
+            Self::Batch => return StoreError::Overloaded.into(),
+        };
+        ServiceError::too_large(None, detail)
+    }
+}

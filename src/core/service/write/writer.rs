@@ -1,0 +1,291 @@
+//! Makes the writes of one command.
+
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+
+use grapevine_crdt::raw::{Entity, Fence, FieldCell};
+use grapevine_model::{
+    Collection, EntityId, Grant, Role, Scope, kv,
+    map::MapEdit,
+    offline_edit::{cancel_duplicates, has_stale_duplicates},
+    set::SetKey,
+};
+use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
+
+use crate::{IdempotencyKeys, ServiceError, WriteReceipt, data::shared_names, fencing::checks};
+
+/// The approximate size limit for all entities that one request reads to change them. All other
+/// writes wait meanwhile, because there is only one writer.
+pub(crate) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
+/// The approximate size of a cell without its value.
+const MIN_CELL_BYTES: usize = 64;
+
+/// Returns the cells of one write.
+type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
+
+/// The data that all writes of one request share.
+#[derive(Clone, Debug, Default)]
+pub struct RequestContext {
+    /// The time of the request (milliseconds since 1970).
+    pub now_ms: u64,
+    /// The region of the node that got the request, for values that depend on one.
+    pub region: Option<Arc<str>>,
+    /// The idempotency keys of counters.
+    pub idempotency: Arc<IdempotencyKeys>,
+    /// The access token, if the request has one.
+    pub grant: Option<Arc<Grant>>,
+    /// The rest of the cluster, if it has a layout and the request changes entities that have
+    /// references.
+    pub others: Option<Arc<dyn OtherPartitions>>,
+}
+
+impl RequestContext {
+    /// Returns the data that the client may use.
+    #[must_use]
+    pub fn scope(&self) -> &Scope {
+        self.grant.as_deref().map_or(&Scope::All, Grant::scope)
+    }
+}
+
+/// The access of the writer thread to the partitions of other nodes.
+pub trait OtherPartitions: Debug + Send + Sync {
+    /// Returns the rows of all partitions. A row that was not fetched yet reads as absent.
+    fn rows(&self) -> &dyn Rows;
+
+    /// Returns the number of rows that were read as absent for that reason. A write that misses a
+    /// row is undone, and runs again after the row is fetched.
+    fn missed(&self) -> usize;
+
+    /// Refuses to use an entity whose partition has no replica.
+    fn require(&self, id: &EntityId) -> Result<(), ServiceError>;
+
+    /// Asks the coordinator to run the command of a feature with this tag on `id`, after this
+    /// commit.
+    fn follow_up(
+        &self,
+        id: &EntityId,
+        tag: &str,
+        command: &dyn erased_serde::Serialize,
+    ) -> Result<(), ServiceError>;
+}
+
+/// Makes the writes of a command, and records which writes a node must have to show the result.
+pub struct CommandWriter<'a, 'w> {
+    /// The commit that the writes are added to.
+    pub batch: BatchWriter<'a, 'w>,
+    /// The request.
+    pub context: &'a RequestContext,
+    /// The lease that the client holds, if the write names one.
+    pub fence: Option<Fence>,
+    /// The approximate size of the entities that were read, in bytes.
+    pub read_bytes: usize,
+    /// True if the command has found that its request, with its idempotency key, was made before.
+    pub is_replay: bool,
+    pub(crate) written: Vec<WriteReceipt>,
+    /// True if the command is a part of a transaction, so it cannot continue in another commit.
+    pub(crate) is_in_transaction: bool,
+    /// The number of members of the sets that were deleted.
+    pub(crate) cleared_members: u64,
+    /// The sets that had too many members to be deleted, each with the number of those that have
+    /// not expired.
+    pub(crate) large_sets: BTreeMap<SetKey, u64>,
+}
+
+impl<'a, 'w> CommandWriter<'a, 'w> {
+    pub(crate) const fn new(
+        batch: BatchWriter<'a, 'w>,
+        context: &'a RequestContext,
+        fence: Option<Fence>,
+    ) -> Self {
+        Self {
+            batch,
+            context,
+            fence,
+            read_bytes: 0,
+            is_replay: false,
+            written: Vec::new(),
+            is_in_transaction: false,
+            cleared_members: 0,
+            large_sets: BTreeMap::new(),
+        }
+    }
+
+    /// Writes the cells that `edit` returns.
+    pub fn write<T>(
+        &mut self,
+        id: &EntityId,
+        edit: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let mut edit = Some(edit);
+        let mut value = None;
+        self.write_cells(id, &mut |context| {
+            let (cells, result) = edit.take().expect("the edit runs once")(context)?;
+            value = Some(result);
+            Ok(cells)
+        })?;
+        Ok(value.expect("the edit has run"))
+    }
+
+    /// Like [`Self::write`], and compiled once for all commands.
+    fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
+        let request = self.context;
+        let fence = self.holder_fence(id)?;
+        let mut missed_epoch = None;
+        self.write_under(fence.as_ref(), id, &mut |context| {
+            // A binding can arrive from an absent node after an admin has unbound its key.
+            if let Some(binding) = context.entity.binding() {
+                let epoch = checks::min_epoch(context.rows, id, binding)?;
+                if binding.epoch < epoch {
+                    missed_epoch = Some(epoch);
+                    return Ok(Vec::new());
+                }
+            }
+            checks::check(fence.as_ref(), context.entity)?;
+            let others = request.others.as_deref();
+            let rows = others.map_or(context.rows, OtherPartitions::rows);
+            let cells = edit(&Edit { rows, ..*context })?;
+            if request.scope().is_limited() {
+                shared_names::check(id, context, &cells, request.scope(), request.now_ms)?;
+            }
+            if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
+                return Ok(map_edit(context, request.now_ms).whole(&cells));
+            }
+            Ok(cells)
+        })?;
+        let Some(epoch) = missed_epoch else {
+            return Ok(());
+        };
+        let receipts = self.written.len() - 1;
+        self.unbind(id, epoch)?;
+        // Only the write of the client has a receipt.
+        self.written.truncate(receipts);
+        self.write_cells(id, edit)
+    }
+
+    /// Cancels the stale duplicates of offline edits, so that the next edit does not build on one.
+    pub(crate) fn cancel_duplicates(&mut self, id: &EntityId) -> Result<(), ServiceError> {
+        if !has_stale_duplicates(id.collection(), &self.batch.entity(id)?) {
+            return Ok(());
+        }
+        self.write(id, |edit| {
+            Ok((
+                cancel_duplicates(id.collection(), edit.entity, edit.dot),
+                (),
+            ))
+        })
+    }
+
+    /// Returns the fence of the client's lease, in the current epoch of `id`.
+    fn holder_fence(&self, id: &EntityId) -> Result<Option<Fence>, ServiceError> {
+        let Some(holder) = &self.fence else {
+            return Ok(None);
+        };
+        let min_epoch = checks::min_epoch(self.batch.rows(), id, holder)?;
+        Ok(Some(
+            holder.in_epoch(self.batch.entity(id)?.epoch().max(min_epoch)),
+        ))
+    }
+
+    /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
+    pub(crate) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
+        let now_ms = self.context.now_ms;
+        self.replace(id, min_epoch, &mut |edit| whole_key(id, edit, now_ms))
+    }
+
+    /// Replaces an entity on all nodes by the cells that `edit` returns. They are written in a new
+    /// epoch, so they also replace the writes that this node has not received.
+    pub(crate) fn replace(
+        &mut self,
+        id: &EntityId,
+        min_epoch: u64,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        let epoch = self.batch.entity(id)?.epoch().saturating_add(1);
+        self.write_under(Some(&Fence::unbound(epoch.max(min_epoch))), id, edit)
+    }
+
+    fn write_under(
+        &mut self,
+        fence: Option<&Fence>,
+        id: &EntityId,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        self.check_reads()?;
+        let receipt = self.batch.write_under(fence, id, |context| {
+            self.read_bytes += bytes_of(context.entity);
+            let cells = edit(&context)?;
+            let receipt = WriteReceipt::new(id, &context, &cells);
+            Ok::<_, ServiceError>((cells, receipt))
+        })?;
+        self.written.push(receipt);
+        Ok(())
+    }
+
+    /// Reads an entity, with the changes of the writes so far.
+    pub fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        self.check_reads()?;
+        let entity = self.batch.entity(id)?;
+        self.read_bytes += bytes_of(&entity);
+        Ok(entity)
+    }
+
+    /// Returns the rows of all partitions. With a layout, they lack the changes of this commit, and
+    /// the partitions that have no replica.
+    #[must_use]
+    pub fn all_rows(&self) -> &dyn Rows {
+        match &self.context.others {
+            Some(others) => others.rows(),
+            None => self.batch.rows(),
+        }
+    }
+
+    /// Like [`Self::entity`], for an entity that may be in another partition than that of the
+    /// write.
+    pub fn other_entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        let Some(others) = &self.context.others else {
+            return self.entity(id);
+        };
+        let entity = read_entity(others.rows(), id)?;
+        others.require(id)?;
+        Ok(entity.unwrap_or_default())
+    }
+
+    /// Returns true if the access token is not limited to other entities.
+    #[must_use]
+    pub fn may_write(&self, id: &EntityId) -> bool {
+        self.context.scope().allows(Role::Write, id)
+    }
+
+    fn check_reads(&self) -> Result<(), ServiceError> {
+        if self.read_bytes >= MAX_READ_BYTES {
+            let detail =
+                "the entities that this changes are too large together; change fewer at a time";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the cells that write the key-value or the map `id` again, as it is.
+pub(crate) fn whole_key(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    now_ms: u64,
+) -> Result<Vec<FieldCell>, ServiceError> {
+    Ok(if id.collection() == Collection::Maps {
+        map_edit(edit, now_ms).whole(&[])
+    } else {
+        kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
+    })
+}
+
+/// Returns the approximate size of an entity in bytes.
+#[must_use]
+pub fn bytes_of(entity: &Entity) -> usize {
+    MIN_CELL_BYTES * entity.field_count() + entity.value_bytes()
+}
+
+/// Converts `edit` into a write to a map.
+#[must_use]
+pub fn map_edit<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
+    MapEdit::new(edit.entity, edit.dot, edit.time, now_ms)
+}
