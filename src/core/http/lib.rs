@@ -8,41 +8,26 @@
 //!
 //! This crate must not know about peers, about how the store keeps data, or about how cells merge.
 
-pub mod batch;
-mod bundle;
+mod admin;
 mod cluster;
-mod compression;
-pub mod conflicts;
-mod counters;
-mod docs;
-mod kv;
+mod data;
 pub mod live;
-mod maps;
-mod metadata;
 mod middleware;
-mod offline;
 pub mod openapi;
-mod path_prefix;
 mod policy;
 pub mod problem;
-mod recovery;
 pub mod request;
 mod router;
 mod routes;
 mod server;
-mod sets;
 mod state;
 mod suggestions;
-mod tallies;
-mod tokens;
-mod topic_settings;
-mod topics;
-mod unbind;
-mod write_headers;
 
-pub use compression::{accepts_gzip, compressible};
-pub use path_prefix::path_prefix;
+pub use data::batch;
+pub use data::conflicts;
+pub use middleware::compression::{accepts_gzip, compressible};
 pub use policy::{Credentials, Policy};
+pub use request::path_prefix::path_prefix;
 pub use routes::{FeatureRoutes, Routes};
 pub use server::{body_file::spool, in_process::InProcessApi, serve};
 pub use state::{HttpLimits, HttpState, MissingFeature, ParseWrite, WriteHooks};

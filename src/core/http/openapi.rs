@@ -4,6 +4,7 @@
 //! the operation, the headers of its responses, and status 304 where a read can be conditional.
 
 pub mod describe;
+pub(crate) mod docs;
 mod headers;
 mod write_concern;
 

@@ -15,30 +15,29 @@ use axum::{
 use utoipa_axum::routes;
 
 use crate::{
-    batch,
-    bundle::{self, MAX_IMPORT_TIME},
+    admin::{
+        bundle::{self, MAX_IMPORT_TIME},
+        metadata, recovery, tokens, unbind,
+    },
     cluster::{
         health, hints, layout, log_level,
         members::{self, MAX_CONVERGENCE_WAIT, MAX_LEAVE_WAIT},
         metrics,
     },
-    conflicts,
-    counters::{self, MAX_COUNTER_WAIT},
-    docs, kv,
+    data::{
+        batch, conflicts,
+        counters::{self, MAX_COUNTER_WAIT},
+        kv, maps, offline, sets, tallies, topic_settings, topics,
+    },
     live::{changes, watch},
-    maps, metadata,
-    middleware::{RouteGuard, allow_origins, enforce_policy, observe},
-    offline,
+    middleware::{RouteGuard, allow_origins, enforce_policy, observe, write_headers::WriteHeaders},
+    openapi::docs,
     policy::{Credentials, Policy},
     problem::{Problem, ProblemKind},
-    recovery,
     routes::{FeatureRoutes, Routes},
     server::meter::HttpMetrics,
-    sets,
     state::HttpState,
     suggestions::likely_route,
-    tallies, tokens, topic_settings, topics, unbind,
-    write_headers::WriteHeaders,
 };
 
 /// Returns the state, which now knows the features, and the router with all routes and layers.

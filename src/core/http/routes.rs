@@ -6,11 +6,10 @@ use axum::{Router, middleware::from_fn_with_state, routing::MethodRouter};
 use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::{
-    middleware::{RouteGuard, enforce_policy},
+    middleware::{RouteGuard, enforce_policy, write_headers::WriteHeaders},
     openapi::{Description, DescriptionOptions},
     policy::Policy,
     state::WriteHooks,
-    write_headers::WriteHeaders,
 };
 
 /// The routes of the core or of one feature, with their description. Their handlers can extract

@@ -7,7 +7,7 @@ use utoipa::IntoParams;
 
 use super::watch::{read_filter, read_position};
 use crate::{
-    compression::compressible,
+    middleware::compression::compressible,
     openapi::describe::SessionTokenHeader,
     request::{ApiRequest, ApiResult, Limit, ok_json},
 };

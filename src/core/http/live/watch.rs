@@ -22,10 +22,10 @@ use utoipa::IntoParams;
 
 use super::events;
 use crate::{
+    data::topics::read_time,
     openapi::describe::TopicPath,
     problem::Problem,
     request::{ApiRequest, ApiResult, Path, header_lookup},
-    topics::read_time,
 };
 
 const LAST_EVENT_ID: &str = "last-event-id";

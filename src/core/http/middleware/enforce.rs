@@ -16,7 +16,8 @@ use super::{
     write_concern,
 };
 use crate::{
-    policy::Policy, state::HttpState, suggestions::add_usage, write_headers::WriteHeaders,
+    middleware::write_headers::WriteHeaders, policy::Policy, state::HttpState,
+    suggestions::add_usage,
 };
 
 /// The state of [`enforce_policy`] for one route.

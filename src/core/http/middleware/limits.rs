@@ -15,8 +15,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::authorization::Admission;
 use crate::{
-    compression::{self, ENCODER_BYTES},
     live::events::is_live,
+    middleware::compression::{self, ENCODER_BYTES},
     policy::Policy,
     problem::{Problem, ProblemKind},
     server::{

@@ -6,10 +6,12 @@
 //!    Each route has its own instance of this layer.
 
 mod authorization;
+pub(crate) mod compression;
 mod enforce;
 mod limits;
-mod observe;
+pub(crate) mod observe;
 mod write_concern;
+pub(crate) mod write_headers;
 
 pub(crate) use authorization::Admission;
 pub(crate) use enforce::{RouteGuard, enforce_policy};

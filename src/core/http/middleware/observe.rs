@@ -13,7 +13,7 @@ use grapevine_telemetry::traces::RequestSpan;
 
 use crate::{
     live::events,
-    path_prefix::{extend_prefix, path_prefix, prefix_location},
+    request::path_prefix::{extend_prefix, path_prefix, prefix_location},
     server::{headers::add_security_headers, request_id},
     state::HttpState,
 };

@@ -19,7 +19,7 @@ use super::{
     json::{check_exact, check_size},
 };
 use crate::{
-    compression::compressible,
+    middleware::compression::compressible,
     problem::{Problem, ProblemKind},
 };
 

@@ -10,6 +10,7 @@ pub(super) mod json;
 mod lifetime;
 pub mod outcome;
 mod path;
+pub(crate) mod path_prefix;
 pub mod query;
 pub mod streamed;
 

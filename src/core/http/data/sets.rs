@@ -29,7 +29,7 @@ use crate::{
         status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Sets;
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
@@ -50,7 +50,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&key.id()).await?;
@@ -69,7 +69,7 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
-pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let preconditions = request.preconditions()?;
     let token = request
@@ -90,7 +90,7 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
         body = Page<Value>
     ))
 )]
-pub(super) async fn members(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn members(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Sets);
     let key = SetKey::new(key).map_err(ServiceError::from)?;
     let page_request = request.query.page(kind)?;
@@ -113,7 +113,7 @@ pub(super) async fn members(Path(key): Path<String>, request: ApiRequest<PageQue
         (status = 404, description = "It is not in the set")
     )
 )]
-pub(super) async fn member(
+pub(crate) async fn member(
     Path((key, member)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
@@ -140,7 +140,7 @@ pub(super) async fn member(
         (status = 201, description = "The new set, without its members", body = SetChange)
     )
 )]
-pub(super) async fn put(
+pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -169,7 +169,7 @@ pub(super) async fn put(
         (status = 404, description = "The set does not exist, and the request has no members")
     )
 )]
-pub(super) async fn patch(
+pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -181,7 +181,7 @@ pub(super) async fn patch(
     request.write(id, command, preconditions).await
 }
 
-pub(super) fn put_command(
+pub(crate) fn put_command(
     key: SetKey,
     members: Vec<Value>,
     lifetime: Lifetime,
@@ -197,7 +197,7 @@ pub(super) fn put_command(
     })
 }
 
-pub(super) fn patch_command(
+pub(crate) fn patch_command(
     key: SetKey,
     patch: SetPatch,
     lifetime: Lifetime,

@@ -20,7 +20,7 @@ use crate::{
     request_body(content = UnbindBody, example = json!({"prefix": "report/", "dry_run": true})),
     responses((status = 200, description = "The keys that were bound", body = UnbindReport))
 )]
-pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let body: UnbindBody = request.json().await?;
     let (report, token) = request
         .state

@@ -34,7 +34,7 @@ use crate::{
         (status = 409, description = "There are too many tokens")
     )
 )]
-pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let draft: TokenDraft = request.json().await?;
     created(&request.state.create_token(&request.caller, draft).await?)
 }
@@ -59,7 +59,7 @@ pub(super) async fn create(mut request: ApiRequest) -> ApiResult {
         )
     )
 )]
-pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn create_first(mut request: ApiRequest) -> ApiResult {
     let Nothing {} = request.json_or_default().await?;
     created(&request.state.create_first_token(&request.caller).await?)
 }
@@ -73,7 +73,7 @@ pub(super) async fn create_first(mut request: ApiRequest) -> ApiResult {
         body = Page<TokenInfo>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
     let tokens = request.state.tokens(&request.caller, page_request);
@@ -98,7 +98,7 @@ pub(super) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let token = request.state.token(&request.caller, token_id(&id)?)?;
     ok_json(&token)
 }
@@ -122,7 +122,7 @@ pub(super) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
         (status = 404, description = "The request has no token, and needs none")
     )
 )]
-pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
+pub(crate) async fn get_own(request: ApiRequest) -> ApiResult {
     ok_json(&request.caller.token()?)
 }
 
@@ -134,7 +134,7 @@ pub(super) async fn get_own(request: ApiRequest) -> ApiResult {
     post, path = "/v1/tickets", tag = "admin: access", operation_id = "createTicket",
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
 )]
-pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
+pub(crate) async fn create_ticket(request: ApiRequest) -> ApiResult {
     let ticket = request.state.create_ticket(&request.caller)?;
     ok_json(&ticket)
 }
@@ -148,7 +148,7 @@ pub(super) async fn create_ticket(request: ApiRequest) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
     request.state.revoke_token(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -179,7 +179,7 @@ pub(super) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
         )
     )
 )]
-pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
     let body: RevokeAllBody = request.json().await?;
     created(
         &request
@@ -203,7 +203,7 @@ pub(super) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
         (status = 409, description = "The secret or the rights are not the expected ones")
     )
 )]
-pub(super) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
     let rights = request.json_or_default().await?;
     let token = request

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
+    data::maps::map_id,
     live::watch::read_filter,
-    maps::map_id,
     openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, ok_json, page},
 };
@@ -16,7 +16,7 @@ use crate::{
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct ConflictsQuery {
+pub(crate) struct ConflictsQuery {
     /// Only this collection. The list is empty if the collection keeps no conflicts.
     #[param(
         example = "maps",
@@ -61,7 +61,7 @@ pub struct ConflictPath {
     params(ConflictsQuery, SessionTokenHeader),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
-pub(super) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
+pub(crate) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
     let query = &request.query;
     let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
     let page_request = PageRequest {
@@ -83,7 +83,7 @@ pub(super) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
     params(SessionTokenHeader),
     responses((status = 200, description = "The counts", body = ConflictCounts))
 )]
-pub(super) async fn count(request: ApiRequest) -> ApiResult {
+pub(crate) async fn count(request: ApiRequest) -> ApiResult {
     ok_json(
         &request
             .state
@@ -109,7 +109,7 @@ pub async fn list_of_item(id: EntityId, request: ApiRequest<PageQuery>) -> ApiRe
         (status = 404, description = "")
     )
 )]
-pub(super) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     list_of_item(map_id(key)?, request).await
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>
         )
     )
 )]
-pub(super) async fn choose(
+pub(crate) async fn choose(
     Path((key, conflict)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
@@ -158,7 +158,7 @@ pub(super) async fn choose(
         )
     )
 )]
-pub(super) async fn dismiss(
+pub(crate) async fn dismiss(
     Path((key, conflict)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {

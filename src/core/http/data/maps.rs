@@ -6,7 +6,7 @@ use grapevine_service::{MapCommand, ServiceError, no_field};
 use serde_json::{Map, Value};
 
 use crate::{
-    kv::amount,
+    data::kv::amount,
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
     },
@@ -25,7 +25,7 @@ use crate::{
         status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
@@ -44,7 +44,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -70,7 +70,7 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put(
+pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -102,7 +102,7 @@ pub(super) async fn put(
         (status = 404, description = "The map does not exist, and the request has no fields")
     )
 )]
-pub(super) async fn patch(
+pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -134,7 +134,7 @@ pub(super) async fn patch(
         (status = 201, description = "The fields of the new map", body = Object)
     )
 )]
-pub(super) async fn put_fields(
+pub(crate) async fn put_fields(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -151,7 +151,7 @@ pub(super) async fn put_fields(
     params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The map is removed"))
 )]
-pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = map_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
@@ -166,7 +166,7 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get_field(
+pub(crate) async fn get_field(
     Path((key, field)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
@@ -187,7 +187,7 @@ pub(super) async fn get_field(
         (status = 201, description = "The value of the new field", body = Value)
     )
 )]
-pub(super) async fn put_field(
+pub(crate) async fn put_field(
     Path((key, field)): Path<(String, String)>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -204,7 +204,7 @@ pub(super) async fn put_field(
     params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The field is removed"))
 )]
-pub(super) async fn delete_field(
+pub(crate) async fn delete_field(
     Path((key, field)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
@@ -232,7 +232,7 @@ pub(super) async fn delete_field(
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn increment(
+pub(crate) async fn increment(
     Path((key, field)): Path<(String, String)>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -244,12 +244,12 @@ pub(super) async fn increment(
 }
 
 /// Returns the id of the map `key`.
-pub(super) fn map_id(key: String) -> Result<EntityId, ServiceError> {
+pub(crate) fn map_id(key: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Maps, key);
     id.map_err(|error| ServiceError::key("key", error))
 }
 
-pub(super) fn object(body: Value) -> Result<Map<String, Value>, Problem> {
+pub(crate) fn object(body: Value) -> Result<Map<String, Value>, Problem> {
     match body {
         Value::Object(object) => Ok(object),
         _ => Err(Problem::invalid("body", "the body must be a JSON object")),

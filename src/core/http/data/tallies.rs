@@ -10,8 +10,8 @@ use grapevine_model::{EntityId, counter};
 use grapevine_service::CounterCommand;
 
 use crate::{
-    compression::compressible,
-    counters::counter_id,
+    data::counters::counter_id,
+    middleware::compression::compressible,
     openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
     request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, cursor, ok_json, read_response},
@@ -26,7 +26,7 @@ use crate::{
         body = Page<Tally>
     ))
 )]
-pub(super) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
+pub(crate) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let page_request = request.query.page(ListKind::Tallies)?;
     let reader = request.read_entity(&id).await?;
@@ -53,7 +53,7 @@ pub(super) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery
         (status = 404, description = "The writer has sent no count")
     )
 )]
-pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -79,7 +79,7 @@ pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
         (status = 409, description = "The counter has too many external counts, or would overflow")
     )
 )]
-pub(super) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let TallyBody { value } = request.json().await?;

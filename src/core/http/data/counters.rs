@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The longest that a read waits for a counter.
-pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
 
 /// List the counters
 #[utoipa::path(
@@ -31,7 +31,7 @@ pub(super) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
         example = json!({"items": [{"key": "visits", "value": 42}], "next": null})
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Counters);
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
@@ -42,7 +42,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct CounterQuery {
+pub(crate) struct CounterQuery {
     /// Wait until the counter stands at this value or higher.
     #[serde(rename = "at-least")]
     #[param(value_type = Option<i128>, example = 0)]
@@ -72,7 +72,7 @@ pub(super) struct CounterQuery {
         )
     )
 )]
-pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQuery>) -> ApiResult {
+pub(crate) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQuery>) -> ApiResult {
     let id = counter_id(name)?;
     let query = &request.query;
     let least = query.at_least.as_deref().map(str::parse).transpose();
@@ -115,7 +115,7 @@ pub(super) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
         )
     )
 )]
-pub(super) async fn increment(
+pub(crate) async fn increment(
     Path(name): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -144,7 +144,7 @@ pub(super) async fn increment(
         (status = 404, description = "")
     )
 )]
-pub(super) async fn patch(
+pub(crate) async fn patch(
     Path(name): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -164,7 +164,7 @@ pub(super) async fn patch(
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
 )]
-pub(super) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
@@ -181,7 +181,7 @@ pub(super) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> 
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is removed"))
 )]
-pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     request
@@ -198,7 +198,7 @@ pub(super) async fn delete(Path(name): Path<String>, request: ApiRequest) -> Api
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
-pub(super) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
     let id = counter_id(name)?;
     let preconditions = request.preconditions()?;
     request
@@ -207,7 +207,7 @@ pub(super) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiR
 }
 
 /// Returns the id of the counter `name`.
-pub(super) fn counter_id(name: String) -> Result<EntityId, ServiceError> {
+pub(crate) fn counter_id(name: String) -> Result<EntityId, ServiceError> {
     let id = EntityId::new(Collection::Counters, name);
     id.map_err(|error| ServiceError::key("key", error))
 }

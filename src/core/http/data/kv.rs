@@ -30,7 +30,7 @@ use crate::{
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct ListQuery {
+pub(crate) struct ListQuery {
     /// Only the keys that begin with this text.
     #[serde(default)]
     #[param(example = "gr")]
@@ -59,7 +59,7 @@ pub(super) struct ListQuery {
         status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Kv);
     let query = &request.query;
     let mut page_request = query.cursor.page(kind, query.limit.0)?;
@@ -106,7 +106,7 @@ fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
@@ -140,7 +140,7 @@ pub(super) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
         (status = 422, description = "`ttl` or `Content-Type` is not valid")
     )
 )]
-pub(super) async fn put(
+pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -166,7 +166,7 @@ pub(super) async fn put(
         (status = 404, description = "")
     )
 )]
-pub(super) async fn patch(
+pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -183,7 +183,7 @@ pub(super) async fn patch(
     params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The key does not exist any more"))
 )]
-pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
     let id = kv_id(key)?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
@@ -206,7 +206,7 @@ pub(super) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
         (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
     )
 )]
-pub(super) async fn increment(
+pub(crate) async fn increment(
     Path(path): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
@@ -226,14 +226,14 @@ pub(super) async fn increment(
 
 /// Returns true for the path of a key that does not end with `/increment`. An escaped slash belongs
 /// to the key.
-pub(super) fn is_plain_key_path(uri: &Uri) -> bool {
+pub(crate) fn is_plain_key_path(uri: &Uri) -> bool {
     uri.path()
         .strip_prefix("/v1/kv/")
         .is_some_and(|rest| !rest.ends_with("/increment"))
 }
 
 /// Refuses a method on such a path. The router would list `POST` among its methods.
-pub(super) fn wrong_method() -> Problem {
+pub(crate) fn wrong_method() -> Problem {
     let methods = HeaderValue::from_static("GET,HEAD,PUT,PATCH,DELETE");
     Problem::new(
         ProblemKind::MethodNotAllowed,
@@ -243,7 +243,7 @@ pub(super) fn wrong_method() -> Problem {
 }
 
 /// Checks the amount to add to the number under a key or in a field.
-pub(super) fn amount(by: i128) -> Result<i64, ServiceError> {
+pub(crate) fn amount(by: i128) -> Result<i64, ServiceError> {
     i64::try_from(by).map_err(|_| {
         let detail = format!("by must be from {} to {}", i64::MIN, i64::MAX);
         ServiceError::invalid("by", detail)
@@ -251,7 +251,7 @@ pub(super) fn amount(by: i128) -> Result<i64, ServiceError> {
 }
 
 /// Returns the id of the key-value `key`.
-pub(super) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
+pub(crate) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
     EntityId::new(Collection::Kv, key).map_err(|error| ServiceError::key("key", error))
 }
 

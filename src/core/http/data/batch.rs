@@ -24,13 +24,15 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
 use crate::{
-    counters::counter_id,
-    kv::{amount, kv_id},
-    maps::map_id,
+    data::{
+        counters::counter_id,
+        kv::{amount, kv_id},
+        maps::map_id,
+        sets,
+    },
     openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
-    sets,
     state::{HttpState, MissingFeature},
 };
 
@@ -66,7 +68,7 @@ const WHOLE_WRITE: &str = "body";
         (status = 409, description = "The idempotency key was used for another batch")
     )
 )]
-pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
     let lease = conditions::lease(request.headers())?;
     let BatchBody { writes } = request.json().await?;

@@ -52,7 +52,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         )
     )
 )]
-pub(super) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), &key));
@@ -71,7 +71,7 @@ pub(super) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct MessagesQuery {
+pub(crate) struct MessagesQuery {
     /// Only messages from this time on: RFC 3339, or milliseconds since 1970.
     #[param(
         example = "2025-06-01T00:00:00Z",
@@ -102,7 +102,7 @@ pub(super) struct MessagesQuery {
         status = 200, description = "A page of messages, in the given order", body = Page<Message>
     ))
 )]
-pub(super) async fn list(
+pub(crate) async fn list(
     Path(topic): Path<String>,
     request: ApiRequest<MessagesQuery>,
 ) -> ApiResult {
@@ -125,7 +125,7 @@ pub(super) async fn list(
 }
 
 /// Reads the time from which messages are wanted.
-pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
+pub(crate) fn read_time(text: &str) -> Result<Timestamp, Problem> {
     let number = text.parse::<i64>().map(Value::from);
     let ms = read_instant(&number.unwrap_or_else(|_| Value::from(text)));
     ms.map(|ms| Timestamp::from_unix_ms(u64::try_from(ms).unwrap_or(0)))
@@ -150,7 +150,7 @@ pub(super) fn read_time(text: &str) -> Result<Timestamp, Problem> {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&topic.message_id(&id)).await?;
@@ -168,7 +168,7 @@ pub(super) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
     params(TopicPath, MessagePath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The message is deleted"))
 )]
-pub(super) async fn delete(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(path): Path<(String, String)>, request: ApiRequest) -> ApiResult {
     let (topic, id) = read_path(path)?;
     let preconditions = request.preconditions()?;
     let command = Command::Topic(TopicCommand::Delete);

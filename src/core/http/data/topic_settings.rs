@@ -6,8 +6,7 @@ use grapevine_model::Topic;
 use grapevine_service::TopicCommand;
 
 use crate::{
-    batch::read,
-    maps::object,
+    data::{batch::read, maps::object},
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
     request::{
         ApiRequest, ApiResult, ListKind, Path, PrefixQuery, empty, page, read_response, with_token,
@@ -22,7 +21,7 @@ use crate::{
         status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>
     ))
 )]
-pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Topics;
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
@@ -40,7 +39,7 @@ pub(super) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_near(&topic.settings_id()).await?;
@@ -60,7 +59,7 @@ pub(super) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiRe
         (status = 201, description = "The retention of the new topic", body = TopicSettings)
     )
 )]
-pub(super) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let mut body = object(request.any_json().await?)?;
@@ -88,7 +87,7 @@ pub(super) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> A
         (status = 201, description = "The retention of the new topic", body = TopicSettings)
     )
 )]
-pub(super) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let patch = object(request.any_json().await?)?;
@@ -110,7 +109,7 @@ pub(super) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) ->
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The topic is removed"))
 )]
-pub(super) async fn delete(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn delete(Path(topic): Path<String>, request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
     let token = request

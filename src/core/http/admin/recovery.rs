@@ -5,7 +5,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    bundle::MAX_BUNDLE_BYTES,
+    admin::bundle::MAX_BUNDLE_BYTES,
     openapi::describe::SessionTokenHeader,
     request::{ApiRequest, ApiResult, ok_json, query::flag, with_token},
     server::body_file::spool,
@@ -14,7 +14,7 @@ use crate::{
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct RecoveryQuery {
+pub(crate) struct RecoveryQuery {
     /// Only these collections, separated by commas; the default is all collections of users.
     #[param(example = "kv,counters")]
     collection: Option<String>,
@@ -50,7 +50,7 @@ pub(super) struct RecoveryQuery {
         )
     )
 )]
-pub(super) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
     let body = request.take_body();
     let state = &request.state;
     let query = request.query;

@@ -42,7 +42,7 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
         body = MergeResults
     ))
 )]
-pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     // The body can take minutes on a slow link. That time is no difference between the clocks.
     let arrival_ms = request.state.now_ms();
     let MergeBody { now, edits } = request.json().await?;

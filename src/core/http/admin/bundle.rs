@@ -19,9 +19,9 @@ use crate::{
 };
 
 /// The longest that an import may take after its file has arrived.
-pub(super) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_IMPORT_TIME: Duration = Duration::from_secs(60 * 60);
 /// The maximum size of an imported bundle: 64 GiB.
-pub(super) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
+pub(crate) const MAX_BUNDLE_BYTES: u64 = 64 * 1_024 * 1_024 * 1_024;
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/vnd.grapevine.bundle");
 
 /// The key for a file whose secret the node does not have.
@@ -46,7 +46,7 @@ struct FileKeyHeader {
         (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
     )
 )]
-pub(super) async fn export(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     // The token of an old cluster can be larger than any other body.
     request.caller.require_everything()?;
     request.caller.check_sees_cluster()?;
@@ -66,7 +66,7 @@ pub(super) async fn export(mut request: ApiRequest) -> ApiResult {
     get, path = "/v1/bundle/token", tag = "admin: backups", operation_id = "getBundleToken",
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
-pub(super) async fn token(request: ApiRequest) -> ApiResult {
+pub(crate) async fn token(request: ApiRequest) -> ApiResult {
     ok_json(&request.state.bundle_token(&request.caller)?)
 }
 
@@ -96,7 +96,7 @@ pub(super) async fn token(request: ApiRequest) -> ApiResult {
         )
     )
 )]
-pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let body = request.take_body();
     let key = request.headers().get(FILE_KEY_HEADER);
     let key = key.map(|key| key.to_str().unwrap_or_default());
@@ -118,7 +118,7 @@ pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
         content(("application/vnd.grapevine.bundle"))
     ))
 )]
-pub(super) async fn backup(request: ApiRequest) -> ApiResult {
+pub(crate) async fn backup(request: ApiRequest) -> ApiResult {
     respond(request.state.backup(&request.caller).await?).await
 }
 

@@ -39,7 +39,7 @@ struct MetadataItem {
         (status = 404, description = "")
     )
 )]
-pub(super) async fn list(
+pub(crate) async fn list(
     Path(collection): Path<String>,
     request: ApiRequest<PageQuery>,
 ) -> ApiResult {
@@ -66,7 +66,7 @@ pub(super) async fn list(
         (status = 409, description = "")
     )
 )]
-pub(super) async fn post(mut request: ApiRequest) -> ApiResult {
+pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let item = request.json().await?;
     let token = request
         .state
