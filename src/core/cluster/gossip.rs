@@ -18,14 +18,15 @@ use tokio::{net::UdpSocket, sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
-use super::{
-    driver::Driver,
-    sealer::{RandomValues, Sealer},
-    seeds::{Seeds, keep_resolving},
-    socket::{BoundSocket, GossipTotals, SocketState},
-    transport::NetworkSwitch,
+use super::{driver::Driver, transport::NetworkSwitch};
+use crate::{
+    gossip::{
+        sealer::{RandomValues, Sealer},
+        seeds::{Seeds, keep_resolving},
+        socket::{BoundSocket, GossipTotals, SocketState},
+    },
+    mutex::lock,
 };
-use crate::mutex::lock;
 
 /// How long the state of a dead node is kept.
 const DEAD_NODE_GRACE: Duration = Duration::from_secs(10 * 60);
@@ -437,5 +438,11 @@ impl std::fmt::Debug for Shared {
     }
 }
 
+pub(crate) mod datagram;
+pub(crate) mod sealed_datagram;
+mod sealer;
+mod seeds;
+pub(crate) mod socket;
 #[cfg(test)]
 mod tests;
+mod window;

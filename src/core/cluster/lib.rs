@@ -25,27 +25,23 @@ mod build_version;
 mod bundle_link;
 pub mod calls;
 mod copy;
-mod datagram;
 pub mod driver;
 mod entries;
 mod founding;
 mod gossip;
 mod losses;
 mod member_list;
-mod sealed_datagram;
-mod sealer;
-mod seeds;
 mod shard_map;
-mod socket;
 pub mod transport;
 mod view;
-mod window;
 
 pub use bundle_link::BundleLink;
 pub use copy::{cluster_of_copy, make_copy};
-pub use datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
 pub use driver::{Alarms, Health, RefusedStatus};
 pub use founding::{expect_cluster, found_cluster, found_with_seeds, start_without_seeds};
+pub use gossip::datagram::{DatagramError, MAX_DATAGRAM_BYTES, decode as decode_datagram};
+pub use gossip::sealed_datagram::is_sealed_datagram;
+pub use gossip::socket::GossipTotals;
 pub use gossip::{Gossip, GossipConfig, GossipPeer};
 pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 use grapevine_util::mutex;
@@ -53,9 +49,7 @@ pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
-pub use sealed_datagram::is_sealed_datagram;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
-pub use socket::GossipTotals;
 pub use view::{
     ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
     name_list,

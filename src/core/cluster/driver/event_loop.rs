@@ -26,15 +26,17 @@ use tokio::{
 
 use super::{
     PeerReport,
-    apply::{self, PendingOp},
-    conditions::DiskMonitor,
-    overlay::Overlay,
-    peers::Peers,
-    serve::{self, PageRequest},
+    links::peers::Peers,
     shards::ShardMapSource,
     shared::{Inbound, MemoryPermits, Shared},
+    status::conditions::DiskMonitor,
     store_view::StoreView,
     tasks::{self, Task, TaskQueue},
+    topology::overlay::Overlay,
+    transfer::{
+        apply::{self, PendingOp},
+        serve::{self, PageRequest},
+    },
 };
 use crate::transport::Frame;
 

@@ -29,21 +29,25 @@ use uuid::Uuid;
 
 use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
-    accept,
-    accounts::TrafficStats,
-    call_links::{self, MAX_CALL_LINKS_WAITING, guard},
-    dialer,
+    connect::{
+        accept,
+        call_links::{self, MAX_CALL_LINKS_WAITING, guard},
+        dialer,
+        refusals::Refusals,
+    },
     event_loop::{Control, EventLoop},
     guards::Guards,
-    overlay::Hub,
-    partials::PartialPages,
-    refusals::Refusals,
+    leaf::uplink,
+    links::{
+        accounts::TrafficStats,
+        session::{self, MAX_ROOM_OF_ALL_BYTES},
+        tcp_fallback::MAX_FALLBACK_WAITING,
+    },
     scrub,
-    session::{self, MAX_ROOM_OF_ALL_BYTES},
     shared::{Addresses, Shared, UpPeers},
     store_view::StoreView,
-    tcp_fallback::MAX_FALLBACK_WAITING,
-    uplink,
+    topology::overlay::Hub,
+    transfer::partials::PartialPages,
 };
 use crate::{
     MemberList, RefusedStatus, ShardMap,

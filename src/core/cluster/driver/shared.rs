@@ -23,8 +23,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
 use super::{
-    DriverConfig, DriverTotals, LocalPeer, accounts::TrafficStats, guards::Guards,
-    handshake_limit::Handshakes, overlay::Selection, partials::PartialPages, refusals::Refusals,
+    DriverConfig, DriverTotals, LocalPeer,
+    connect::{handshake_limit::Handshakes, refusals::Refusals},
+    guards::Guards,
+    links::accounts::TrafficStats,
+    topology::overlay::Selection,
+    transfer::partials::PartialPages,
 };
 use crate::{
     ShardMap,

@@ -1,0 +1,119 @@
+//! Connections for calls. They are opened and checked like those for data, and then handed to the
+//! layer above, which alone knows what is said on them.
+//!
+//! Those for leases do not depend on the clocks of the two nodes, because leases do not. Both sides
+//! send keep-alives often, and end the connection after a short silence. So their users soon notice
+//! a network partition, and can wait for a reply for any time.
+//!
+//! Those between replicas are many, and must cost little while they are idle. Their keep-alives are
+//! rare, and a caller that waits probes the other side instead.
+//!
+//! Invariants: the number of those that wait to be taken is bounded. They end with the
+//! driver, and when the secret that seals them is no longer accepted.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use grapevine_secret::Fingerprint;
+use grapevine_sync::{EndpointId, engine::Refusal};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::handshake::{Handshake, HandshakeError, Purpose, establish};
+use crate::{
+    calls::{CallConnection, CallLink},
+    driver::{
+        leaf::hub_choice::addresses_of_hub,
+        shared::{OpenLink, Shared},
+    },
+    transport::{LinkSender, Role},
+};
+
+/// Maximum number of accepted connections for leases, or of coordinators, that wait to be taken.
+pub(crate) const MAX_CALL_LINKS_WAITING: usize = 64;
+
+/// Maximum length of a request on the sync link of a leaf, in bytes.
+const MAX_LEAF_REQUEST_BYTES: usize = 1_024;
+
+/// The time between two checks that the secret of a connection is still accepted.
+const SECRET_CHECK_PERIOD: Duration = Duration::from_millis(500);
+
+/// Returns the addresses at which to call the node with this store and peer address, in order.
+pub(crate) fn addresses(shared: &Shared, store: Uuid, peer: &str) -> Vec<String> {
+    let uplink = shared.uplink.load();
+    let uplink = uplink
+        .as_deref()
+        .map(|uplink| (uplink.store, uplink.address.as_str()));
+    addresses_of_hub(store, peer, &shared.addresses.borrow().seeds, uplink)
+}
+
+/// Opens a connection. Returns `None` if the address leads to this node itself.
+pub(crate) async fn dial(
+    shared: &Shared,
+    address: &str,
+    endpoint: EndpointId,
+) -> Result<Option<Handshake>, String> {
+    let mut refused = String::new();
+    // While the secrets of the cluster are being changed, the other node may not accept our
+    // first one yet.
+    for attempt in 0..2 {
+        let connecting = shared.connector.connect(address);
+        let connected = timeout(shared.config.connect_timeout, connecting).await;
+        let connected = connected.map_err(|_| "connecting took too long".to_owned())?;
+        let connection = connected.map_err(|error| error.to_string())?;
+        let role = Role::Dialled { attempt };
+        match establish(shared, connection, role, Purpose::Calls(endpoint)).await {
+            Ok(handshake) => return Ok(Some(handshake)),
+            Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
+            Err(error) => refused = error.to_string(),
+        }
+    }
+    Err(refused)
+}
+
+/// Hands an accepted connection to the layer above, and returns when it has ended.
+pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: EndpointId) {
+    let sealed_with = handshake.sealed_with;
+    let (_, link) = handshake.into_link(endpoint);
+    let sender = link.sender.clone();
+    let queue = &shared.call_links[endpoint as usize];
+    if endpoint == EndpointId::Leaves || queue.try_send(link.into()).is_err() {
+        tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
+        sender.abort();
+        return;
+    }
+    guard(shared, sealed_with, &sender).await;
+}
+
+/// Lets the sync link between a leaf and its hub carry the calls of the leaf.
+pub(crate) fn share(shared: &Shared, open: &mut OpenLink) {
+    let (link, inbox) = CallLink::shared(open.sender.clone());
+    open.call_inbox = Some(inbox);
+    if shared.config.local.metered {
+        open.hub = Some(Arc::new(CallConnection::new(link)));
+    } else {
+        let _not_served = shared.call_links[EndpointId::Leaves as usize].try_send(link);
+    }
+}
+
+/// Passes on the message of a call that has arrived on a sync link. The event loop does this, so
+/// that the engine knows the leaf and its earlier messages before the call runs.
+pub(crate) fn deliver(link: &OpenLink, message: Bytes) {
+    if let Some(inbox) = &link.call_inbox
+        && (link.hub.is_some() || message.len() <= MAX_LEAF_REQUEST_BYTES)
+    {
+        let _busy = inbox.try_send(message);
+    }
+}
+
+/// Returns when a connection has ended. Ends it when it must not go on.
+pub(crate) async fn guard(shared: &Shared, sealed_with: Option<Fingerprint>, sender: &LinkSender) {
+    while shared.config.keyring.accepts(sealed_with) {
+        tokio::select! {
+            () = sender.ended() => return,
+            () = shared.stopping.cancelled() => break,
+            () = sleep(SECRET_CHECK_PERIOD) => {}
+        }
+    }
+    sender.abort();
+}

@@ -1,0 +1,247 @@
+//! The handshake of a connection: the admission, and the introductions of both sides.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use grapevine_secret::Fingerprint;
+use grapevine_sync::{
+    EndpointId, Message, PeerInfo,
+    engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
+};
+use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+
+use super::refusals::host;
+use crate::{
+    driver::shared::Shared,
+    transport::{
+        AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
+    },
+};
+
+/// The purpose of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Data,
+    Calls(EndpointId),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HandshakeError {
+    #[error("{0}")]
+    Admission(#[from] AdmissionError),
+    #[error("this node has no incarnation yet")]
+    NotReady,
+    #[error("it did not answer in time")]
+    Silent,
+    #[error("it was closed to make room: too many connections were waiting for the handshake")]
+    Displaced,
+    #[error("it closed the connection")]
+    Closed,
+    #[error("its first message was not an introduction")]
+    NoHello,
+    #[error("{0}")]
+    Refused(#[from] Refusal),
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+}
+
+/// The result of a successful handshake.
+pub(crate) struct Handshake {
+    pub(crate) ours: PeerInfo,
+    pub(crate) theirs: PeerInfo,
+    pub(crate) purpose: Purpose,
+    pub(crate) base_ms: i64,
+    pub(crate) sealed_with: Option<Fingerprint>,
+    pub(crate) link: Link,
+    /// An accepted connection holds this until it ends.
+    pub(crate) permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Handshake {
+    /// Returns the link for calls, with the introduction of the peer.
+    pub(crate) fn into_link(mut self, endpoint: EndpointId) -> (PeerInfo, Link) {
+        self.link.receiver.trust();
+        let (keep_alive_period, silent_after) = timing(endpoint);
+        self.link.sender.set_keep_alive_period(keep_alive_period);
+        self.link.receiver.end_after(silent_after);
+        (self.theirs, self.link)
+    }
+}
+
+/// Does both parts of the handshake: the admission, and the introductions. The side that dials
+/// decides the purpose.
+pub(crate) async fn establish(
+    shared: &Shared,
+    connection: Connection,
+    role: Role,
+    purpose: Purpose,
+) -> Result<Handshake, HandshakeError> {
+    let config = &shared.config;
+    let began = Instant::now();
+    let keyring = &config.keyring;
+    let cluster = &config.local.cluster;
+    let admission = admit(connection, role, keyring, cluster, config.versions);
+    let admitted = timeout(config.handshake_timeout, admission)
+        .await
+        .map_err(|_| HandshakeError::Silent)??;
+    let version = admitted.version;
+    let sealed_with = admitted.sealed_with;
+    let traffic = shared.accounts.open();
+    let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
+    let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
+    let hello = match purpose {
+        Purpose::Data => Message::Hello(local_hello.clone()),
+        Purpose::Calls(endpoint) => Message::CallHello(local_hello.clone(), endpoint),
+    };
+    link.sender.send_control(Frame::encode(&hello)?);
+    let first = timeout(config.handshake_timeout, link.receiver.receive())
+        .await
+        .map_err(|_| HandshakeError::Silent)??;
+    let Received { message, .. } = first.ok_or(HandshakeError::Closed)?;
+    let (mut theirs, purpose) = match message {
+        Message::Hello(theirs) => (theirs, purpose),
+        Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint)),
+        _ => return Err(HandshakeError::NoHello),
+    };
+    // The peer read its clock at some moment of the handshake. As far as a slow link explains that
+    // its time looks old, its clock is not behind.
+    let now = shared.now();
+    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    theirs.unix_ms += now.unix_ms.saturating_sub(theirs.unix_ms).min(took_ms);
+    let ours = PeerInfo {
+        unix_ms: now.unix_ms,
+        ..local_hello
+    };
+    let checked = check(shared, &ours, &theirs, purpose, now);
+    let permit = match checked.and_then(|()| acquire_permit(shared, role)) {
+        Ok(permit) => permit,
+        Err(refusal) => {
+            if purpose == Purpose::Data {
+                record_refusal(
+                    shared,
+                    &theirs,
+                    visible_address(&link.remote, role),
+                    &refusal,
+                );
+                // The peer may have other limits, so our introduction does not tell it the reason.
+                link.sender
+                    .send_control(Frame::encode(&Message::Refused(refusal.to_string()))?);
+                // Its first messages must not end the link before it has read that.
+                link.receiver.trust();
+            }
+            link.sender.finish();
+            let _already_refused = linger(&mut link.receiver).await;
+            return Err(refusal.into());
+        }
+    };
+    shared.accounts.name(&traffic, &theirs.name);
+    Ok(Handshake {
+        ours,
+        theirs,
+        purpose,
+        base_ms: now.base_ms(),
+        sealed_with,
+        link,
+        permit,
+    })
+}
+
+/// Returns the address under which a refused connection with `remote` is shown.
+pub(crate) fn visible_address(remote: &str, role: Role) -> &str {
+    match role {
+        Role::Dialled { .. } => remote,
+        Role::Accepted => host(remote),
+    }
+}
+
+fn acquire_permit(shared: &Shared, role: Role) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+    let acquire = || Arc::clone(&shared.link_permits).try_acquire_owned();
+    let permit = (role == Role::Accepted).then(acquire).transpose();
+    permit.map_err(|_| Refusal::TooManyLinks(shared.config.max_links))
+}
+
+/// Checks the introduction of a peer. On a connection for data, it also records its clock.
+fn check(
+    shared: &Shared,
+    ours: &PeerInfo,
+    theirs: &PeerInfo,
+    purpose: Purpose,
+    now: Now,
+) -> Result<(), Refusal> {
+    let checked = check_hello(ours, theirs, shared.config.max_clock_skew_ms);
+    match (purpose, checked) {
+        (Purpose::Calls(EndpointId::Leases | EndpointId::ReplicaIds), Err(refusal))
+            if refusal.is_about_clock() =>
+        {
+            Ok(())
+        }
+        (Purpose::Calls(_), checked) => checked,
+        (Purpose::Data, checked) => {
+            shared.clocks().heard(theirs, checked.as_ref().err(), now);
+            checked?;
+            if theirs.metered && shared.store.snapshot().state().layout().is_some() {
+                return Err(Refusal::LeafWithLayout);
+            }
+            Ok(())
+        }
+    }
+}
+
+/// Records and logs a refused peer. Warnings are rate-limited for each peer and kind.
+fn record_refusal(shared: &Shared, theirs: &PeerInfo, address: &str, refusal: &Refusal) {
+    let kind = match refusal {
+        Refusal::Ourselves => return,
+        Refusal::TooLong(_) => {
+            // Its texts are too long for the log.
+            tracing::debug!("refused a peer: {refusal}");
+            return;
+        }
+        Refusal::Version { .. }
+            if theirs.name.len().max(theirs.peer.len()) > MAX_HELLO_TEXT_BYTES =>
+        {
+            return;
+        }
+        Refusal::Version { .. } => "version",
+        Refusal::Cluster { .. } => "cluster",
+        Refusal::WallClock { .. } => "wall clock",
+        Refusal::LogicalClock { .. } => "logical clock",
+        Refusal::LeafWithLayout => "leaf",
+        Refusal::TooManyLinks(_) => "links",
+    };
+    shared
+        .refusals
+        .record(Some(theirs), address, refusal.to_string(), shared.now());
+    let PeerInfo { name, peer, .. } = theirs;
+    if shared
+        .warnings
+        .is_due(&format!("refused {name} {peer}: {kind}"))
+    {
+        let replica = theirs.replica;
+        tracing::warn!("refused the peer {name} ({replica}, {address}): {refusal}");
+    }
+}
+
+/// How long a link still receives while this node stops.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Reads until the peer closes its side. Closing earlier could cut off our last messages, which are
+/// still on their way.
+pub(crate) async fn linger(receiver: &mut LinkReceiver) -> Result<(), FrameError> {
+    let drained = timeout(LINGER, async {
+        while receiver.receive().await?.is_some() {}
+        Ok(())
+    });
+    drained.await.unwrap_or(Ok(()))
+}
+
+/// Returns the time between two keep-alives, and the silence after which the connection ends.
+const fn timing(endpoint: EndpointId) -> (Duration, Duration) {
+    match endpoint {
+        EndpointId::Leases => (Duration::from_millis(500), Duration::from_millis(1_500)),
+        EndpointId::Replicas | EndpointId::ReplicaIds | EndpointId::Leaves => {
+            (Duration::from_secs(15), Duration::from_secs(45))
+        }
+    }
+}

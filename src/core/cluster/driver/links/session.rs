@@ -1,0 +1,296 @@
+//! A session: one connection, from the handshake to its end.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_sync::{Message, PeerInfo, engine::Refusal};
+use tokio::sync::Semaphore;
+
+use crate::{
+    driver::{
+        connect::{
+            call_links,
+            handshake::{Handshake, HandshakeError, Purpose, establish, linger, visible_address},
+            handshake_limit::HandshakePermit,
+        },
+        shared::{Inbound, LinkId, OpenLink, Shared, Uplink},
+    },
+    founding::found_cluster,
+    transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role},
+};
+
+/// Maximum number of bytes of one link's received messages that are not stored yet. A larger frame
+/// reserves the whole amount.
+pub const MAX_ROOM_BYTES: usize = 17 * 1024 * 1024;
+
+/// Maximum number of bytes of all links' received messages that are not stored yet: 256 MiB.
+pub const MAX_ROOM_OF_ALL_BYTES: usize = 256 * 1024 * 1024;
+
+/// Maximum number of characters that are shown of the reason for which a peer refuses this node.
+const MAX_REASON_CHARS: usize = 256;
+
+static NEXT_LINK: AtomicU64 = AtomicU64::new(1);
+
+/// How a session ended.
+#[derive(Debug)]
+pub(crate) enum SessionEnd {
+    /// There was no connection.
+    Unreachable,
+    /// The other side is this node itself.
+    Ourselves,
+    /// The handshake failed, or the peer was refused.
+    Refused,
+    /// The link was up and has ended.
+    Closed {
+        /// The peer.
+        peer: ReplicaId,
+        /// How long the link was up.
+        lasted: Duration,
+    },
+}
+
+/// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until
+/// it has passed the handshake.
+pub(crate) async fn run(
+    shared: &Shared,
+    connection: Connection,
+    role: Role,
+    waiting: Option<HandshakePermit>,
+) -> SessionEnd {
+    let remote = connection.remote.clone();
+    let address = visible_address(&remote, role);
+    let displaced = waiting.as_ref().map(|permit| permit.displaced.clone());
+    let displaced = displaced.unwrap_or_default();
+    let handshake = tokio::select! {
+        () = shared.stopping.cancelled() => return SessionEnd::Refused,
+        () = displaced.cancelled() => Err(HandshakeError::Displaced),
+        handshake = establish(shared, connection, role, Purpose::Data) => handshake,
+    };
+    let mut handshake = match handshake {
+        Ok(handshake) => handshake,
+        Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
+        Err(error) => {
+            refuse(shared, address, &error);
+            return SessionEnd::Refused;
+        }
+    };
+    drop(waiting);
+    let _permit = handshake.permit.take();
+    let peer = handshake.theirs.replica;
+    let since = Instant::now();
+    let mut least = Duration::ZERO;
+    if let Purpose::Calls(channel) = handshake.purpose {
+        call_links::hand_over(shared, handshake, channel).await;
+    } else {
+        if shared.store.snapshot().state().is_standalone()
+            && let Err(error) = found_cluster(&shared.store).await
+        {
+            shared.warn(&format!("cannot found the cluster: {error}"));
+            return SessionEnd::Refused;
+        }
+        let sealed_with = handshake.sealed_with;
+        run_data_link(shared, handshake, role).await;
+        // A link that a change of the secret has ended was good, however short: no backoff.
+        if !shared.config.keyring.accepts(sealed_with) {
+            least = GOOD_AFTER;
+        }
+    }
+    let lasted = since.elapsed().max(least);
+    SessionEnd::Closed { peer, lasted }
+}
+
+/// Gives a link to the event loop, and returns when it has ended.
+async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
+    let ours = handshake.ours;
+    let theirs = handshake.theirs;
+    let remote = handshake.link.remote;
+    let sender = handshake.link.sender;
+    let mut receiver = handshake.link.receiver;
+    shared.counters().handshakes += 1;
+    receiver.trust();
+    if ours.metered || theirs.metered {
+        let period = shared.config.metered_keep_alive_period;
+        sender.use_short_history();
+        sender.set_keep_alive_period(period);
+        receiver.end_after(3 * period);
+    }
+    if ours.metered {
+        shared.uplink.store(Some(Arc::new(Uplink {
+            store: theirs.store,
+            address: remote.clone(),
+            sender: sender.clone(),
+        })));
+    }
+    let peer = theirs.replica;
+    let store = theirs.store;
+    let name = theirs.name.clone();
+    let number = NEXT_LINK.fetch_add(1, Ordering::Relaxed);
+    let link = LinkId { peer, number };
+    let mut open = OpenLink {
+        id: link,
+        ours: ours.replica,
+        base_ms: handshake.base_ms,
+        sealed_with: handshake.sealed_with,
+        is_dialled: role != Role::Accepted,
+        sender: sender.clone(),
+        call_inbox: None,
+        hub: None,
+    };
+    if ours.metered || theirs.metered {
+        call_links::share(shared, &mut open);
+    }
+    if shared
+        .inbound
+        .send(Inbound::Up(open, theirs.clone()))
+        .await
+        .is_ok()
+    {
+        let result = forward(shared, link, &theirs, &remote, role, &mut receiver).await;
+        let _stopping = shared.inbound.send(Inbound::Down(link)).await;
+        if let Err(error) = result {
+            if is_peer_fault(&error) {
+                shared.counters().disconnects += 1;
+            }
+            // The details of an error can differ each time, so only its kind decides whether a
+            // warning is due.
+            let kind = std::mem::discriminant(&error);
+            if shared.warnings.is_due(&format!("link {name} {kind:?}")) {
+                tracing::warn!("the link to {name} at {remote} ended: {error}");
+            }
+        }
+    }
+    sender.abort();
+    if let Some(partial) = receiver.into_partial() {
+        shared.partials.insert(store, partial);
+    }
+}
+
+/// Counts and logs a refused connection. A peer that introduced itself was already logged by name.
+fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
+    let is_reported = match error {
+        HandshakeError::Silent | HandshakeError::Displaced | HandshakeError::NoHello => true,
+        HandshakeError::Frame(error) => is_peer_fault(error),
+        HandshakeError::Admission(error) => match error {
+            AdmissionError::Foreign
+            | AdmissionError::Http
+            | AdmissionError::Version { .. }
+            | AdmissionError::Altered
+            | AdmissionError::Unsealed
+            | AdmissionError::Sealed
+            | AdmissionError::Stranger
+            | AdmissionError::Unwelcome => true,
+            AdmissionError::Io(_) | AdmissionError::Handshake(_) => false,
+            AdmissionError::Closed => return log_closed(address),
+        },
+        HandshakeError::Refused(_) | HandshakeError::NotReady => false,
+        HandshakeError::Closed => return log_closed(address),
+    };
+    shared.counters().refusals += 1;
+    if is_reported {
+        refuse_stranger(shared, address, &error.to_string());
+    } else {
+        tracing::debug!("cannot sync with {address}: {error}");
+    }
+}
+
+/// Logs that the other side closed the connection. This is not a refusal: if a node has dialled
+/// itself, either side may notice it first and close the connection.
+fn log_closed(address: &str) {
+    tracing::debug!("cannot sync with {address}: it closed the connection");
+}
+
+/// Counts and logs a connection that was refused before the peer introduced itself.
+pub(crate) fn refuse_stranger(shared: &Shared, address: &str, reason: &str) {
+    let now = shared.now();
+    shared
+        .refusals
+        .record(None, address, reason.to_owned(), now);
+    let warning = format!("cannot sync with {address}: {reason}");
+    if shared.warnings.is_due(&warning) {
+        tracing::warn!("{warning}");
+    } else {
+        tracing::debug!("{warning}");
+    }
+}
+
+/// Records and logs that a peer refuses this node.
+fn record_refusal_by(shared: &Shared, theirs: &PeerInfo, remote: &str, reason: &str) {
+    let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
+    let reason = format!("it refuses this node with the reason {reason:?}");
+    let name = &theirs.name;
+    if shared.warnings.is_due(&format!("refused by {name}")) {
+        tracing::warn!("cannot sync with {name} at {remote}: {reason}");
+    }
+    shared
+        .refusals
+        .record(Some(theirs), remote, reason, shared.now());
+}
+
+/// Returns true if the peer sent invalid data, and false if the connection failed.
+fn is_peer_fault(error: &FrameError) -> bool {
+    match error {
+        FrameError::TooLarge { .. } | FrameError::Garbage(_) | FrameError::Chunk(_) => true,
+        FrameError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+        FrameError::Torn | FrameError::Silent(_) | FrameError::Stalled(_) => false,
+    }
+}
+
+/// Passes messages to the event loop until the link ends. When this node stops, it only waits for
+/// the peer to close its side.
+async fn forward(
+    shared: &Shared,
+    link: LinkId,
+    theirs: &PeerInfo,
+    remote: &str,
+    role: Role,
+    receiver: &mut LinkReceiver,
+) -> Result<(), FrameError> {
+    let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
+    let mut is_accepted = false;
+    loop {
+        let arrived = tokio::select! {
+            () = shared.stopped.cancelled() => return linger(receiver).await,
+            arrived = receiver.receive() => arrived?,
+        };
+        let Some(Received { message, bytes }) = arrived else {
+            return Ok(());
+        };
+        if let Message::Refused(reason) = &message {
+            record_refusal_by(shared, theirs, visible_address(remote, role), reason);
+            return Ok(());
+        }
+        if !is_accepted {
+            is_accepted = true;
+            shared.refusals.forget(theirs, remote);
+        }
+        // Requests for pages follow these. The link that this one replaces has ended by now.
+        if matches!(
+            message,
+            Message::Summaries { .. } | Message::Reports(_) | Message::HubReport { .. }
+        ) && let Some(partial) = shared.partials.take(theirs.store)
+        {
+            receiver.offer(partial);
+        }
+        let permits = u32::try_from(bytes.min(MAX_ROOM_BYTES)).unwrap_or(u32::MAX);
+        let Ok(of_link) = Arc::clone(&memory).acquire_many_owned(permits).await else {
+            return Ok(());
+        };
+        let Ok(of_all) = Arc::clone(&shared.memory).acquire_many_owned(permits).await else {
+            return Ok(());
+        };
+        let inbound = Inbound::Message(link, message, Arc::new([of_link, of_all]));
+        if shared.inbound.send(inbound).await.is_err() {
+            return linger(receiver).await;
+        }
+    }
+}
+
+/// After a link that lasted this long, the backoff of its address starts again from its minimum.
+pub(crate) const GOOD_AFTER: Duration = Duration::from_secs(5);

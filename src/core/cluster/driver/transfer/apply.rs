@@ -1,0 +1,81 @@
+//! Passes the operations from peers to the store, in order, so that the event loop need not wait
+//! for it.
+
+use std::sync::Arc;
+
+use grapevine_crdt::raw::Timestamp;
+use grapevine_model::{Op, Outcome};
+use grapevine_store::StoreError;
+use grapevine_sync::engine::{Event, Ticket};
+use grapevine_telemetry::traces::ApplySpans;
+use grapevine_util::future::boxed;
+use tokio::sync::mpsc;
+
+use crate::driver::shared::{MemoryPermits, Shared};
+
+/// Maximum number of operations that wait for the store's queue. If there are more, the event loop
+/// stops reading from the links.
+const MAX_QUEUED_OPS: usize = 1_024;
+
+/// Maximum number of operations in the store's queue or being committed.
+const MAX_COMMITTING_OPS: usize = 1_024;
+
+/// An operation for the store.
+#[derive(Debug)]
+pub(crate) struct PendingOp {
+    pub(crate) ticket: Ticket,
+    pub(crate) op: Op,
+    pub(crate) announced: Timestamp,
+    /// The memory reservation of the message that it came in.
+    pub(crate) memory: Option<MemoryPermits>,
+}
+
+/// Starts the task that applies the operations, and sends their outcomes to `results`.
+pub(crate) fn start(shared: &Arc<Shared>, results: mpsc::Sender<Event>) -> mpsc::Sender<PendingOp> {
+    let (sender, queue) = mpsc::channel(MAX_QUEUED_OPS);
+    shared
+        .tasks
+        .spawn(boxed(run(Arc::clone(shared), queue, results)));
+    sender
+}
+
+/// The operations that arrive during a commit wait for its end, and then share the next one.
+async fn run(
+    shared: Arc<Shared>,
+    mut queue: mpsc::Receiver<PendingOp>,
+    results: mpsc::Sender<Event>,
+) {
+    let mut ops = Vec::new();
+    while queue.recv_many(&mut ops, MAX_COMMITTING_OPS).await > 0 {
+        let mut commits = Vec::with_capacity(ops.len());
+        for pending in ops.drain(..) {
+            let spans = ApplySpans::begin(&pending.op);
+            let queued = shared.store.enqueue(pending.op, pending.announced).await;
+            commits.push((pending.ticket, queued, pending.memory, spans));
+        }
+        for (ticket, queued, memory, spans) in commits {
+            let outcome = match queued {
+                Ok(outcome) => outcome.await.unwrap_or(Err(StoreError::Closed)),
+                Err(error) => Err(error),
+            };
+            drop(memory);
+            let event = match outcome {
+                Ok(outcome) => {
+                    shared.counters().steps_applied += 1;
+                    if outcome == Outcome::Applied {
+                        spans.applied();
+                    }
+                    Event::Applied(ticket, outcome)
+                }
+                Err(error) => {
+                    shared.counters().steps_failed += 1;
+                    shared.warn(&format!("cannot store data from a peer: {error}"));
+                    Event::ApplyFailed(ticket)
+                }
+            };
+            if results.send(event).await.is_err() {
+                return;
+            }
+        }
+    }
+}

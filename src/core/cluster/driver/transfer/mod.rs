@@ -1,0 +1,6 @@
+//! Moves data between the store and the links.
+
+pub(crate) mod apply;
+pub(crate) mod partials;
+mod pushes;
+pub(crate) mod serve;

@@ -1,0 +1,121 @@
+//! Encodes pushes, and passes them to the links.
+
+use std::collections::BTreeMap;
+
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_model::CommitRecord;
+
+use crate::{
+    driver::event_loop::{EventLoop, Push},
+    transport::{Frame, FrameError},
+};
+
+/// The approximate size of a frame of pushes. A larger commit is split.
+const PUSH_FRAME_BYTES: usize = 256 * 1024;
+
+impl EventLoop {
+    /// Sends the pushes of one step. The engine forwards records one by one, but each peer gets them
+    /// together, because a burst of small frames would fill its queue.
+    pub(crate) fn push(&self, pushes: &[Push], clock: Timestamp) {
+        if let [(replicas, records)] = pushes {
+            return self.push_records(replicas, clock, &records.iter().collect::<Vec<_>>());
+        }
+        let mut by_peer = BTreeMap::<ReplicaId, Vec<usize>>::new();
+        for (index, (replicas, _)) in pushes.iter().enumerate() {
+            for replica in replicas {
+                by_peer.entry(*replica).or_default().push(index);
+            }
+        }
+        let mut groups = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
+        for (replica, indexes) in by_peer {
+            groups.entry(indexes).or_default().push(replica);
+        }
+        for (indexes, replicas) in groups {
+            let records = indexes.iter().flat_map(|index| pushes[*index].1.iter());
+            self.push_records(&replicas, clock, &records.collect::<Vec<_>>());
+        }
+    }
+
+    /// Sends records to several peers. Encodes them only once.
+    fn push_records(&self, replicas: &[ReplicaId], clock: Timestamp, records: &[&CommitRecord]) {
+        let mut frames = Vec::new();
+        if let Err(error) = push_frames(clock, records, &mut frames) {
+            self.shared.warn(&format!("cannot send a push: {error}"));
+        }
+        for sender in replicas.iter().filter_map(|peer| self.peers.sender(*peer)) {
+            for frame in &frames {
+                sender.push(frame.clone());
+            }
+        }
+    }
+}
+
+/// Splits `records` into frames, in order. A frame exceeds [`PUSH_FRAME_BYTES`] only if it has a
+/// single record.
+fn push_frames(
+    clock: Timestamp,
+    records: &[&CommitRecord],
+    frames: &mut Vec<Frame>,
+) -> Result<(), FrameError> {
+    let encoded = Frame::encode_push(clock, records);
+    let splits = match &encoded {
+        Ok(frame) => frame.bytes().len() > PUSH_FRAME_BYTES,
+        Err(_) => true,
+    };
+    if splits && records.len() > 1 {
+        let (first, second) = records.split_at(records.len() / 2);
+        push_frames(clock, first, frames)?;
+        return push_frames(clock, second, frames);
+    }
+    frames.push(encoded?);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::raw::{CausalContext, Seq};
+    use grapevine_model::{Collection, EntityCells, EntityId};
+    use grapevine_sync::Message;
+
+    use super::*;
+
+    fn record(seq: u64, key: usize) -> CommitRecord {
+        let id = EntityId::new(Collection::Kv, "k".repeat(key)).expect("a valid key");
+        CommitRecord {
+            partition: id.partition(),
+            replica: ReplicaId::from_bytes([1; 16]),
+            after: Seq::new(seq),
+            upto: Seq::new(seq + 1),
+            needs: CausalContext::default(),
+            entities: vec![EntityCells {
+                id,
+                fence: None,
+                cells: Vec::new(),
+            }],
+        }
+    }
+
+    #[test]
+    fn a_large_commit_is_pushed_in_small_frames_in_order() {
+        let records: Vec<_> = (0..1_000).map(|seq| record(seq, 1_000)).collect();
+        let mut frames = Vec::new();
+        push_frames(
+            Timestamp::ZERO,
+            &records.iter().collect::<Vec<_>>(),
+            &mut frames,
+        )
+        .expect("the records fit");
+        let mut pushed = Vec::new();
+        for frame in &frames {
+            assert!(frame.bytes().len() <= PUSH_FRAME_BYTES);
+            let message = grapevine_util::codec::decode(&frame.bytes()[4..]).expect("a message");
+            assert_eq!(*frame, Frame::encode(&message).expect("the message fits"));
+            let Message::Push { records, .. } = message else {
+                panic!("expected a push, got {message:?}");
+            };
+            pushed.extend(records);
+        }
+        assert!(frames.len() > 3);
+        assert_eq!(pushed, records);
+    }
+}
