@@ -24,7 +24,6 @@ use super::{
     StoreOptions, StoreStats,
     files::{
         disk::{Disk, FileSystem},
-        disk_reads::DiskReads,
         flusher::Flusher,
         opener::{DATA, Files, Opener, ReplayedState, WAL},
     },
@@ -38,7 +37,7 @@ use super::{
         writer_thread::{Job, WriterThread},
     },
 };
-use crate::{error::WriteError, runtime::Erased};
+use crate::{error::WriteError, files::data::disk_reads::DiskReads, runtime::Erased};
 
 /// The thread that decides and commits a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,15 +17,12 @@ use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, Part
 
 use super::{
     DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, Visit,
-    files::{
-        data_view::DataView,
-        memtable::{Lookup, Memtable, ScannedRow},
-    },
+    files::memtable::{Lookup, Memtable, ScannedRow},
     layout, list_entities, read_delta, read_entity,
     reading::listing::list_indexed,
     rows::{Order, require},
 };
-use crate::files::data::Mark;
+use crate::files::data::{Mark, view::DataView};
 
 /// Everything that the node stores at one moment. Reads of a snapshot never wait for writes.
 ///

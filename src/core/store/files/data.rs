@@ -3,6 +3,20 @@
 //! Invariant: one transaction writes the rows, vectors, digests, clock and mark of a flush. So the
 //! mark always fits the rows.
 
+mod blocks;
+pub(crate) mod checked_table;
+pub(crate) mod disk_reads;
+mod entity_cache;
+pub(crate) mod log_deletions;
+mod log_writer;
+pub(crate) mod long_values;
+mod pack_key;
+pub(crate) mod packs;
+mod prewarm;
+pub(crate) mod state_table;
+pub(crate) mod view;
+pub(crate) mod write_back;
+
 use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
@@ -12,20 +26,22 @@ use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
-pub(crate) use super::state_table::Mark;
+pub(crate) use super::data::state_table::Mark;
 use super::{
-    checked_table::Definition,
-    data_view::DataView,
-    entity_cache::EntityCache,
-    log_deletions::LOG_DELETIONS,
-    log_writer::LogWriter,
-    long_values::{LONG_VALUES, LongValues},
-    memtable::Memtable,
-    packs::Merger,
-    state_table::{
-        IDENTITY, MARK, RENEWED_ID, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter,
-        StoredIdentity,
+    data::{
+        checked_table::Definition,
+        entity_cache::EntityCache,
+        log_deletions::LOG_DELETIONS,
+        log_writer::LogWriter,
+        long_values::{LONG_VALUES, LongValues},
+        packs::Merger,
+        state_table::{
+            IDENTITY, MARK, RENEWED_ID, RowKind, SEARCH, STATE_TABLES, StateRows, StateWriter,
+            StoredIdentity,
+        },
+        view::DataView,
     },
+    memtable::Memtable,
 };
 use crate::{
     PartitionState, State, StoreError, Table, layout,

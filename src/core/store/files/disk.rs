@@ -10,7 +10,11 @@ use std::{
 
 use redb::{Database, DatabaseError, StorageBackend};
 
-use super::{disk_reads::DiskReads, reserve, wal_file::WalFile, write_back::WriteBack};
+use super::{
+    data::{disk_reads::DiskReads, write_back::WriteBack},
+    reserve,
+    wal::file::WalFile,
+};
 
 pub(crate) const WAL: &str = "wal.log";
 pub(crate) const DATA: &str = "data.redb";

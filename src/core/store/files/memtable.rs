@@ -11,6 +11,8 @@
 //! is published, so a reader of a published number sees all of them. A lock is held for one row,
 //! one page of a scan or the sort of one shard, never for a commit.
 
+mod shard;
+
 use std::{
     collections::VecDeque,
     ops::Bound,
@@ -23,7 +25,7 @@ use std::{
 use bytes::Bytes;
 use grapevine_model::PARTITIONS;
 
-use super::shard::Shard;
+use super::memtable::shard::Shard;
 use crate::{RowChange, RowValue, StoreError, Table, options::BatchLimits, rows::Order};
 
 /// The memory that a row takes besides its key and its value.

@@ -14,8 +14,7 @@ use super::{
     disk::{Disk, create_directory, sync_directory},
     memtable::Memtable,
     rebuild::{Losses, Rebuild},
-    wal::Wal,
-    wal_format::check_format,
+    wal::{Wal, format::check_format},
 };
 use crate::{
     Snapshot, State, StoreError, StoreOptions, WriteBatch, integrity::catch_corruption,

@@ -12,6 +12,9 @@
 //! record, which was never acknowledged, and the log ends before it. If a later commit is readable
 //! all the same, the file is damaged, and the store refuses it.
 
+pub(crate) mod file;
+pub(crate) mod format;
+
 use std::ops::Range;
 
 use redb::StorageBackend;
@@ -19,7 +22,7 @@ use uuid::Uuid;
 
 use super::{
     data::Mark,
-    wal_format::{
+    wal::format::{
         Marker, RECORD_HEADER_BYTES, Record, encode_header, encode_record, parse_header,
         record_length, record_number,
     },

@@ -9,7 +9,7 @@ use grapevine_model::{Claim, EntityCells, Op};
 use super::fixture::{TestResult, kv};
 use crate::{
     WalEntry, entity_hash,
-    files::{data::Mark, wal_format::encode_record},
+    files::{data::Mark, wal::format::encode_record},
     layout,
 };
 

@@ -9,10 +9,13 @@ use grapevine_util::codec;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, kv, open, options, register, until};
-use super::schema::SCHEMA;
-use crate::files::state_table::RowKind;
-use crate::{MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch};
+use super::{
+    fixture::{TestResult, kv, open, options, register, until},
+    schema::SCHEMA,
+};
+use crate::{
+    MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch, files::data::state_table::RowKind,
+};
 
 /// More incarnations than a vector keeps as recent entries.
 const INCARNATIONS: u32 = 200;

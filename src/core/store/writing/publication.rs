@@ -19,7 +19,10 @@ use tokio::sync::{mpsc, watch};
 use crate::{
     Changes, Snapshot, State,
     error::Fault,
-    files::{data::Mark, data_view::DataView, memtable::Memtable},
+    files::{
+        data::{Mark, view::DataView},
+        memtable::Memtable,
+    },
     maintenance::disk_health::DiskHealth,
     options::BatchLimits,
     snapshot::{Access, FrozenMemtable},

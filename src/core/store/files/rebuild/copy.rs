@@ -15,10 +15,12 @@ use super::source::{Item, Source};
 use crate::{
     Snapshot, State, StoreError, StoreOptions, WriteBatch,
     files::{
-        data::{Data, Mark},
+        data::{
+            Data, Mark,
+            state_table::{IDENTITY, RENEWED_ID},
+        },
         disk::{DATA, Disk, FileSystem, sync_directory},
         memtable::Memtable,
-        state_table::{IDENTITY, RENEWED_ID},
     },
     integrity::catch_corruption,
     maintenance::alarm::Alarm,

@@ -9,9 +9,9 @@ use redb::{ReadTransaction, ReadableTable, StorageError};
 
 use crate::{
     StoreError, Table,
-    files::{
+    files::data::{
         checked_table::{Cursor, ReadOnlyTable},
-        data::definition,
+        definition,
         log_deletions::{Chunk, LOG_DELETIONS},
         long_values::{self, LONG_VALUES},
         packs::{PackIndex, Value, checked_row},

@@ -11,7 +11,7 @@ use redb::{Database, ReadableDatabase};
 use super::reader::{Row, SourceTable, TableReader};
 use crate::{
     State, StoreError, Table,
-    files::state_table::{IDENTITY, Mark, STATE_TABLES, StateRows, StoredIdentity},
+    files::data::state_table::{IDENTITY, Mark, STATE_TABLES, StateRows, StoredIdentity},
     integrity::catch_corruption,
     layout,
 };

@@ -6,15 +6,15 @@ use redb::StorageError;
 
 use super::{
     checked_table,
-    data_view::DataView,
     log_deletions::{Bitmap, Chunk},
     pack_key::PackKey,
     packs::Merger,
+    view::DataView,
 };
 use crate::{StoreError, Table, rows::Order};
 
 /// Writes sorted changes of the log, chunk by chunk.
-pub(super) struct LogWriter<'a, 't, 'txn> {
+pub(crate) struct LogWriter<'a, 't, 'txn> {
     packs: &'a mut Merger<'t, 'txn>,
     chunks: redb::Table<'txn, PackKey, &'static [u8]>,
     /// The file before the transaction.
@@ -25,7 +25,7 @@ pub(super) struct LogWriter<'a, 't, 'txn> {
 }
 
 impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
-    pub(super) const fn new(
+    pub(crate) const fn new(
         packs: &'a mut Merger<'t, 'txn>,
         chunks: redb::Table<'txn, PackKey, &'static [u8]>,
         before: &'a DataView,
@@ -41,7 +41,7 @@ impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
 
     /// Changes a row, or deletes it if there is no value. The keys must have one length, and come
     /// in ascending order.
-    pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
         let (row, chunk_key) = key.split_last().ok_or(StoreError::Key(Table::Log.name()))?;
         if chunk_key != self.chunk_key {
             self.write_chunk()?;
@@ -52,7 +52,7 @@ impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
     }
 
     /// Writes the last chunk.
-    pub(super) fn finish(mut self) -> Result<(), StoreError> {
+    pub(crate) fn finish(mut self) -> Result<(), StoreError> {
         self.write_chunk()
     }
 

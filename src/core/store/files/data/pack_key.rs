@@ -61,7 +61,7 @@ impl Key for PackKey {
 }
 
 /// Returns the number of bytes with which both begin.
-pub(super) fn common_length(one: &[u8], other: &[u8]) -> usize {
+pub(crate) fn common_length(one: &[u8], other: &[u8]) -> usize {
     let pairs = one.iter().zip(other);
     pairs.take_while(|(one, other)| one == other).count()
 }

@@ -25,15 +25,15 @@ use crate::{
 /// The rows of `data.redb` at one mark: the open tables of one read transaction.
 pub(crate) struct DataView {
     /// In the order of [`Table::ALL`].
-    pub(super) tables: Vec<ReadOnlyTable>,
-    pub(super) long_values: ReadOnlyTable,
-    pub(super) log_deletions: ReadOnlyTable,
-    pub(super) state_copies: Vec<ReadOnlyTable>,
+    pub(crate) tables: Vec<ReadOnlyTable>,
+    pub(crate) long_values: ReadOnlyTable,
+    pub(crate) log_deletions: ReadOnlyTable,
+    pub(crate) state_copies: Vec<ReadOnlyTable>,
     pub(crate) alarm: Arc<FileAlarm>,
-    pub(super) entity_cache: EntityCache,
+    pub(crate) entity_cache: EntityCache,
     /// For each partition and each of the first collections: whether it has entities. So a
     /// look-up skips the empty ones.
-    pub(super) has_entities: Vec<[OnceLock<bool>; 8]>,
+    pub(crate) has_entities: Vec<[OnceLock<bool>; 8]>,
 }
 
 impl core::fmt::Debug for DataView {

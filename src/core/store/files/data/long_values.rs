@@ -20,11 +20,11 @@ use crate::{
 };
 
 /// The table of the pieces.
-pub(super) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
+pub(crate) const LONG_VALUES: TableDefinition<'static, PackKey, &'static [u8]> =
     TableDefinition::new("long_values_v1");
 
 /// The maximum length of a value that a pack holds.
-pub(super) const MAX_SHORT_BYTES: usize = 3 * 1_024;
+pub(crate) const MAX_SHORT_BYTES: usize = 3 * 1_024;
 
 /// A longer value is compressed with zstd. Its pack has the length before compression.
 const MAX_PLAIN_BYTES: usize = 256 * 1_024;
@@ -45,7 +45,7 @@ fn piece_bytes(row: &[u8]) -> usize {
 }
 
 /// Reads the long value of a row.
-pub(super) fn read(
+pub(crate) fn read(
     pieces: &ReadOnlyTable,
     table: Table,
     row: &[u8],
@@ -72,15 +72,15 @@ pub(super) fn read(
 }
 
 /// Writes the long values of a table.
-pub(super) struct LongValues<'t, 'txn> {
-    pub(super) pieces: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
-    pub(super) table: Table,
+pub(crate) struct LongValues<'t, 'txn> {
+    pub(crate) pieces: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
+    pub(crate) table: Table,
 }
 
 impl LongValues<'_, '_> {
     /// Replaces the long value of a row, which had `before` bytes. 0 and an empty value mean that
     /// there is none.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &mut self,
         row: &[u8],
         before: usize,
@@ -111,4 +111,4 @@ impl LongValues<'_, '_> {
 
 /// The maximum length of a pack and its key, unless a single row is longer. It fills a page of
 /// redb, which needs 12 bytes for itself.
-pub(super) const MAX_PACK_BYTES: usize = 4_096 - 12 - CHECKSUM_BYTES;
+pub(crate) const MAX_PACK_BYTES: usize = 4_096 - 12 - CHECKSUM_BYTES;

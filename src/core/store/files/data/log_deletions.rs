@@ -12,40 +12,40 @@ use super::{checked_table::CheckedTable, pack_key::PackKey};
 use redb::{StorageError, TableDefinition};
 
 /// The chunks with marked rows, by the common part of their keys.
-pub(super) const LOG_DELETIONS: TableDefinition<'static, PackKey, &'static [u8]> =
+pub(crate) const LOG_DELETIONS: TableDefinition<'static, PackKey, &'static [u8]> =
     TableDefinition::new("log_deletions_v1");
 
 const FORMAT: u8 = 1;
 
 /// A set of rows of one chunk, by the last bytes of their keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Bitmap([u8; 32]);
+pub(crate) struct Bitmap([u8; 32]);
 
 impl Bitmap {
-    pub(super) const fn contains(self, row: u8) -> bool {
+    pub(crate) const fn contains(self, row: u8) -> bool {
         self.0[row as usize / 8] & (1 << (row % 8)) != 0
     }
 
-    pub(super) const fn insert(&mut self, row: u8) {
+    pub(crate) const fn insert(&mut self, row: u8) {
         self.0[row as usize / 8] |= 1 << (row % 8);
     }
 
-    pub(super) fn len(self) -> u32 {
+    pub(crate) fn len(self) -> u32 {
         self.0.iter().map(|byte| byte.count_ones()).sum()
     }
 }
 
 /// The rows of a chunk.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Chunk {
+pub(crate) struct Chunk {
     /// The rows in the packs, marked or not.
-    pub(super) stored: Bitmap,
-    pub(super) marked: Bitmap,
+    pub(crate) stored: Bitmap,
+    pub(crate) marked: Bitmap,
 }
 
 impl Chunk {
     /// Reads a chunk; `None` if it has no marked rows.
-    pub(super) fn read(
+    pub(crate) fn read(
         table: &impl CheckedTable,
         key: &[u8],
     ) -> Result<Option<Self>, StorageError> {
@@ -54,7 +54,7 @@ impl Chunk {
             .and_then(|entry| Self::decode(entry.value())))
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (stored, marked) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
         Some(Self {
             stored: Bitmap(*stored),
@@ -62,17 +62,17 @@ impl Chunk {
         })
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         [&[FORMAT][..], &self.stored.0, &self.marked.0].concat()
     }
 }
 
 /// Finds the marked rows for a reader. It remembers the last chunk.
 #[derive(Debug, Default)]
-pub(super) struct MarkReader(Option<(Vec<u8>, Bitmap)>);
+pub(crate) struct MarkReader(Option<(Vec<u8>, Bitmap)>);
 
 impl MarkReader {
-    pub(super) fn is_marked(
+    pub(crate) fn is_marked(
         &mut self,
         table: &impl CheckedTable,
         key: &[u8],

@@ -7,21 +7,21 @@ use redb::{AccessGuard, ReadableTable, StorageError, TableDefinition, TableHandl
 use super::pack_key::PackKey;
 use crate::integrity::{CHECKSUM_BYTES, checked, corrupted, with_checksum};
 
-pub(super) type Definition = TableDefinition<'static, PackKey, &'static [u8]>;
-pub(super) type ReadOnlyTable = redb::ReadOnlyTable<PackKey, &'static [u8]>;
-pub(super) type WritableTable<'txn> = redb::Table<'txn, PackKey, &'static [u8]>;
-pub(super) type Cursor<'a> = redb::Cursor<'a, PackKey, &'static [u8]>;
-pub(super) type UncheckedEntry<'a> = (AccessGuard<'a, PackKey>, AccessGuard<'a, &'static [u8]>);
+pub(crate) type Definition = TableDefinition<'static, PackKey, &'static [u8]>;
+pub(crate) type ReadOnlyTable = redb::ReadOnlyTable<PackKey, &'static [u8]>;
+pub(crate) type WritableTable<'txn> = redb::Table<'txn, PackKey, &'static [u8]>;
+pub(crate) type Cursor<'a> = redb::Cursor<'a, PackKey, &'static [u8]>;
+pub(crate) type UncheckedEntry<'a> = (AccessGuard<'a, PackKey>, AccessGuard<'a, &'static [u8]>);
 
 /// A key and a value that match their checksum.
-pub(super) struct CheckedEntry<'a>(UncheckedEntry<'a>);
+pub(crate) struct CheckedEntry<'a>(UncheckedEntry<'a>);
 
 impl CheckedEntry<'_> {
-    pub(super) fn key(&self) -> &[u8] {
+    pub(crate) fn key(&self) -> &[u8] {
         self.0.0.value()
     }
 
-    pub(super) fn value(&self) -> &[u8] {
+    pub(crate) fn value(&self) -> &[u8] {
         let stored = self.0.1.value();
         &stored[..stored.len() - CHECKSUM_BYTES]
     }
@@ -31,7 +31,7 @@ impl CheckedEntry<'_> {
 ///
 /// A damaged key can lead a search to the wrong position. So a key counts as missing only after
 /// [`Self::floor`] and [`Self::higher`] have checked the entries on both of its sides.
-pub(super) trait CheckedTable: ReadableTable<PackKey, &'static [u8]> + TableHandle {
+pub(crate) trait CheckedTable: ReadableTable<PackKey, &'static [u8]> + TableHandle {
     /// Checks an entry that a cursor has returned.
     fn check<'a>(
         &self,
@@ -79,7 +79,7 @@ impl CheckedTable for ReadOnlyTable {}
 impl CheckedTable for WritableTable<'_> {}
 
 /// Stores `value` with its checksum.
-pub(super) fn insert(
+pub(crate) fn insert(
     table: &mut WritableTable<'_>,
     key: &[u8],
     value: &[u8],

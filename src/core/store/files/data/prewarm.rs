@@ -22,7 +22,7 @@ const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
 
 /// Loads a file at most once.
 #[derive(Debug)]
-pub(super) struct Prewarm {
+pub(crate) struct Prewarm {
     path: PathBuf,
     misses_before: u64,
     /// The thread runs while this exists.
@@ -31,7 +31,7 @@ pub(super) struct Prewarm {
 
 impl Prewarm {
     /// `misses` is the number of reads from the disk before the file was opened.
-    pub(super) fn new(path: &Path, misses: u64) -> Self {
+    pub(crate) fn new(path: &Path, misses: u64) -> Self {
         Self {
             path: path.to_owned(),
             misses_before: misses,
@@ -40,7 +40,7 @@ impl Prewarm {
     }
 
     /// Begins the load if `misses` has risen enough.
-    pub(super) fn observe(&self, misses: u64) {
+    pub(crate) fn observe(&self, misses: u64) {
         if misses >= self.misses_before + MIN_MISSES {
             self.running.get_or_init(|| self.spawn());
         }

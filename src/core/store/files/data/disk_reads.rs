@@ -55,7 +55,7 @@ enum PageCache {
 
 impl DiskReads {
     /// Fills `out` from `offset` on. Other tasks of the runtime go on while it waits for the disk.
-    pub(super) fn read(&self, file: &File, offset: u64, out: &mut [u8]) -> Result<(), Error> {
+    pub(crate) fn read(&self, file: &File, offset: u64, out: &mut [u8]) -> Result<(), Error> {
         let page_cache = read_cached(file, offset, out);
         if page_cache == PageCache::Hit {
             return Ok(());

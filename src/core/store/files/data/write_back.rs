@@ -31,7 +31,7 @@ const PAGE_BYTES: usize = 4_096;
 
 /// A file that syncs itself after every [`PIECE_BYTES`].
 #[derive(Debug)]
-pub(super) struct WriteBack {
+pub(crate) struct WriteBack {
     file: FileBackend,
     /// The same file, for `reads`.
     reader: File,
@@ -44,7 +44,7 @@ pub(super) struct WriteBack {
 }
 
 impl WriteBack {
-    pub(super) fn new(
+    pub(crate) fn new(
         path: &Path,
         file: File,
         reads: Arc<DiskReads>,

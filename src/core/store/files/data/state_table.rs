@@ -18,15 +18,15 @@ use super::{
 use crate::{State, StoreError};
 
 const NAME: &str = "state_v1";
-pub(super) const STATE_TABLES: [Definition; 2] =
+pub(crate) const STATE_TABLES: [Definition; 2] =
     [Definition::new(NAME), Definition::new("state_copy_v1")];
 
-pub(super) const IDENTITY: &str = "identity";
+pub(crate) const IDENTITY: &str = "identity";
 /// The id that a copy has taken. The one in [`IDENTITY`] still ties the two files together.
-pub(super) const RENEWED_ID: &str = "renewed_id";
-pub(super) const MARK: &str = "mark";
+pub(crate) const RENEWED_ID: &str = "renewed_id";
+pub(crate) const MARK: &str = "mark";
 /// The version of the search index. It is empty while the index is being built.
-pub(super) const SEARCH: &str = "search";
+pub(crate) const SEARCH: &str = "search";
 const FORMAT: u8 = 1;
 
 /// The first byte of a key. `docs/design/storage.md` describes the rows.
@@ -42,7 +42,7 @@ pub(crate) enum RowKind {
 }
 
 impl RowKind {
-    pub(super) fn key(self, rest: &[u8]) -> Vec<u8> {
+    pub(crate) fn key(self, rest: &[u8]) -> Vec<u8> {
         [&[self as u8], rest].concat()
     }
 }
@@ -59,9 +59,9 @@ pub(crate) struct Mark {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct StoredIdentity {
-    pub(super) store_id: [u8; 16],
-    pub(super) boots: u64,
+pub(crate) struct StoredIdentity {
+    pub(crate) store_id: [u8; 16],
+    pub(crate) boots: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,11 +80,11 @@ struct StoredPartition {
 
 /// Rows of the state, in memory.
 #[derive(Debug, Default)]
-pub(super) struct StateRows(pub(super) BTreeMap<Vec<u8>, Vec<u8>>);
+pub(crate) struct StateRows(pub(crate) BTreeMap<Vec<u8>, Vec<u8>>);
 
 impl StateRows {
     /// Reads the rows whose keys begin with `prefix`.
-    pub(super) fn read(table: &impl CheckedTable, prefix: &[u8]) -> Result<Self, StorageError> {
+    pub(crate) fn read(table: &impl CheckedTable, prefix: &[u8]) -> Result<Self, StorageError> {
         let mut rows = BTreeMap::new();
         let mut cursor = table.lower_bound(Bound::Included(prefix))?;
         table.check(cursor.peek_prev()?)?;
@@ -97,19 +97,19 @@ impl StateRows {
     }
 
     /// Decodes [`IDENTITY`], [`MARK`] or [`SEARCH`].
-    pub(super) fn meta<T: DeserializeOwned>(&self, name: &str) -> Result<T, StoreError> {
+    pub(crate) fn meta<T: DeserializeOwned>(&self, name: &str) -> Result<T, StoreError> {
         decode(self.get(RowKind::Meta, name.as_bytes()).unwrap_or_default())
     }
 
     /// Decodes [`RENEWED_ID`], which most stores lack.
-    pub(super) fn renewed_id(&self) -> Result<Option<[u8; 16]>, StoreError> {
+    pub(crate) fn renewed_id(&self) -> Result<Option<[u8; 16]>, StoreError> {
         self.get(RowKind::Meta, RENEWED_ID.as_bytes())
             .map(decode)
             .transpose()
     }
 
     /// Decodes the mark, and the state at the mark without the layout.
-    pub(super) fn decode(&self) -> Result<(Mark, State), StoreError> {
+    pub(crate) fn decode(&self) -> Result<(Mark, State), StoreError> {
         let mark: Mark = self.meta(MARK)?;
         let replicas = self.replicas()?;
         let mut state = State::default();
@@ -183,14 +183,14 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {
 }
 
 /// Writes to both copies of the state.
-pub(super) struct StateWriter<'txn> {
+pub(crate) struct StateWriter<'txn> {
     copies: [WritableTable<'txn>; 2],
     /// They are read on demand, because few flushes write a long vector.
     replicas: Option<Replicas>,
 }
 
 impl<'txn> StateWriter<'txn> {
-    pub(super) fn new(transaction: &'txn WriteTransaction) -> Result<Self, StoreError> {
+    pub(crate) fn new(transaction: &'txn WriteTransaction) -> Result<Self, StoreError> {
         let [first, second] = STATE_TABLES.map(|table| transaction.open_table(table));
         Ok(Self {
             copies: [first?, second?],
@@ -199,7 +199,7 @@ impl<'txn> StateWriter<'txn> {
     }
 
     /// Writes [`IDENTITY`], [`MARK`] or [`SEARCH`].
-    pub(super) fn put_meta(
+    pub(crate) fn put_meta(
         &mut self,
         name: &str,
         value: &impl Serialize,
@@ -209,7 +209,7 @@ impl<'txn> StateWriter<'txn> {
 
     /// Writes the mark, and the partitions that differ. Equal partitions share their memory, so a
     /// comparison of pointers finds them.
-    pub(super) fn put_state(
+    pub(crate) fn put_state(
         mut self,
         before: &State,
         after: &State,

@@ -15,11 +15,11 @@ use crate::{StoreError, StoredEntity};
 const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
 
 #[derive(Default)]
-pub(super) struct EntityCache(Mutex<Entries>);
+pub(crate) struct EntityCache(Mutex<Entries>);
 
 impl EntityCache {
     /// Returns the entity in the row `key`, which has `row_bytes` bytes.
-    pub(super) fn get_or_read(
+    pub(crate) fn get_or_read(
         &self,
         key: &[u8],
         row_bytes: usize,

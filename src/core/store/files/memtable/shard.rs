@@ -36,7 +36,7 @@ struct Row {
 
 /// The value that a commit wrote to a row.
 #[derive(Debug)]
-pub(super) struct Version {
+pub(crate) struct Version {
     commit: u64,
     value: Value,
     older: Option<Index>,
@@ -51,7 +51,7 @@ enum Value {
 
 /// Versioned rows.
 #[derive(Debug, Default)]
-pub(super) struct Shard {
+pub(crate) struct Shard {
     buffer: Vec<u8>,
     shared: Vec<RowValue>,
     rows: Vec<Row>,
@@ -67,7 +67,7 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Adds the version of `commit`, which must be newer than all before. No value deletes the row.
-    pub(super) fn put(&mut self, key: &[u8], value: Option<RowValue>, commit: u64) {
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<RowValue>, commit: u64) {
         let value = match value {
             None => Value::Deleted,
             Some(RowValue::Bytes(value)) if value.len() <= MAX_COPIED_BYTES => {
@@ -99,7 +99,7 @@ impl Shard {
     }
 
     /// Returns the version of a row that a reader up to `commit` sees.
-    pub(super) fn get(&self, key: &[u8], commit: u64) -> Option<&Version> {
+    pub(crate) fn get(&self, key: &[u8], commit: u64) -> Option<&Version> {
         if self.rows.is_empty() {
             return None;
         }
@@ -107,7 +107,7 @@ impl Shard {
     }
 
     /// Returns the sorted rows between the bounds, as a reader up to `commit` sees them.
-    pub(super) fn range(
+    pub(crate) fn range(
         &self,
         (from, to): (Bound<&[u8]>, Bound<&[u8]>),
         commit: u64,
@@ -118,12 +118,12 @@ impl Shard {
     }
 
     /// Returns the keys of all rows, in no order.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.rows.iter().map(|row| self.bytes(&row.key))
     }
 
     /// Returns the value of a version; `None` if it deletes its row.
-    pub(super) fn value(&self, version: &Version) -> Option<Cow<'_, [u8]>> {
+    pub(crate) fn value(&self, version: &Version) -> Option<Cow<'_, [u8]>> {
         Some(match &version.value {
             Value::Deleted => return None,
             Value::Copied(range) => self.bytes(range).into(),
@@ -135,7 +135,7 @@ impl Shard {
     }
 
     /// Like [`Self::value`], for use without the lock of the shard.
-    pub(super) fn owned_value(&self, version: &Version) -> Option<RowValue> {
+    pub(crate) fn owned_value(&self, version: &Version) -> Option<RowValue> {
         Some(match &version.value {
             Value::Deleted => return None,
             Value::Copied(range) => RowValue::Bytes(Bytes::copy_from_slice(self.bytes(range))),
@@ -144,12 +144,12 @@ impl Shard {
     }
 
     /// Returns true if [`Self::range`] knows all rows.
-    pub(super) const fn is_sorted(&self) -> bool {
+    pub(crate) const fn is_sorted(&self) -> bool {
         self.sorted.len() == self.rows.len()
     }
 
     /// Merges the new rows into the sorted ones.
-    pub(super) fn sort(&mut self) {
+    pub(crate) fn sort(&mut self) {
         let mut end = self.sorted.len();
         let mut new: Vec<Index> = (index(end)..index(self.rows.len())).collect();
         new.sort_unstable_by_key(|row| self.key(*row));

@@ -38,14 +38,14 @@ const MAX_RUN_BYTES: usize = 64 * 1_024;
 
 /// A value in a pack.
 #[derive(Clone, Debug)]
-pub(super) struct Value {
+pub(crate) struct Value {
     /// Its position in the pack. A long value has none.
-    pub(super) range: Range<usize>,
-    pub(super) length: usize,
+    pub(crate) range: Range<usize>,
+    pub(crate) length: usize,
 }
 
 impl Value {
-    pub(super) const fn is_long(&self) -> bool {
+    pub(crate) const fn is_long(&self) -> bool {
         self.length > MAX_SHORT_BYTES
     }
 }
@@ -59,14 +59,14 @@ struct Row {
 
 /// The positions of the rows of one pack.
 #[derive(Debug, Default)]
-pub(super) struct PackIndex {
+pub(crate) struct PackIndex {
     keys: Vec<u8>,
     rows: Vec<Row>,
 }
 
 impl PackIndex {
     /// Finds the rows of a pack. It accepts any bytes, because a rebuild reads damaged packs.
-    pub(super) fn read(&mut self, first: &[u8], pack: &[u8]) {
+    pub(crate) fn read(&mut self, first: &[u8], pack: &[u8]) {
         self.keys.clear();
         self.rows.clear();
         self.keys.extend_from_slice(first);
@@ -86,18 +86,18 @@ impl PackIndex {
     }
 
     /// Returns the number of rows.
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.rows.len()
     }
 
     /// Returns the key and the value of a row.
-    pub(super) fn row(&self, number: usize) -> (&[u8], &Value) {
+    pub(crate) fn row(&self, number: usize) -> (&[u8], &Value) {
         let row = &self.rows[number];
         (&self.keys[row.key.clone()], &row.value)
     }
 
     /// Returns the rows between two bounds.
-    pub(super) fn between(&self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Range<usize> {
+    pub(crate) fn between(&self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Range<usize> {
         let bounds = [from, to].map(|bound| bound.as_ref().map(Vec::as_slice));
         between(&self.rows, |row| &self.keys[row.key.clone()], bounds.into())
     }
@@ -193,7 +193,7 @@ fn search(first: &[u8], pack: &[u8], key: &[u8]) -> Search {
 
 /// Returns true if `collection` is the second byte of a key in the pack that begins with the row
 /// `first`.
-pub(super) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool {
+pub(crate) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool {
     let mut at = 0;
     let mut entries = iter::from_fn(|| Entry::read(pack, &mut at));
     first.get(1) == Some(&collection)
@@ -201,7 +201,7 @@ pub(super) fn has_collection(first: &[u8], pack: &[u8], collection: u8) -> bool 
 }
 
 /// Returns the pack that has the row `key`, and the value in it.
-pub(super) fn find<'a>(
+pub(crate) fn find<'a>(
     table: &'a impl CheckedTable,
     key: &[u8],
 ) -> Result<Option<(CheckedEntry<'a>, Value)>, StorageError> {
@@ -218,7 +218,7 @@ pub(super) fn find<'a>(
 }
 
 /// Checks and removes the checksum of a row, if the rows of its table have one.
-pub(super) fn checked_row<'a>(
+pub(crate) fn checked_row<'a>(
     table: Table,
     key: &[u8],
     stored: Cow<'a, [u8]>,
@@ -237,7 +237,7 @@ pub(super) fn checked_row<'a>(
 }
 
 /// Writes sorted changes into the packs of a table.
-pub(super) struct Merger<'t, 'txn> {
+pub(crate) struct Merger<'t, 'txn> {
     table: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
     long_values: LongValues<'t, 'txn>,
     /// The pack into which the changes go, and its rows that are not merged yet.
@@ -263,7 +263,7 @@ struct Run {
 }
 
 impl<'t, 'txn> Merger<'t, 'txn> {
-    pub(super) fn new(
+    pub(crate) fn new(
         table: &'t mut redb::Table<'txn, PackKey, &'static [u8]>,
         long_values: LongValues<'t, 'txn>,
     ) -> Self {
@@ -280,7 +280,7 @@ impl<'t, 'txn> Merger<'t, 'txn> {
     }
 
     /// Changes a row, or deletes it if there is no value. The keys must come in ascending order.
-    pub(super) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StorageError> {
+    pub(crate) fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StorageError> {
         let table = self.long_values.table;
         let entity = value.filter(|_| table == Table::Entities);
         let entity = entity.map(|row| with_checksum(table.name(), key, row));
@@ -309,7 +309,7 @@ impl<'t, 'txn> Merger<'t, 'txn> {
     }
 
     /// Writes everything that is left.
-    pub(super) fn finish(mut self) -> Result<(), StorageError> {
+    pub(crate) fn finish(mut self) -> Result<(), StorageError> {
         self.merge_until(None);
         self.write(true)
     }

@@ -29,14 +29,14 @@ struct Usage {
 
 /// The open file.
 #[derive(Debug)]
-pub(super) struct WalFile {
+pub(crate) struct WalFile {
     backend: FileBackend,
     file: File,
     usage: Mutex<Usage>,
 }
 
 impl WalFile {
-    pub(super) fn new(file: File) -> Result<Self, Error> {
+    pub(crate) fn new(file: File) -> Result<Self, Error> {
         Ok(Self {
             backend: FileBackend::new(file.try_clone()?).map_err(Error::other)?,
             file,

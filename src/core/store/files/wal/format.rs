@@ -27,7 +27,7 @@ const STORE_ID: Range<usize> = 9..25;
 const FILE_MARKER: Range<usize> = 25..41;
 
 /// The length of a record before its commit.
-pub(super) const RECORD_HEADER_BYTES: usize = 60;
+pub(crate) const RECORD_HEADER_BYTES: usize = 60;
 
 // The fields of the header of a record.
 const MARKER: Range<usize> = 0..16;
@@ -36,18 +36,18 @@ const LENGTH: Range<usize> = 24..28;
 const PREVIOUS_CHAIN: Range<usize> = 28..44;
 const CHAIN: Range<usize> = 44..60;
 
-pub(super) type Marker = [u8; 16];
+pub(crate) type Marker = [u8; 16];
 
 /// A record that was read back unchanged.
-pub(super) struct Record {
-    pub(super) bytes: Vec<u8>,
-    pub(super) previous_chain: u128,
-    pub(super) chain: u128,
+pub(crate) struct Record {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) previous_chain: u128,
+    pub(crate) chain: u128,
 }
 
 impl Record {
     /// Returns `None` if the bytes are not as they were written.
-    pub(super) fn verify(mut bytes: Vec<u8>) -> Option<Self> {
+    pub(crate) fn verify(mut bytes: Vec<u8>) -> Option<Self> {
         let chain = u128::from_be_bytes(field(&bytes, CHAIN));
         bytes[CHAIN].fill(0);
         (short_hash(&bytes) == chain).then(|| Self {
@@ -57,7 +57,7 @@ impl Record {
         })
     }
 
-    pub(super) fn decode(&self) -> Result<WalEntry, StoreError> {
+    pub(crate) fn decode(&self) -> Result<WalEntry, StoreError> {
         codec::decode(&self.bytes[RECORD_HEADER_BYTES..]).map_err(|source| StoreError::Row {
             table: "wal.log",
             source,
@@ -66,12 +66,12 @@ impl Record {
 }
 
 /// Returns the number of the commit, if a record begins with `header`.
-pub(super) fn record_number(header: &[u8], marker: &Marker) -> Option<u64> {
+pub(crate) fn record_number(header: &[u8], marker: &Marker) -> Option<u64> {
     (header[MARKER] == *marker).then(|| u64::from_be_bytes(field(header, NUMBER)))
 }
 
 /// Returns the length of the record with `header`. The header may be damaged.
-pub(super) fn record_length(header: &[u8]) -> usize {
+pub(crate) fn record_length(header: &[u8]) -> usize {
     usize::try_from(u32::from_be_bytes(field(header, LENGTH))).unwrap_or(usize::MAX)
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn encode_record(
 
 /// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
 /// a hash.
-pub(super) fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
+pub(crate) fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
     let mut header = [MAGIC, &[DIRECTORY_FORMAT][..], store_id.as_bytes(), marker].concat();
     let hash = short_hash(&header);
     header.extend_from_slice(&hash.to_be_bytes());
@@ -105,7 +105,7 @@ pub(super) fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
 }
 
 /// Decodes a header. Returns `None` if it is damaged or was never written.
-pub(super) fn parse_header(header: &[u8]) -> Option<(Uuid, Marker)> {
+pub(crate) fn parse_header(header: &[u8]) -> Option<(Uuid, Marker)> {
     let store_id = Uuid::from_bytes(field(header, STORE_ID));
     let marker = field(header, FILE_MARKER);
     let is_valid = header.starts_with(&encode_header(store_id, &marker));
@@ -114,7 +114,7 @@ pub(super) fn parse_header(header: &[u8]) -> Option<(Uuid, Marker)> {
 
 /// Returns an error if the header of `wal` names another format. A missing or damaged header names
 /// none. `directory` is only for the error message.
-pub(super) fn check_format(mut wal: impl Read, directory: &Path) -> Result<(), StoreError> {
+pub(crate) fn check_format(mut wal: impl Read, directory: &Path) -> Result<(), StoreError> {
     let mut header = [0; FORMAT + 1];
     if wal.read_exact(&mut header).is_err() || !header.starts_with(MAGIC) {
         return Ok(());
