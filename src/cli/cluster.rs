@@ -1,7 +1,10 @@
 //! `grapevine cluster`: shows the members, waits for convergence, and removes members.
 
 mod forget;
+pub(crate) mod health;
+mod hints;
 mod layout;
+pub(crate) mod ping;
 mod status;
 
 use std::time::Duration;
@@ -13,10 +16,8 @@ use grapevine_client::{Client, ClientError, Convergence, Voters, VotersBody};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    hints::Hints,
-    terminal::{Column, Confirmation, Output, Stop, counted, printable, table, yes_no},
-};
+use super::terminal::{Column, Confirmation, Output, Stop, counted, printable, table, yes_no};
+use crate::cluster::hints::Hints;
 
 /// The longest wait for convergence in one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);

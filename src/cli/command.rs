@@ -5,15 +5,23 @@ use std::{process::ExitCode, time::Duration};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::{
-    batch, bundle, cert, cluster, completions, counter, dev,
-    dump::{self, load},
-    health, help, kv, lease, lock, man, map,
+    cluster, dev, help, lease, lock,
     nodes::{ClientCommand, FencedCommand},
-    ping, recover, secret, serve, set,
-    store::{backup, compact, repair_clock, salvage, verify},
+    serve,
+    store::{compact, repair_clock, salvage, verify},
     stress,
     terminal::failure,
-    token, topic, watch,
+};
+use crate::{
+    access::{cert, secret, token},
+    backup::{
+        bundle, command,
+        dump::{self, load},
+        recover,
+    },
+    cluster::{health, ping},
+    data::{batch, counter, kv, map, set, topic, watch},
+    help::{completions, man},
 };
 
 /// How long the process waits for running threads after the command has ended.
@@ -79,8 +87,8 @@ enum CliCommand {
     Stress(stress::Stress),
     #[command(subcommand)]
     Bundle(bundle::Bundle),
-    Backup(backup::Backup),
-    Restore(backup::Restore),
+    Backup(command::Backup),
+    Restore(command::Restore),
     Recover(recover::Recover),
     Dump(dump::Dump),
     Load(load::Load),

@@ -1,5 +1,8 @@
 //! Helps people find a command: the groups of `--help`, and tips for the words of other programs.
 
+pub(crate) mod completions;
+pub(crate) mod man;
+
 use std::fmt::Write as _;
 
 use clap::{

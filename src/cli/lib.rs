@@ -13,41 +13,21 @@
     allow(dead_code, reason = "only the commands for contacts use some helpers")
 )]
 
-mod batch;
-mod bundle;
-mod cert;
+mod access;
+mod backup;
 mod cluster;
 mod command;
-mod completions;
 #[cfg(feature = "contacts")]
 mod contacts;
-mod counter;
+mod data;
 mod dev;
-mod dump;
-mod flags;
-mod health;
 mod help;
-mod hints;
-mod kv;
 mod lease;
-mod lifetime;
-mod listen;
 mod lock;
-mod man;
-mod map;
 mod nodes;
-mod ping;
-mod recover;
-mod secret;
-mod secret_file;
 mod serve;
-mod set;
-mod skip_damaged;
 mod store;
 mod stress;
 mod terminal;
-mod token;
-mod topic;
-mod watch;
 
 pub use command::{command, run};

@@ -1,5 +1,8 @@
 //! `grapevine serve`: runs one node until it gets a signal to stop.
 
+pub(crate) mod flags;
+pub(crate) mod listen;
+
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_config::{LinkKind, NodeConfig, logging};
@@ -7,11 +10,8 @@ use grapevine_node::Node;
 use grapevine_telemetry::traces::Traces;
 use serde::Serialize;
 
-use super::{
-    flags::SettingFlags,
-    listen,
-    terminal::{Stop, announce},
-};
+use super::terminal::{Stop, announce};
+use crate::serve::flags::SettingFlags;
 
 /// Run one node of a cluster
 ///

@@ -15,7 +15,7 @@ use indicatif::ProgressBar;
 use tokio::{fs::File, io::AsyncWrite};
 
 use crate::{
-    skip_damaged::SkipDamaged,
+    backup::skip_damaged::SkipDamaged,
     terminal::{output_error, partial},
 };
 

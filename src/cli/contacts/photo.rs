@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{lookup::id_of, text::photo_text};
 use crate::{
-    kv::condition,
+    data::kv::condition,
     terminal::{Output, input, partial},
 };
 

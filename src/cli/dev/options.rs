@@ -12,7 +12,10 @@ use grapevine_config::{ConfigError, LogConfig, NodeConfig, Origin, Setting};
 use grapevine_model::MAX_REPLICATION_FACTOR;
 use grapevine_secret::{Secret, Secrets};
 
-use crate::{flags::SettingFlags, listen, terminal::NewFile};
+use crate::{
+    serve::{flags::SettingFlags, listen},
+    terminal::NewFile,
+};
 
 pub(super) const MAX_NODES: u16 = 16;
 pub(super) const DEFAULT_DATA: &str = "./grapevine-data";

@@ -1,6 +1,5 @@
 //! Commands on a data directory: backups, checks and repairs.
 
-pub(crate) mod backup;
 pub(crate) mod closed;
 pub(crate) mod compact;
 pub(crate) mod repair_clock;

@@ -8,7 +8,7 @@ mod new_file;
 mod output;
 pub(crate) mod partial;
 pub(crate) mod progress;
-mod prompt;
+pub(crate) mod prompt;
 mod stop;
 
 pub(crate) use failure::Exit;

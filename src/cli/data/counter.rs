@@ -4,14 +4,12 @@ use clap::{Args, Subcommand};
 use grapevine_client::{Client, Condition, Counter};
 use uuid::Uuid;
 
-use super::{
-    lifetime::{Expire, LifetimeFlags},
-    terminal::{Column, ListLimit, Output},
-};
+use super::lifetime::{Expire, LifetimeFlags};
+use crate::terminal::{Column, ListLimit, Output};
 
 /// Read and change counters
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Print the value of a counter; a new counter is 0
     #[command(after_help = "Example:\n  grapevine counter get visits")]
     Get {
@@ -78,7 +76,7 @@ pub(crate) struct Count {
 
 impl Action {
     /// Runs the command.
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let counter = match self {
             Self::Get { name } => client.counters().get(&name).await?.value,
             Self::Incr(Count {

@@ -3,11 +3,11 @@
 use clap::Subcommand;
 use grapevine_client::{Client, Message, TopicSettings};
 
-use super::terminal::{Column, ListLimit, Output, following, input, printable};
+use crate::terminal::{Column, ListLimit, Output, following, input, printable};
 
 /// Post and read messages
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// List the topics
     #[command(after_help = "Example:\n  grapevine topic list")]
     List {
@@ -66,7 +66,7 @@ pub(super) enum Action {
 
 impl Action {
     /// Runs the command.
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let topics = client.topics();
         match self {
             Self::List { prefix, limit } => {

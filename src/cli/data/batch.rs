@@ -8,7 +8,7 @@ use grapevine_client::MAX_BATCH;
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-use super::{
+use crate::{
     nodes::NodeArgs,
     terminal::{counted, input, printable, progress},
 };
@@ -22,7 +22,7 @@ use super::{
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  grapevine batch writes.json\n  \
         echo '{\"collection\": \"counters\", \"op\": \"increment\", \"key\": \"visits\"}' | grapevine batch -")]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     #[command(flatten)]
     nodes: NodeArgs,
     /// File with the writes; `-` is standard input
@@ -31,7 +31,7 @@ pub(super) struct Batch {
 
 impl Batch {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
         let writes = writes(&input::read(&self.file).await?)

@@ -12,7 +12,7 @@ use grapevine_config::resolve_address;
 /// TLS. It prints nothing if the node works.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine health --http 0.0.0.0:7801")]
-pub(super) struct Health {
+pub(crate) struct Health {
     /// Address on which the node serves HTTP
     #[arg(
         long,
@@ -26,7 +26,7 @@ pub(super) struct Health {
 
 impl Health {
     /// Runs the command.
-    pub(super) async fn run(mut self) -> anyhow::Result<()> {
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         if self.http.ip().is_unspecified() {
             self.http.set_ip(Ipv4Addr::LOCALHOST.into());
         }

@@ -14,7 +14,7 @@ use clap::Args;
 use grapevine_api::MessageBody;
 use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl};
 use grapevine_model::map::FieldValue;
-use grapevine_model::{GROUP_SEPARATOR, MessageId, read_instant, short_hash};
+use grapevine_model::{FAMILY_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json};
 use tokio::{
@@ -342,7 +342,7 @@ async fn put_message(
             .await
             .map(drop);
     }
-    let key = format!("{topic}{GROUP_SEPARATOR}{id}");
+    let key = format!("{topic}{FAMILY_SEPARATOR}{id}");
     let item = json!({ "collection": "topics", "key": key, "data": { "message": message } });
     client.raw_data().load_metadata(&item).await
 }

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 
-use super::{
+use crate::{
     nodes::NodeArgs,
     terminal::{Exit, failure},
 };
@@ -18,14 +18,14 @@ use super::{
 #[command(
     after_help = "Example:\n  grapevine ping --node http://ship:7801 --node http://home:7801"
 )]
-pub(super) struct Ping {
+pub(crate) struct Ping {
     #[command(flatten)]
     nodes: NodeArgs,
 }
 
 impl Ping {
     /// Sends one request to each node.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.options()?.rounds(1).connect()?;
         let mut output = self.nodes.output();
         let mut all_respond = true;

@@ -5,7 +5,7 @@ use grapevine_client::{ApiDuration, Client, Ttl};
 use grapevine_service::Lifetime;
 use serde_json::json;
 
-use super::terminal::Output;
+use crate::terminal::Output;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct LifetimeFlags {
@@ -19,7 +19,7 @@ pub(crate) struct LifetimeFlags {
 
 impl LifetimeFlags {
     /// Returns a client whose writes have this lifetime.
-    pub(super) fn apply(self, client: &Client) -> Client {
+    pub(crate) fn apply(self, client: &Client) -> Client {
         match (self.ttl, self.initial_ttl) {
             (Some(ttl), _) => client.with_ttl(ttl),
             (None, Some(ttl)) => client.with_initial_ttl(ttl.0),
@@ -31,15 +31,15 @@ impl LifetimeFlags {
 #[derive(Debug, Args)]
 pub(crate) struct Expire {
     /// Key
-    pub(super) key: String,
+    pub(crate) key: String,
     /// Time to live, such as 60, 500ms or 7d; `none` removes it
     #[arg(value_name = "DURATION", default_value = "none", value_parser = parse_ttl)]
-    pub(super) ttl: Ttl,
+    pub(crate) ttl: Ttl,
 }
 
 impl Expire {
     /// Prints the new lifetime, if the output is JSON.
-    pub(super) fn report(&self, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) fn report(&self, output: &mut Output) -> anyhow::Result<()> {
         if output.is_json() {
             output.json_line(&json!({ "key": self.key, "ttl": self.ttl }))?;
         }

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 
 /// Returns an error if `address` cannot be used now, for TCP and, if `udp`, for UDP. Port 0 is
 /// always free. The error names `what` the address is for, and the `flag` that changes it.
-pub(super) fn check(address: SocketAddr, udp: bool, what: &str, flag: &str) -> anyhow::Result<()> {
+pub(crate) fn check(address: SocketAddr, udp: bool, what: &str, flag: &str) -> anyhow::Result<()> {
     let (protocol, error) = if let Err(error) = TcpListener::bind(address) {
         ("TCP", error)
     } else if udp && let Err(error) = UdpSocket::bind(address) {

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use time::{Duration, OffsetDateTime};
 
-use super::terminal::NewFile;
+use crate::terminal::NewFile;
 
 /// How long a certificate is valid. Some systems refuse certificates that are valid for more than
 /// 825 days.
@@ -15,7 +15,7 @@ const VALID_FOR: Duration = Duration::days(365);
 
 /// Create a certificate, to try HTTPS
 #[derive(Debug, Subcommand)]
-pub(super) enum Cert {
+pub(crate) enum Cert {
     /// Create a self-signed certificate and its private key, valid for one year
     ///
     /// Nodes use both files (`--tls-cert`, `--tls-key`). Clients need the certificate alone
@@ -41,7 +41,7 @@ pub(crate) struct New {
 
 impl Cert {
     /// Runs the command.
-    pub(super) fn run(self) -> anyhow::Result<()> {
+    pub(crate) fn run(self) -> anyhow::Result<()> {
         let Self::New(New { hosts, cert, key }) = self;
         let mut params =
             CertificateParams::new(hosts).context("a host must be a DNS name or an IP address")?;

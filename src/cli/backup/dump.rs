@@ -25,9 +25,11 @@ use uuid::Uuid;
 
 use super::{
     dump::lines::{Counts, DUMP_VERSION, Kind},
-    kv,
-    nodes::OneNode,
     skip_damaged::SkipDamaged,
+};
+use crate::{
+    data::kv,
+    nodes::OneNode,
     terminal::{Summary, escape_lines, output_error, partial, progress},
 };
 
@@ -44,7 +46,7 @@ const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 #[command(
     after_help = "Examples:\n  grapevine dump -o everything.jsonl\n  grapevine dump --node http://ship:7801 | jq .contact.name"
 )]
-pub(super) struct Dump {
+pub(crate) struct Dump {
     #[command(flatten)]
     node: OneNode,
     /// File to write [default: standard output]
@@ -58,7 +60,7 @@ pub(super) struct Dump {
 
 impl Dump {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.skip_damaged.apply(self.node.client()?);
         let Some(output) = &self.output else {
             return write(&client, &mut io::stdout()).await.map(drop);

@@ -5,11 +5,11 @@ use clap::Args;
 use grapevine_client::{Client, Hint};
 use serde_json::json;
 
-use super::terminal::{Column, ListLimit, Output, or_dash, printable};
+use crate::terminal::{Column, ListLimit, Output, or_dash, printable};
 
 /// The flags of the command.
 #[derive(Debug, Args)]
-pub(super) struct Hints {
+pub(crate) struct Hints {
     /// Drop the hint with this id; its write is lost
     #[arg(long, value_name = "ID")]
     drop: Option<String>,
@@ -18,7 +18,7 @@ pub(super) struct Hints {
 }
 
 impl Hints {
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         // Each node has its own hints.
         let [node] = &client.each_node()?[..] else {
             bail!("give exactly one --node: the node that has the hints");

@@ -19,10 +19,12 @@ use serde_json::json;
 use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
 
 use crate::{
-    bundle::{contents, save_verified},
+    backup::{
+        bundle::{contents, save_verified},
+        secret_file::{FileAccess, SecretFile},
+        skip_damaged::SkipDamaged,
+    },
     nodes::OneNode,
-    secret_file::{FileAccess, SecretFile},
-    skip_damaged::SkipDamaged,
     terminal::{Summary, printable},
 };
 

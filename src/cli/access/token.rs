@@ -20,7 +20,7 @@ use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
-use super::{
+use crate::{
     nodes::NodeArgs,
     store::closed::cannot_open,
     terminal::{Column, ListLimit, NewFile, Output, or_dash, printable, unquoted},
@@ -30,7 +30,7 @@ use super::{
 ///
 /// After the first token exists, every node requires a token with each request.
 #[derive(Debug, Args)]
-pub(super) struct AccessTokenArgs {
+pub(crate) struct AccessTokenArgs {
     #[command(flatten)]
     nodes: NodeArgs,
     #[command(subcommand)]
@@ -184,7 +184,7 @@ struct Out {
 
 impl AccessTokenArgs {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let mut output = self.nodes.output();
         match self.action {
             Action::Bootstrap(Bootstrap { data, out }) => {

@@ -16,10 +16,12 @@ use serde_json::{Value, json};
 use tokio::{fs::File, task::spawn_blocking};
 
 use super::{
-    nodes::OneNode,
     recover::Recover,
     secret_file::{FileAccess, SecretFile},
     skip_damaged::SkipDamaged,
+};
+use crate::{
+    nodes::OneNode,
     terminal::{Output, Summary, input, partial, printable},
 };
 
@@ -34,7 +36,7 @@ const MAX_SHOWN_TOKEN_CHARS: usize = 200;
 /// refused. With a cluster secret, bundles are encrypted, and only nodes with that secret import
 /// them.
 #[derive(Debug, Subcommand)]
-pub(super) enum Bundle {
+pub(crate) enum Bundle {
     /// Write a token that names all data of a node
     #[command(
         after_help = "Example:\n  grapevine bundle token --node http://ship:7801 -o ship.token"
@@ -101,7 +103,7 @@ pub(crate) struct Import {
 
 impl Bundle {
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Token(token) => token.run().await,
             Self::Export(export) => export.run().await,
@@ -151,7 +153,7 @@ impl Export {
 }
 
 /// Describes a file that a node has written. Warns if the node has only a part of the data.
-pub(super) fn contents(file: &bundle::ImportStats) -> Value {
+pub(crate) fn contents(file: &bundle::ImportStats) -> Value {
     let mut result = json!({ "partitions": file.partitions, "entities": file.entities });
     if let Some(fingerprint) = file.sealed_with {
         result["sealed_with"] = fingerprint.to_string().into();
@@ -208,7 +210,7 @@ impl Import {
 }
 
 /// Calls `write` with a temporary file, checks the result, and moves it to `output`.
-pub(super) async fn save_verified(
+pub(crate) async fn save_verified(
     output: &Path,
     doing: &'static str,
     write: impl AsyncFn(&mut File, &ProgressBar) -> Result<(), ClientError>,

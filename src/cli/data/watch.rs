@@ -3,7 +3,7 @@
 use clap::Args;
 use grapevine_client::Change;
 
-use super::{
+use crate::{
     nodes::NodeArgs,
     terminal::{following, printable},
 };
@@ -13,7 +13,7 @@ use super::{
 /// If a node fails, the command uses another one. If no node answers, it keeps trying.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine watch --collection kv --prefix greetings/")]
-pub(super) struct Watch {
+pub(crate) struct Watch {
     #[command(flatten)]
     nodes: NodeArgs,
     /// Only changes in this collection
@@ -26,7 +26,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Runs until the user stops it.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.nodes.client()?;
         let mut output = self.nodes.output();
         let collection = self.collection.as_deref();

@@ -12,14 +12,14 @@ use grapevine_store::bundle::Seal;
 
 /// The flag of the commands that send a file to a running node.
 #[derive(Debug, Default, Args)]
-pub(super) struct SecretFile {
+pub(crate) struct SecretFile {
     /// File with the cluster secret that has sealed the file, if the node does not have that secret
     #[arg(long, alias = "cluster-secret-file", value_name = "FILE")]
     secret_file: Option<PathBuf>,
 }
 
 /// The way to open a file.
-pub(super) enum FileAccess {
+pub(crate) enum FileAccess {
     /// The file has no seal.
     Unsealed,
     /// The secret of the flag has sealed the file. This is the key of the file.
@@ -30,7 +30,7 @@ pub(super) enum FileAccess {
 
 impl SecretFile {
     /// Reads the seal of `file`.
-    pub(super) fn access(&self, file: &Path) -> anyhow::Result<FileAccess> {
+    pub(crate) fn access(&self, file: &Path) -> anyhow::Result<FileAccess> {
         let secrets = self.secret_file.as_deref().map(Secrets::read);
         let secrets = secrets.transpose()?.unwrap_or_default();
         let cannot_read = || format!("cannot read {}", file.display());

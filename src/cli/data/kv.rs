@@ -11,10 +11,8 @@ use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use grapevine_client::{Client, Condition, KeyEntry, MAX_BATCH, Tagged, Value};
 use serde_json::json;
 
-use super::{
-    lifetime::{Expire, LifetimeFlags},
-    terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable},
-};
+use super::lifetime::{Expire, LifetimeFlags};
+use crate::terminal::{Column, Confirmation, ListLimit, Output, counted, input, printable};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
@@ -24,7 +22,7 @@ const MAX_CELL_CHARS: usize = 100;
 
 /// Read and write key-values
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Print the value of a key
     #[command(after_help = "Example:\n  grapevine kv get greetings/en")]
     Get {
@@ -132,7 +130,7 @@ const VALUE_COLUMNS: &[Column<KeyEntry>] = &[
 
 impl Action {
     /// Runs the command.
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         match self {
             Self::Get { key } => get(client, output, &key).await?,
             Self::Put(put) => put.run(client, output).await?,
@@ -253,7 +251,7 @@ async fn piped_value() -> anyhow::Result<Vec<u8>> {
 }
 
 /// Adds a value to a JSON object: its media type, and `text` or `base64`.
-pub(super) fn add_value(object: &mut serde_json::Value, value: Value) {
+pub(crate) fn add_value(object: &mut serde_json::Value, value: Value) {
     object["content_type"] = value.content_type.into();
     match std::str::from_utf8(&value.bytes) {
         Ok(text) => object["text"] = text.into(),
@@ -262,7 +260,7 @@ pub(super) fn add_value(object: &mut serde_json::Value, value: Value) {
 }
 
 /// Returns the condition for the flags `--if-match` and `--if-absent`.
-pub(super) fn condition(if_match: Option<String>, if_absent: bool) -> Condition {
+pub(crate) fn condition(if_match: Option<String>, if_absent: bool) -> Condition {
     match if_match {
         Some(tag) => Condition::Unchanged(tag),
         None if if_absent => Condition::Absent,

@@ -3,7 +3,7 @@
 use clap::{Args, CommandFactory};
 use clap_complete::{Shell, generate};
 
-use super::terminal::Output;
+use crate::terminal::Output;
 
 /// Print the shell completion script
 #[derive(Debug, Args)]
@@ -12,14 +12,14 @@ use super::terminal::Output;
         grapevine completions zsh > ~/.zfunc/_grapevine\n  \
         grapevine completions fish > ~/.config/fish/completions/grapevine.fish"
 )]
-pub(super) struct Completions {
+pub(crate) struct Completions {
     /// Shell
     shell: Shell,
 }
 
 impl Completions {
     /// Prints the script for the commands of `C`.
-    pub(super) fn run<C: CommandFactory>(self) -> anyhow::Result<()> {
+    pub(crate) fn run<C: CommandFactory>(self) -> anyhow::Result<()> {
         let mut script = Vec::new();
         generate(self.shell, &mut C::command(), "grapevine", &mut script);
         let mut output = Output::new(false);

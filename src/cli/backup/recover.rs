@@ -13,9 +13,9 @@ use grapevine_store::bundle::{BundleFile, FileKeys, Selection, encode_chunk};
 use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-use super::{
+use super::secret_file::{FileAccess, SecretFile};
+use crate::{
     nodes::OneNode,
-    secret_file::{FileAccess, SecretFile},
     terminal::{Output, input, printable, progress, unquoted},
 };
 
@@ -31,7 +31,7 @@ use super::{
     grapevine recover monday.backup --collection kv,maps --prefix orders/ --overwrite"
 )]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
-pub(super) struct Recover {
+pub(crate) struct Recover {
     /// Backup, or a bundle that was exported without --since
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -61,7 +61,7 @@ pub(super) struct Recover {
 
 impl Recover {
     /// Returns the command for `bundle import --foreign`.
-    pub(super) const fn foreign(
+    pub(crate) const fn foreign(
         file: PathBuf,
         secret: SecretFile,
         node: OneNode,
@@ -81,7 +81,7 @@ impl Recover {
     }
 
     /// Runs the command.
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
         let access = self.secret.access(&self.file)?;
         let options = RecoveryOptions {

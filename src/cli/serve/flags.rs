@@ -8,12 +8,12 @@ use grapevine_config::{ConfigError, Layers, SETTINGS, Setting};
 /// The settings that the user gave as flags. Settings that identify a node are flags only if
 /// `IDENTITY` is true.
 #[derive(Debug)]
-pub(super) struct SettingFlags<const IDENTITY: bool>(ArgMatches);
+pub(crate) struct SettingFlags<const IDENTITY: bool>(ArgMatches);
 
 impl<const IDENTITY: bool> SettingFlags<IDENTITY> {
     /// Combines the sources of settings: flags override the environment, and the environment
     /// overrides the file.
-    pub(super) fn layers(&self) -> Result<Layers, ConfigError> {
+    pub(crate) fn layers(&self) -> Result<Layers, ConfigError> {
         let file = self.0.get_one::<PathBuf>("config");
         let mut layers = Layers::read(file.map(PathBuf::as_path), env::vars_os())?;
         for setting in Self::settings() {

@@ -9,11 +9,11 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use grapevine_secret::{Secret, Secrets};
 
-use super::terminal::NewFile;
+use crate::terminal::NewFile;
 
 /// Create a cluster secret, or show its fingerprint
 #[derive(Debug, Subcommand)]
-pub(super) enum SecretCommand {
+pub(crate) enum SecretCommand {
     /// Create a cluster secret
     ///
     /// Copy the file to every node, and name it with `--cluster-secret-file`. Anyone who has the
@@ -37,7 +37,7 @@ pub(super) enum SecretCommand {
 
 impl SecretCommand {
     /// Runs the command.
-    pub(super) fn run(self) -> anyhow::Result<()> {
+    pub(crate) fn run(self) -> anyhow::Result<()> {
         let mut out = io::stdout().lock();
         match self {
             Self::New { out: Some(file) } => {

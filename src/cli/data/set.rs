@@ -6,14 +6,12 @@ use grapevine_api::MAX_MEMBERS_PER_WRITE;
 use grapevine_client::{Client, Condition, SetEntry};
 use serde_json::{Value, json};
 
-use super::{
-    lifetime::{Expire, LifetimeFlags},
-    terminal::{Column, Exit, ListLimit, Output, failure, unquoted, yes_no},
-};
+use super::lifetime::{Expire, LifetimeFlags};
+use crate::terminal::{Column, Exit, ListLimit, Output, failure, unquoted, yes_no};
 
 /// Read and change sets of members
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Add members to a set, and print how many are new
     #[command(after_help = "Example:\n  grapevine set add online ada grace")]
     Add(WriteArgs),
@@ -87,7 +85,7 @@ fn requests(members: &[String]) -> impl Iterator<Item = Vec<Value>> {
 
 impl Action {
     /// Runs the command.
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let sets = client.sets();
         match self {
             Self::Add(WriteArgs {

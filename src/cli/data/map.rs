@@ -6,14 +6,12 @@ use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry};
 use grapevine_model::check_exact_json;
 use serde_json::Value;
 
-use super::{
-    lifetime::{Expire, LifetimeFlags},
-    terminal::{Column, ListLimit, Output, input, printable, unquoted},
-};
+use super::lifetime::{Expire, LifetimeFlags};
+use crate::terminal::{Column, ListLimit, Output, input, printable, unquoted};
 
 /// Read and change maps: JSON objects whose fields merge one by one
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// Print a map, or one of its fields
     #[command(
         after_help = "Examples:\n  grapevine map get settings/ada\n  grapevine map get settings/ada theme"
@@ -148,7 +146,7 @@ const CONFLICT_COLUMNS: &[Column<Conflict>] = &[
 
 impl Action {
     /// Runs the command.
-    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let maps = client.maps();
         let print = |fields: &Fields| Value::Object(fields.clone()).to_string();
         match self {

@@ -1,0 +1,8 @@
+//! The commands that move data into files and back: backups, bundles and dumps.
+
+pub(crate) mod bundle;
+pub(crate) mod command;
+pub(crate) mod dump;
+pub(crate) mod recover;
+mod secret_file;
+pub(crate) mod skip_damaged;

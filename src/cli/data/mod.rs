@@ -1,0 +1,10 @@
+//! The commands that read and write the data of users.
+
+pub(crate) mod batch;
+pub(crate) mod counter;
+pub(crate) mod kv;
+mod lifetime;
+pub(crate) mod map;
+pub(crate) mod set;
+pub(crate) mod topic;
+pub(crate) mod watch;
