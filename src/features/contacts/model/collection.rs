@@ -4,12 +4,14 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{Hooks, IndexRules, Schema};
 use grapevine_util::codec::{self, CodecError};
 
-use super::{
-    fold,
-    history::ContactVersion,
-    index::{IndexRow, contact_rows},
-    offline::read_operation,
-    order::OrderRow,
+use crate::{
+    editing::offline::read_operation,
+    search::{
+        fold,
+        index::{IndexRow, contact_rows},
+        order::OrderRow,
+    },
+    undo::history::ContactVersion,
 };
 
 /// The schema of every node: that of the model, with the hooks of the address book.

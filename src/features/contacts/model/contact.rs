@@ -3,7 +3,7 @@
 //!
 //! All fields are [`FieldKey::Attribute`]s. The scalars and the parts of the name have their own
 //! names. Each phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`),
-//! postal address (`addresses/<id>`) and [group](super::membership) is one attribute. So is each
+//! postal address (`addresses/<id>`) and [group](crate::fields::membership) is one attribute. So is each
 //! property of an imported card that has no field here (`vcard/<id>`), such as its photo
 //! (`vcard/photo` if a client set it). Attributes for bookkeeping are `created`, `touched` (the
 //! time of an edit that only deleted), `source` (the card that was imported last), `request` (the
@@ -15,17 +15,18 @@ use grapevine_api::{Email, NameParts, Phone, PostalAddress, Url};
 use grapevine_crdt::raw::{Entity, FieldKey, LwwMapView, Timestamp, Value};
 use grapevine_model::{EntityVersion, rfc3339};
 
-use super::{
-    address_parts::AddressParts,
-    attributes::{CREATED, SCALARS, is_contact, stored_field},
-    conflicts::conflicts,
-    draft::ContactDraft,
-    element::{Element, ElementDraft, Kind},
-    entries::combined,
-    membership::Membership,
-    name_parts::NamePartsExt as _,
-    photo::view as photo,
-    raw_property::RawProperty,
+use crate::{
+    editing::{conflicts::conflicts, draft::ContactDraft},
+    fields::{
+        address_parts::AddressParts,
+        attributes::{CREATED, SCALARS, is_contact, stored_field},
+        element::{Element, ElementDraft, Kind},
+        entries::combined,
+        membership::Membership,
+        name_parts::NamePartsExt as _,
+        photo::view as photo,
+        raw_property::RawProperty,
+    },
 };
 
 pub use grapevine_api::Contact;

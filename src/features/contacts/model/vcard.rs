@@ -34,10 +34,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     decode::FileCharset,
-    draft::ContactDraft,
     identity::{CardIdentity, CardText},
-    raw_property::RawProperty,
-    rules::MAX_ELEMENTS,
     vcard::{
         fields::{fallback_name, labels},
         groups::ImportedContactGroups,
@@ -46,6 +43,10 @@ use super::{
         property::Property,
         version::CardVersion,
     },
+};
+use crate::{
+    editing::draft::ContactDraft,
+    fields::{raw_property::RawProperty, rules::MAX_ELEMENTS},
 };
 
 pub use self::rejected::RejectedCard;

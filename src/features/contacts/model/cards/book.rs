@@ -4,9 +4,11 @@
 use grapevine_crdt::raw::{Entity, FieldCell};
 
 use crate::{
-    attributes::{Attributes, KIND, NAME, visible_text},
-    edits::{WriteStamp, diff},
-    rules::{InvalidField, MAX_NAME_CHARS, TextRule},
+    editing::edits::{WriteStamp, diff},
+    fields::{
+        attributes::{Attributes, KIND, NAME, visible_text},
+        rules::{InvalidField, MAX_NAME_CHARS, TextRule},
+    },
 };
 
 /// The key of the settings.

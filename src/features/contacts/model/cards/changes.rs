@@ -13,14 +13,15 @@ use grapevine_crdt::raw::{Cell, Entity};
 use super::tag::{CardRead, Fact, Facts, element_fact, fact, facts, slot};
 use crate::{
     Region,
-    attributes::Attributes,
-    draft::ContactDraft,
-    element::{Element, ElementDraft, Kind, arrange, began_as},
-    entries::{Entry, rebase},
-    membership::Membership,
-    merge::SINGLE,
-    photo::view::is_photo,
-    raw_property::{RawProperty, line_of_element},
+    editing::{draft::ContactDraft, merge::SINGLE},
+    fields::{
+        attributes::Attributes,
+        element::{Element, ElementDraft, Kind, arrange, began_as},
+        entries::{Entry, rebase},
+        membership::Membership,
+        photo::view::is_photo,
+        raw_property::{RawProperty, line_of_element},
+    },
     vcard::{head::head, parser::reread},
 };
 

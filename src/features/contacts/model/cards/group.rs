@@ -1,6 +1,6 @@
 //! Cards that are groups, as Apple and RFC 6350 (sections 6.1.4 and 6.6.5) write them.
 //!
-//! The contacts store their [memberships](crate::membership). So the card of a group stores its
+//! The contacts store their [memberships](crate::fields::membership). So the card of a group stores its
 //! name and its other properties, and of its members only those that no contact has yet. It is in
 //! the collection of contacts, but it is not shown as one. A group has a stored card only after a
 //! program has written it. Until then, its card follows from its members. A rename through the API
@@ -20,16 +20,20 @@ use super::{
     tag::{CardTag, facts, member_fact},
 };
 use crate::{
-    attributes::{
-        AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, is_contact,
-        stored_field, visible_text,
+    editing::{
+        draft::{check_group, fit_group},
+        edits::{ContactEdit, WriteStamp, diff},
     },
-    draft::{check_group, fit_group},
-    edits::{ContactEdit, WriteStamp, diff},
-    entries::last_values,
-    membership::ContactGroupName,
-    raw_property::{MAX_RAW_PROPERTIES, RawProperty},
-    uid::{id_of_uid, parse_uuid},
+    fields::{
+        attributes::{
+            AWAITED_PREFIX, Attributes, CARD_NAME, CARD_UID, FORMER_PREFIX, KIND, NAME, is_contact,
+            stored_field, visible_text,
+        },
+        entries::last_values,
+        membership::ContactGroupName,
+        raw_property::{MAX_RAW_PROPERTIES, RawProperty},
+    },
+    identity::uid::{id_of_uid, parse_uuid},
     vcard::{
         groups::{group_name, is_group, named},
         parser::uid_and_id,

@@ -4,7 +4,11 @@ use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use proptest::{collection::vec, prelude::*};
 
 use super::{CardCondition, CardSender, CardTag, CardWrite, Program, SentCard, served_card};
-use crate::{CardVersion, conflicts::conflicts, edits::WriteStamp, vcard::valid::TAG_PROPERTY};
+use crate::{
+    CardVersion,
+    editing::{conflicts::conflicts, edits::WriteStamp},
+    vcard::valid::TAG_PROPERTY,
+};
 
 const ID: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84";
 /// The lines that a person edits. `#` stands for a digit.

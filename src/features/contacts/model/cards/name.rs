@@ -8,9 +8,11 @@
 use grapevine_crdt::raw::Entity;
 
 use crate::{
-    attributes::{CARD_NAME, stored_field},
-    rules::contact_key,
-    uid::{id_of_uid, parse_uuid},
+    fields::{
+        attributes::{CARD_NAME, stored_field},
+        rules::contact_key,
+    },
+    identity::uid::{id_of_uid, parse_uuid},
 };
 
 /// Maximum number of bytes of the name of a card.

@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use super::tag::{CardRead, CardTag, Fact, Facts, hash};
 use crate::{
-    attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, encode_value, is_contact, stored_field},
-    edits::WriteStamp,
-    membership::Membership,
+    editing::edits::WriteStamp,
+    fields::{
+        attributes::{AUTHORS, RECEIPT_PREFIX, TOUCHED, encode_value, is_contact, stored_field},
+        membership::Membership,
+    },
 };
 
 const FORMAT: u8 = 1;

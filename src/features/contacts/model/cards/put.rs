@@ -16,17 +16,19 @@ use super::{
     tag::{CardRead, CardTag, fact, facts},
 };
 use crate::{
-    attributes::{
-        Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
+    editing::edits::{ContactEdit, WriteStamp, diff_view},
+    fields::{
+        attributes::{
+            Attributes, CARD_NAME, CARD_UID, GROUP_PREFIX, MERGED_PREFIX, NAME, is_bookkeeping,
+        },
+        element::Kind,
+        entries::{Entry, StaleRead, complete_write, editable, last_values},
+        name_parts::{NameParts, NamePartsExt as _},
+        photo::view::is_photo,
+        raw_property::RawProperty,
     },
-    edits::{ContactEdit, WriteStamp, diff_view},
-    element::Kind,
-    entries::{Entry, StaleRead, complete_write, editable, last_values},
-    name_parts::{NameParts, NamePartsExt as _},
-    photo::view::is_photo,
-    raw_property::RawProperty,
-    trash::before_deletion,
-    uid::id_of_uid,
+    identity::uid::id_of_uid,
+    undo::trash::before_deletion,
     vcard::address_label,
 };
 

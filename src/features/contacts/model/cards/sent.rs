@@ -10,16 +10,17 @@ use serde::{Deserialize, Serialize};
 use super::tag::{CardTag, facts};
 use crate::{
     Region,
-    attributes::{Attributes, CARD_UID},
     contact::read_draft,
     decode::FileCharset,
-    edits::draft_attributes,
-    identity::person::may_be_same_person,
-    name_parts::{NameParts, NamePartsExt as _},
-    photo::view::{PHOTO, is_photo},
-    raw_property::RawProperty,
-    rules::InvalidField,
-    uid::id_of_uid,
+    editing::edits::draft_attributes,
+    fields::{
+        attributes::{Attributes, CARD_UID},
+        name_parts::{NameParts, NamePartsExt as _},
+        photo::view::{PHOTO, is_photo},
+        raw_property::RawProperty,
+        rules::InvalidField,
+    },
+    identity::{person::may_be_same_person, uid::id_of_uid},
     vcard::{
         Card,
         groups::{ImportedContactGroups, named},

@@ -20,14 +20,17 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    attributes::{
-        AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, encode_value, is_bookkeeping,
+    fields::{
+        attributes::{
+            AWAITED_PREFIX, Attributes, FORMER_PREFIX, GROUP_PREFIX, KIND, encode_value,
+            is_bookkeeping,
+        },
+        element::{Element, Kind},
+        entries::{combined, plain_value},
+        membership::Membership,
+        photo::{parser::PhotoSource, view::is_photo},
+        raw_property::{RAW_PREFIX, RawProperty},
     },
-    element::{Element, Kind},
-    entries::{combined, plain_value},
-    membership::Membership,
-    photo::{parser::PhotoSource, view::is_photo},
-    raw_property::{RAW_PREFIX, RawProperty},
     vcard::{convert::line_in, text::push_line, valid::TAG_PROPERTY, version::CardVersion},
 };
 

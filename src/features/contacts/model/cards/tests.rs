@@ -5,8 +5,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    Change, Contact, ContactDraft, WriteStamp, conflicts::conflicts, contact::read_draft,
-    edits::put, read_contact, vcard::valid::TAG_PROPERTY,
+    Change, Contact, ContactDraft, WriteStamp,
+    contact::read_draft,
+    editing::{conflicts::conflicts, edits::put},
+    read_contact,
+    vcard::valid::TAG_PROPERTY,
 };
 
 const NAME: &str = "9d2b61f0-4a7c-3e58-b1c6-d0937f5e2a84.vcf";

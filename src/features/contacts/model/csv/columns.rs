@@ -12,7 +12,7 @@ use super::{
     names::{guess_fields, is_honorific, letters},
     record::Record,
 };
-use crate::{address_parts::AddressParts, attributes::SCALARS, element::Kind};
+use crate::fields::{address_parts::AddressParts, attributes::SCALARS, element::Kind};
 
 /// The fields of the parts of a name, in the order of vCard's `N`.
 const NAME_FIELDS: [&str; 5] = ["family", "given", "middle", "prefix", "suffix"];

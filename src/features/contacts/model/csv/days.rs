@@ -1,6 +1,6 @@
 //! Reads dates as spreadsheets write them: `3/14/1975`, `14.3.1975`.
 
-use crate::{rules::check_birthday, vcard::fields::read_day};
+use crate::{fields::rules::check_birthday, vcard::fields::read_day};
 
 /// The order of day and month in dates that end with the year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,10 +6,12 @@ use grapevine_crdt::raw::Entity;
 
 use super::formula::guarded;
 use crate::{
-    address_parts::AddressParts,
     contact::read_draft,
-    draft::ContactDraft,
-    element::{ElementDraft, Kind},
+    editing::draft::ContactDraft,
+    fields::{
+        address_parts::AddressParts,
+        element::{ElementDraft, Kind},
+    },
     identity::{
         damage::damaged_forms,
         facts::{Facts, FieldId, values},

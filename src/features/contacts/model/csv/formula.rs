@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-use crate::uid::parse_uuid;
+use crate::identity::uid::parse_uuid;
 
 /// Excel shows a number with more digits as `1.23457E+11`.
 const MAX_PLAIN_DIGITS: usize = 11;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use super::{days, record::Record};
-use crate::address_parts::AddressParts;
+use crate::fields::address_parts::AddressParts;
 
 /// On each line a field, as in a column map, and names of its columns.
 const SYNONYMS: &str = "\

@@ -5,7 +5,7 @@ use super::{
     names::is_phone_or_email,
     record::{LINE_BREAKS, Record},
 };
-use crate::element::Kind;
+use crate::fields::element::Kind;
 
 /// The meaning of the lines of a record.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -13,9 +13,8 @@ use super::{
     export::{columns_of, read_exported_facts},
 };
 use crate::{
-    attributes::NAME,
-    draft::{ContactDraft, check_scalar},
-    element::Kind,
+    editing::draft::{ContactDraft, check_scalar},
+    fields::{attributes::NAME, element::Kind},
     identity::{
         damage::is_calculated,
         facts::{ExportedFacts, Facts, FieldId, name_parts},

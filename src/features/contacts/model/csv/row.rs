@@ -9,16 +9,18 @@ use super::{
     record::LINE_BREAKS,
 };
 use crate::{
-    address_parts::AddressParts,
-    draft::{ContactDraft, check_scalar, fit_content, fit_label, without_star},
-    element::{ElementDraft, Kind},
-    fold::{fold, words},
-    identity::CardText,
-    name_parts::{NameParts, NamePartsExt as _},
-    rules::{
-        MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, MAX_GROUP_CHARS, MAX_LINE_CHARS, MAX_NUMBER_CHARS,
-        TextRule, scalar_rule,
+    editing::draft::{ContactDraft, check_scalar, fit_content, fit_label, without_star},
+    fields::{
+        address_parts::AddressParts,
+        element::{ElementDraft, Kind},
+        name_parts::{NameParts, NamePartsExt as _},
+        rules::{
+            MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, MAX_GROUP_CHARS, MAX_LINE_CHARS,
+            MAX_NUMBER_CHARS, TextRule, scalar_rule,
+        },
     },
+    identity::CardText,
+    search::fold::{fold, words},
     vcard::{Card, CardForm, RejectedCard, RejectedProperty},
 };
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    Card, ContactDraft, RejectedCard, WriteStamp, edits, element::Kind, read_contact,
-    vcard::edit::import_alone,
+    Card, ContactDraft, RejectedCard, WriteStamp, editing::edits, fields::element::Kind,
+    read_contact, vcard::edit::import_alone,
 };
 
 fn read(file: impl AsRef<[u8]>, map: &str) -> Result<Vec<Result<Card, RejectedCard>>, InvalidCsv> {

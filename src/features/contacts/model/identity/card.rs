@@ -21,12 +21,14 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::{ExportedFacts, FieldId, name_parts, normal};
 use crate::{
-    attributes::{NAME, SCALARS},
-    draft::ContactDraft,
-    element::Kind,
-    name_parts::{NameParts, NamePartsExt as _},
-    rules::contact_key,
-    uid::{SUM_BYTES, derived, first, id_of_uid, parse_uuid, sum_of},
+    editing::draft::ContactDraft,
+    fields::{
+        attributes::{NAME, SCALARS},
+        element::Kind,
+        name_parts::{NameParts, NamePartsExt as _},
+        rules::contact_key,
+    },
+    identity::uid::{SUM_BYTES, derived, first, id_of_uid, parse_uuid, sum_of},
     vcard::{
         head::head,
         text::{is_one_of, split_unquoted},

@@ -3,11 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    attributes::SCALARS,
-    draft::ContactDraft,
-    element::{ElementDraft, Kind},
-    fold::composed,
-    name_parts::NamePartsExt as _,
+    editing::draft::ContactDraft,
+    fields::{
+        attributes::SCALARS,
+        element::{ElementDraft, Kind},
+        name_parts::NamePartsExt as _,
+    },
+    search::fold::composed,
 };
 
 const FACT_BYTES: usize = 6;

@@ -11,9 +11,10 @@ pub(crate) mod damage;
 pub(crate) mod facts;
 pub(crate) mod person;
 pub(crate) mod record;
+pub(crate) mod uid;
 pub(crate) mod update;
 
-pub use crate::uid::id_of_uid;
+pub use crate::identity::uid::id_of_uid;
 pub use card::CardIdentity;
 pub(crate) use card::CardText;
 pub use person::Evidence;

@@ -8,14 +8,18 @@ use super::{
     facts::{Facts, FieldId, name_parts, normal},
 };
 use crate::{
-    attributes::NAME,
-    draft::ContactDraft,
-    duplicates::{HONORIFICS, MOBILE_LABELS, names_fit},
-    element::{ElementDraft, Kind},
-    fold::{fold, words},
-    name_parts::{NameParts, NamePartsExt as _},
-    phone_digits::phone_key,
-    uid::parse_uuid,
+    editing::draft::ContactDraft,
+    fields::{
+        attributes::NAME,
+        element::{ElementDraft, Kind},
+        name_parts::{NameParts, NamePartsExt as _},
+    },
+    identity::uid::parse_uuid,
+    phone::digits::phone_key,
+    search::{
+        duplicates::{HONORIFICS, MOBILE_LABELS, names_fit},
+        fold::{fold, words},
+    },
 };
 
 /// Words that tell a parent from a child with the same name.

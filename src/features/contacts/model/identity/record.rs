@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{card::CardIdentity, facts::Facts};
 use crate::{
-    attributes::stored_field,
-    uid::{SUM_BYTES, first},
+    fields::attributes::stored_field,
+    identity::uid::{SUM_BYTES, first},
 };
 
 /// Maximum number of cards that a contact remembers.

@@ -20,11 +20,15 @@ use super::{
     facts::{Facts, FieldId, labeled, name_parts},
 };
 use crate::{
-    attributes::{NAME, SCALARS},
-    draft::ContactDraft,
-    element::{ElementDraft, Kind},
-    merge::{NOTE, appended_note},
-    name_parts::{NameParts, NamePartsExt as _},
+    editing::{
+        draft::ContactDraft,
+        merge::{NOTE, appended_note},
+    },
+    fields::{
+        attributes::{NAME, SCALARS},
+        element::{ElementDraft, Kind},
+        name_parts::{NameParts, NamePartsExt as _},
+    },
 };
 
 /// The rules for one card. By default, the card replaces single values, such as the title, adds to

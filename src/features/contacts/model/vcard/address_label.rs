@@ -8,7 +8,7 @@ use super::{
     text::{begins, escaped, split_unquoted, unescaped},
     version::CardVersion,
 };
-use crate::{element::ElementDraft, raw_property::RawProperty};
+use crate::fields::{element::ElementDraft, raw_property::RawProperty};
 
 /// The name of the property and of the parameter.
 pub(crate) const LABEL: &str = "LABEL";

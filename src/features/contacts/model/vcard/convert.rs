@@ -13,7 +13,7 @@ use super::{
     text::{BROKEN_ENCODING, begins, escaped, is_one_of, readable, split_unquoted},
     version::CardVersion,
 };
-use crate::raw_property::RawProperty;
+use crate::fields::raw_property::RawProperty;
 
 /// Parameters of vCard 2.1 that are written without a name and are not types.
 const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];

@@ -6,14 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
 use crate::{
-    attributes::{
-        ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, NAME, REQUEST, SCALARS, SOURCE,
-        stored_field,
-    },
     contact::read_draft,
-    draft::{ContactDraft, check_scalar},
-    edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
-    element::{Kind, short_id},
+    editing::{
+        draft::{ContactDraft, check_scalar},
+        edits::{Change, ContactEdit, WriteStamp, diff, draft_attributes, keep},
+        merge::{NOTE, SINGLE, appended_note},
+    },
+    fields::{
+        attributes::{
+            ADDED_PREFIX, Attributes, GROUP_PREFIX, MERGED_PREFIX, NAME, REQUEST, SCALARS, SOURCE,
+            stored_field,
+        },
+        element::{Kind, short_id},
+        photo::view::{is_photo, photos},
+        raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
+        rules::InvalidField,
+    },
     identity::{
         Evidence, ImportedCards,
         facts::{Facts, FieldId, values},
@@ -21,12 +29,7 @@ use crate::{
         record::ImportRecord,
         update::Update,
     },
-    import_mark::without_import_groups,
-    merge::{NOTE, SINGLE, appended_note},
-    photo::view::{is_photo, photos},
-    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, RAW_PREFIX, RawProperty},
-    rules::InvalidField,
-    trash::last_state,
+    undo::{import_mark::without_import_groups, trash::last_state},
 };
 
 /// The contact that a card belongs to.

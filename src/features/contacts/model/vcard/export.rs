@@ -20,13 +20,15 @@ use super::{
     version::CardVersion,
 };
 use crate::{
-    address_parts::AddressParts,
-    attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS, visible_text},
     contact::read_draft,
-    draft::ContactDraft,
-    element::{ElementDraft, Kind, began_as},
-    name_parts::{NameParts, NamePartsExt as _},
-    raw_property::{RawProperty, line_of_element},
+    editing::draft::ContactDraft,
+    fields::{
+        address_parts::AddressParts,
+        attributes::{CARD_UID, DEPARTMENT, ORGANIZATION, SCALARS, visible_text},
+        element::{ElementDraft, Kind, began_as},
+        name_parts::{NameParts, NamePartsExt as _},
+        raw_property::{RawProperty, line_of_element},
+    },
 };
 
 /// Returns the contact `id` as a card of `version`; `None` if `entity` is hidden.

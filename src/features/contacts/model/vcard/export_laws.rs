@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::edit::import_alone;
 use crate::{
-    Card, CardFile, CardVersion, ContactDraft, WriteStamp, edits, export_card, read_contact,
+    Card, CardFile, CardVersion, ContactDraft, WriteStamp, editing::edits, export_card,
+    read_contact,
 };
 
 const VERSIONS: [CardVersion; 2] = [CardVersion::V3, CardVersion::V4];

@@ -7,9 +7,11 @@ use super::{
     version::CardVersion,
 };
 use crate::{
-    draft::fit_label,
-    name_parts::{NameParts, NamePartsExt as _},
-    rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
+    editing::draft::fit_label,
+    fields::{
+        name_parts::{NameParts, NamePartsExt as _},
+        rules::{MAX_LINE_CHARS, TextRule, check_birthday, scalar_rule},
+    },
 };
 
 /// The beginning of an `N` line that holds a full name without parts, for programs that show only

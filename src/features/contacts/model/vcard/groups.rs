@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     decode::{FileCharset, LineReader},
-    draft::fit_group,
-    uid::id_of_uid,
+    editing::draft::fit_group,
+    identity::uid::id_of_uid,
 };
 
 /// Maximum number of memberships of all groups in a file.

@@ -8,7 +8,7 @@ use super::{
     text::{is_one_of, split_unquoted},
     version::CardVersion,
 };
-use crate::raw_property::RawProperty;
+use crate::fields::raw_property::RawProperty;
 
 /// Parameters that describe how a value is written.
 const OF_ENCODING: [&str; 3] = ["VALUE", "ENCODING", "CHARSET"];

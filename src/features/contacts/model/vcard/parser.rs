@@ -16,14 +16,16 @@ use super::{
     text::{begins, structured},
 };
 use crate::{
-    address_parts::AddressParts,
-    attributes::{DEPARTMENT, ORGANIZATION},
-    draft::{ContactDraft, fit_content, fit_group},
-    element::{ElementDraft, Kind},
-    name_parts::{NameParts, NamePartsExt as _},
-    raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
-    rules::{MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, TextRule, contact_key, scalar_rule},
-    uid::{id_of_uid, parse_uuid},
+    editing::draft::{ContactDraft, fit_content, fit_group},
+    fields::{
+        address_parts::AddressParts,
+        attributes::{DEPARTMENT, ORGANIZATION},
+        element::{ElementDraft, Kind},
+        name_parts::{NameParts, NamePartsExt as _},
+        raw_property::{MAX_RAW_BYTES, MAX_RAW_PROPERTIES, MAX_RAW_PROPERTY_BYTES, RawProperty},
+        rules::{MAX_ADDRESS_PART_CHARS, MAX_ELEMENTS, TextRule, contact_key, scalar_rule},
+    },
+    identity::uid::{id_of_uid, parse_uuid},
 };
 
 /// The property with the id of a contact, for ids that cannot be derived from a `UID`.

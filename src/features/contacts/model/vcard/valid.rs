@@ -14,7 +14,10 @@ use super::{
     text::{BROKEN_ENCODING, TOLERANT_BASE64, escaped},
     version::CardVersion,
 };
-use crate::{ContactDraft, RawProperty, attributes::stored_field, element::Kind};
+use crate::{
+    ContactDraft, RawProperty,
+    fields::{attributes::stored_field, element::Kind},
+};
 
 /// The property with the tag of a card. A program that keeps unknown properties returns it with its
 /// edit.
