@@ -1,6 +1,11 @@
 //! One connection: reads what arrives, answers it in order, and sends the messages of its
 //! subscriptions.
 
+pub(crate) mod client;
+mod dispatch;
+pub(crate) mod pipeline;
+pub(crate) mod transaction;
+
 use std::{io, pin::pin, sync::Arc};
 
 use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
@@ -10,13 +15,14 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    client::Client,
-    decoder::Decoder,
-    dispatch::{alone, take},
-    pipeline::{IndexedReply, Pipeline},
-    reply::Reply,
-    transaction::Transaction,
+use crate::{
+    connection::{
+        client::Client,
+        dispatch::{alone, take},
+        pipeline::{IndexedReply, Pipeline},
+        transaction::Transaction,
+    },
+    protocol::{decoder::Decoder, reply::Reply},
 };
 
 /// The maximum number of commands that share a read or a commit.

@@ -13,36 +13,18 @@
     reason = "all commands of the table have the same signature"
 )]
 
-mod channels;
-mod client;
+mod commands;
 mod connection;
-mod cursors;
-mod decoder;
-mod dispatch;
-mod expiry;
-mod field_name;
 mod glob;
-mod hashes;
-mod keys;
 pub mod keyspace;
 mod meter;
-mod multi;
-mod pipeline;
-mod reply;
-mod scan;
+mod protocol;
+mod pubsub;
 mod server;
-mod server_info;
 mod service;
-mod sets;
-mod subscribers;
-mod subscriptions;
-mod table;
-mod time_unit;
-mod transaction;
-mod wait;
 
-pub use decoder::{CommandLimits, Decoder, ProtocolError};
 pub use keyspace::FEATURE;
 pub use meter::Meter;
+pub use protocol::decoder::{CommandLimits, Decoder, ProtocolError};
 pub use server::{open, serve};
 pub use service::RedisService;

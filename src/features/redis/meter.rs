@@ -19,7 +19,7 @@ use prometheus_client::metrics::{
     histogram::{Histogram, exponential_buckets},
 };
 
-use super::reply::Reply;
+use crate::protocol::reply::Reply;
 
 /// The results of a command.
 const OUTCOMES: [&str; 2] = ["ok", "error"];

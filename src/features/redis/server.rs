@@ -9,12 +9,11 @@ use tokio::{io::AsyncWriteExt as _, net::TcpListener, runtime::Handle, task::Joi
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    client::Client,
     connection::{Connection, close_gracefully},
     meter::{ConnectionGuard, Meter},
     service::RedisService,
-    table::COMMANDS,
 };
+use crate::{commands::table::COMMANDS, connection::client::Client};
 
 /// Adds Redis to `service`, which must have the feature [`FEATURE`](crate::FEATURE).
 #[must_use]

@@ -11,11 +11,13 @@ use grapevine_service::{
 use tokio::sync::Semaphore;
 
 use super::{
-    cursors::Cursors,
-    decoder::CommandLimits,
     keyspace::{CountKeys, KeysReply},
     meter::Meter,
-    subscribers::{Subscribers, SubscribersCall},
+};
+use crate::{
+    commands::cursors::Cursors,
+    protocol::decoder::CommandLimits,
+    pubsub::subscribers::{Subscribers, SubscribersCall},
 };
 
 /// The maximum number of arguments of a command.

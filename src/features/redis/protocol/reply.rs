@@ -7,7 +7,7 @@ use grapevine_service::ServiceError;
 
 /// The version of the protocol that a client speaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     /// RESP2, which every client understands.
     #[default]
     Resp2 = 2,
@@ -17,18 +17,18 @@ pub(super) enum Protocol {
 
 /// An error as Redis writes it: a word in capitals, and a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RedisError {
-    pub(super) text: Cow<'static, str>,
+pub(crate) struct RedisError {
+    pub(crate) text: Cow<'static, str>,
     /// True if Redis would not have run the command and failed. Such an error aborts a transaction,
     /// because its client does not expect the other commands to run alone.
-    pub(super) is_refusal: bool,
+    pub(crate) is_refusal: bool,
 }
 
 impl RedisError {
-    pub(super) const SYNTAX: Self = Self::new("ERR syntax error");
-    pub(super) const NO_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
+    pub(crate) const SYNTAX: Self = Self::new("ERR syntax error");
+    pub(crate) const NO_INTEGER: Self = Self::new("ERR value is not an integer or out of range");
 
-    pub(super) const fn new(text: &'static str) -> Self {
+    pub(crate) const fn new(text: &'static str) -> Self {
         Self {
             text: Cow::Borrowed(text),
             is_refusal: false,
@@ -36,18 +36,18 @@ impl RedisError {
     }
 
     /// Creates the error for a command that Redis accepts, and this node does not.
-    pub(super) const fn refusal(text: &'static str) -> Self {
+    pub(crate) const fn refusal(text: &'static str) -> Self {
         Self::new(text).into_refusal()
     }
 
     /// Returns this error as a [refusal](Self::refusal).
-    pub(super) const fn into_refusal(mut self) -> Self {
+    pub(crate) const fn into_refusal(mut self) -> Self {
         self.is_refusal = true;
         self
     }
 
     /// Returns the reply to an `EXEC` that has changed nothing because of this error.
-    pub(super) fn aborted(&self) -> Self {
+    pub(crate) fn aborted(&self) -> Self {
         let text = format!("EXECABORT Transaction discarded because of: {}", self.text);
         Self::from(text).into_refusal()
     }
@@ -82,7 +82,7 @@ impl From<ServiceError> for RedisError {
 
 /// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     /// A short text of the server, such as `OK`.
     Status(&'static str),
     Error(RedisError),
@@ -127,24 +127,24 @@ impl From<Vec<u8>> for Reply {
 }
 
 /// Converts each item to a reply.
-pub(super) fn to_replies(items: impl IntoIterator<Item: Into<Reply>>) -> Vec<Reply> {
+pub(crate) fn to_replies(items: impl IntoIterator<Item: Into<Reply>>) -> Vec<Reply> {
     items.into_iter().map(Into::into).collect()
 }
 
 impl Reply {
-    pub(super) const OK: Self = Self::Status("OK");
+    pub(crate) const OK: Self = Self::Status("OK");
 
     /// A number that counts something.
-    pub(super) fn count(count: impl TryInto<i64>) -> Self {
+    pub(crate) fn count(count: impl TryInto<i64>) -> Self {
         Self::Integer(count.try_into().unwrap_or(i64::MAX))
     }
 
-    pub(super) const fn is_error(&self) -> bool {
+    pub(crate) const fn is_error(&self) -> bool {
         matches!(self, Self::Error(_))
     }
 
     /// Adds the reply to `out`, as the client understands it.
-    pub(super) fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
         use Protocol::{Resp2, Resp3};
         match (self, protocol) {
             (Self::Status(text), _) => line(out, b'+', text),

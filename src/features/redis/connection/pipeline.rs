@@ -6,9 +6,9 @@ use std::{collections::VecDeque, mem, vec};
 use grapevine_model::EntityId;
 use grapevine_service::{Caller, Reply as ServiceReply, ServiceError, Write, WriteTracker};
 
-use super::{
+use crate::{
     keyspace::{KeyOperation, KeyReply, KeysCommand, KeysReply},
-    reply::{RedisError, Reply},
+    protocol::reply::{RedisError, Reply},
     service::RedisService,
 };
 
@@ -17,23 +17,23 @@ use super::{
 const MAX_READ_BYTES: usize = 1_024 * 1_024;
 
 /// The index of a command in the table of all commands.
-pub(super) type CommandIndex = usize;
+pub(crate) type CommandIndex = usize;
 
 /// The request of a command to the service, and the format of its reply.
-pub(super) struct Plan {
+pub(crate) struct Plan {
     write: Write,
     is_read: bool,
     reply: PendingReply,
 }
 
 /// The results for the keys of a command.
-pub(super) type Replies = vec::IntoIter<KeyReply>;
+pub(crate) type Replies = vec::IntoIter<KeyReply>;
 /// Turns them into its reply.
-pub(super) type Render = fn(Replies) -> Reply;
+pub(crate) type Render = fn(Replies) -> Reply;
 
 impl Plan {
     /// The plan of a command on keys.
-    pub(super) fn from_keys(
+    pub(crate) fn from_keys(
         operations: Vec<(EntityId, KeyOperation)>,
         render: Render,
     ) -> Result<Self, RedisError> {
@@ -48,7 +48,7 @@ impl Plan {
     }
 
     /// The plan of another write, which has the reply `reply`.
-    pub(super) const fn from_write(write: Write, reply: Reply) -> Self {
+    pub(crate) const fn from_write(write: Write, reply: Reply) -> Self {
         Self {
             write,
             is_read: false,
@@ -58,7 +58,7 @@ impl Plan {
 }
 
 /// The reply to a command, with the index of the command in the table.
-pub(super) type IndexedReply = (Option<CommandIndex>, Reply);
+pub(crate) type IndexedReply = (Option<CommandIndex>, Reply);
 
 /// The reply to a command, or how it is made of the result.
 enum PendingReply {
@@ -74,7 +74,7 @@ type Results = Vec<Result<ServiceReply, ServiceError>>;
 
 /// Commands that were not answered yet.
 #[derive(Default)]
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     steps: VecDeque<(Option<CommandIndex>, PendingReply)>,
     /// The requests of the waiting steps to the service, in the same order.
     writes: VecDeque<Result<Write, ServiceError>>,
@@ -85,17 +85,17 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.steps.len()
     }
 
     /// Adds a command that needs nothing of the service.
-    pub(super) fn push_reply(&mut self, index: Option<CommandIndex>, reply: Reply) {
+    pub(crate) fn push_reply(&mut self, index: Option<CommandIndex>, reply: Reply) {
         self.steps.push_back((index, PendingReply::Ready(reply)));
     }
 
     /// Adds a command, or the error of its arguments.
-    pub(super) fn push_result(&mut self, index: CommandIndex, plan: Result<Plan, RedisError>) {
+    pub(crate) fn push_result(&mut self, index: CommandIndex, plan: Result<Plan, RedisError>) {
         match plan {
             Ok(plan) => {
                 self.has_changes |= !plan.is_read;
@@ -107,7 +107,7 @@ impl Pipeline {
     }
 
     /// Runs all commands as one transaction. If one of them is refused, none takes effect.
-    pub(super) async fn run_transaction(
+    pub(crate) async fn run_transaction(
         mut self,
         service: &RedisService,
         caller: &Caller,
@@ -153,7 +153,7 @@ impl Pipeline {
 
     /// Runs as many commands as fit in one read or one commit, and returns their replies. The
     /// others stay.
-    pub(super) async fn run_some(
+    pub(crate) async fn run_some(
         &mut self,
         service: &RedisService,
         caller: Result<&Caller, RedisError>,
@@ -183,7 +183,7 @@ impl Pipeline {
 
     /// Gives other clients their turn after a large read. Send its replies first: until then, no
     /// limit counts their memory.
-    pub(super) async fn give_way(&mut self) {
+    pub(crate) async fn give_way(&mut self) {
         if mem::take(&mut self.has_read_much) {
             tokio::task::yield_now().await;
         }

@@ -9,16 +9,19 @@ use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, kv::AddError};
 use grapevine_service::ServiceError;
 
-use super::{
-    client::{Client, wrong_arguments},
-    decoder::integer,
-    field_name::name_reply,
+use super::{field_name::name_reply, server_info::check_database};
+use crate::{
+    commands::time_unit::Unit,
+    connection::{
+        client::{Client, wrong_arguments},
+        pipeline::{Plan, Render, Replies},
+    },
     keyspace::{KeyOperation, KeyQuery, KeyReply, KeyType, flush_keys},
-    pipeline::{Plan, Render, Replies},
-    reply::{RedisError, Reply, to_replies},
-    server_info::check_database,
+    protocol::{
+        decoder::integer,
+        reply::{RedisError, Reply, to_replies},
+    },
 };
-use crate::time_unit::Unit;
 
 /// `SET` with `NX` and a TTL is how locks are made.
 const NO_LOCK: RedisError = RedisError::refusal(
@@ -34,33 +37,33 @@ const NO_FLUSH: RedisError = RedisError::refusal(
 /// The size from which Redis refuses a value too. The limit of a node is lower.
 const REDIS_MAX_VALUE_BYTES: usize = 512 * 1_024 * 1_024;
 
-pub(super) const WRONG_TYPE: RedisError =
+pub(crate) const WRONG_TYPE: RedisError =
     RedisError::new("WRONGTYPE Operation against a key holding the wrong kind of value");
 const OVERFLOW: RedisError = RedisError::new("ERR increment or decrement would overflow");
 
-pub(super) type PlanResult = Result<Plan, RedisError>;
+pub(crate) type PlanResult = Result<Plan, RedisError>;
 
-pub(super) fn text(key: &[u8]) -> Result<&str, RedisError> {
+pub(crate) fn text(key: &[u8]) -> Result<&str, RedisError> {
     str::from_utf8(key).map_err(|_| RedisError::refusal("ERR a key must be UTF-8"))
 }
 
-pub(super) fn id(key: &[u8]) -> Result<EntityId, RedisError> {
+pub(crate) fn id(key: &[u8]) -> Result<EntityId, RedisError> {
     let id = EntityId::new(Collection::Kv, text(key)?);
     id.map_err(|error| ServiceError::key("key", error).into())
 }
 
 /// Does one thing with the key.
-pub(super) fn one(key: &[u8], operation: KeyOperation, render: Render) -> PlanResult {
+pub(crate) fn one(key: &[u8], operation: KeyOperation, render: Render) -> PlanResult {
     Plan::from_keys(vec![(id(key)?, operation)], render)
 }
 
 /// Reads something of the key.
-pub(super) fn read(key: &[u8], query: KeyQuery, render: Render) -> PlanResult {
+pub(crate) fn read(key: &[u8], query: KeyQuery, render: Render) -> PlanResult {
     one(key, KeyOperation::Read(query), render)
 }
 
 /// Does two things with the key, with nothing in between.
-pub(super) fn two(key: &[u8], operations: [KeyOperation; 2], render: Render) -> PlanResult {
+pub(crate) fn two(key: &[u8], operations: [KeyOperation; 2], render: Render) -> PlanResult {
     let id = id(key)?;
     let operations = operations.map(|operation| (id.clone(), operation));
     Plan::from_keys(operations.into(), render)
@@ -72,15 +75,15 @@ fn each(keys: &[Bytes], operation: fn() -> KeyOperation, render: Render) -> Plan
     Plan::from_keys(operations.collect::<Result<_, RedisError>>()?, render)
 }
 
-pub(super) const fn value() -> KeyOperation {
+pub(crate) const fn value() -> KeyOperation {
     KeyOperation::Read(KeyQuery::Value)
 }
 
-pub(super) fn get(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn get(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], value(), first)
 }
 
-pub(super) fn mget(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn mget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     each(&arguments[1..], value, |replies| {
         let values = replies.map(|reply| match reply {
             KeyReply::WrongType => Reply::Nothing,
@@ -90,21 +93,21 @@ pub(super) fn mget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     })
 }
 
-pub(super) fn exists(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn exists(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = || KeyOperation::Read(KeyQuery::Type);
     each(&arguments[1..], query, count)
 }
 
-pub(super) fn del(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn del(_: &Client, arguments: &[Bytes]) -> PlanResult {
     each(&arguments[1..], || KeyOperation::Delete, count)
 }
 
-pub(super) fn getdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn getdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
     two(&arguments[1], [value(), KeyOperation::Delete], first)
 }
 
 /// `RENAME source target` and `RENAMENX`.
-pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
     const NO_KEY: Reply = Reply::Error(RedisError::new("ERR no such key"));
     let source = id(&arguments[1])?;
     let target = id(&arguments[2])?;
@@ -120,7 +123,7 @@ pub(super) fn rename(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `COPY source target [DB 0] [REPLACE]`.
-pub(super) fn copy(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn copy(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let source = id(&arguments[1])?;
     let mut replaces = false;
     let mut options = arguments[3..].iter();
@@ -145,7 +148,7 @@ fn copy_count(replies: Replies) -> Option<Reply> {
     Some(first(replies)).filter(|reply| *reply != Reply::Nothing)
 }
 
-pub(super) fn strlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn strlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::Length);
     one(&arguments[1], query, |replies| match first(replies) {
         Reply::Nothing => Reply::Integer(0),
@@ -153,20 +156,20 @@ pub(super) fn strlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     })
 }
 
-pub(super) fn append(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn append(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let operation = KeyOperation::Append(arguments[2].clone());
     one(&arguments[1], operation, first)
 }
 
 /// `GETRANGE key start end`.
-pub(super) fn getrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn getrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let [start, end] = [2, 3].map(|at| integer(&arguments[at]).ok_or(RedisError::NO_INTEGER));
     let query = KeyQuery::Range(start?, end?);
     read(&arguments[1], query, first)
 }
 
 /// `SETRANGE key offset value`.
-pub(super) fn setrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn setrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let offset = integer(&arguments[2]).ok_or(RedisError::NO_INTEGER)?;
     let offset = usize::try_from(offset).map_err(|_| RedisError::new("ERR offset is out of range"));
     let offset = offset?;
@@ -180,12 +183,12 @@ pub(super) fn setrange(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `INCR key` and `INCRBY key number`.
-pub(super) fn incr(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn incr(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], KeyOperation::Add(amount(arguments)?), first)
 }
 
 /// `DECR key` and `DECRBY key number`.
-pub(super) fn decr(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn decr(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let by = amount(arguments)?.checked_neg();
     let by = by.ok_or(RedisError::new("ERR decrement would overflow"))?;
     one(&arguments[1], KeyOperation::Add(by), first)
@@ -196,7 +199,7 @@ fn amount(arguments: &[Bytes]) -> Result<i64, RedisError> {
     amount.ok_or(RedisError::NO_INTEGER)
 }
 
-pub(super) fn type_of(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn type_of(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::Type);
     one(&arguments[1], query, |replies| match first(replies) {
         Reply::Nothing => Reply::Status("none"),
@@ -214,12 +217,12 @@ fn pairs(name: &str, arguments: &[Bytes]) -> Result<Vec<(EntityId, KeyOperation)
     pairs.map(set).collect()
 }
 
-pub(super) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn mset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     Plan::from_keys(pairs("mset", arguments)?, first)
 }
 
 /// `MSETNX key value...` and `SETNX key value`.
-pub(super) fn msetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn msetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let pairs = pairs("msetnx", arguments)?;
     let guards = pairs
         .iter()
@@ -231,13 +234,13 @@ pub(super) fn msetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
     })
 }
 
-pub(super) fn getset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn getset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let set = KeyOperation::set(&arguments[2], None, None)?;
     two(&arguments[1], [value(), set], first)
 }
 
 /// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`.
-pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let key = &arguments[1];
     let bytes = &arguments[2];
     let mut exists = None;
@@ -285,7 +288,7 @@ pub(super) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `SETEX key seconds value`, and `PSETEX` with milliseconds.
-pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let (name, unit) = if arguments[0].eq_ignore_ascii_case(b"setex") {
         ("setex", Unit::Seconds)
     } else {
@@ -298,7 +301,7 @@ pub(super) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
 
 impl Client {
     /// `FLUSHDB [ASYNC | SYNC]` and `FLUSHALL`. Both reply when all is deleted.
-    pub(super) async fn flush(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn flush(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let is_mode = |argument: &Bytes| {
             argument.eq_ignore_ascii_case(b"async") || argument.eq_ignore_ascii_case(b"sync")
         };
@@ -315,24 +318,24 @@ impl Client {
 }
 
 /// The reply with the first result.
-pub(super) fn first(mut replies: Replies) -> Reply {
+pub(crate) fn first(mut replies: Replies) -> Reply {
     replies.next().map_or(Reply::Nothing, to_reply)
 }
 
 /// The reply with the number of keys that were there.
-pub(super) fn count(replies: Replies) -> Reply {
+pub(crate) fn count(replies: Replies) -> Reply {
     Reply::count(replies.filter(|reply| *reply != KeyReply::Nothing).count())
 }
 
 /// The reply with the only item of a list, or with nothing. An error stays.
-pub(super) fn only_item(list: Reply) -> Reply {
+pub(crate) fn only_item(list: Reply) -> Reply {
     match list {
         Reply::Array(mut items) | Reply::Set(mut items) => items.pop().unwrap_or(Reply::Nothing),
         other => other,
     }
 }
 
-pub(super) fn to_reply(reply: KeyReply) -> Reply {
+pub(crate) fn to_reply(reply: KeyReply) -> Reply {
     match reply {
         KeyReply::Nothing => Reply::Nothing,
         KeyReply::Done => Reply::OK,

@@ -10,13 +10,15 @@ use bytes::Bytes;
 use grapevine_model::{Channel, Collection};
 use grapevine_service::{Filter, ServiceError};
 
-use super::{
-    client::{Client, unknown_subcommand, wrong_arguments},
+use super::subscribers::Subject;
+use crate::{
+    commands::scan::checked_pattern,
+    connection::{
+        client::{Client, unknown_subcommand, wrong_arguments},
+        pipeline::Plan,
+    },
     glob::{literal_prefix, matches},
-    pipeline::Plan,
-    reply::{RedisError, Reply},
-    scan::checked_pattern,
-    subscribers::Subject,
+    protocol::reply::{RedisError, Reply},
 };
 
 /// The maximum number of channels and patterns of one client.
@@ -29,7 +31,7 @@ fn channel(name: &[u8]) -> Result<Channel<'_>, ServiceError> {
 }
 
 /// `PUBLISH channel message`. The reply is the number of subscriptions on this node that get it.
-pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
+pub(crate) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, RedisError> {
     let service = &client.service;
     let name = &arguments[1];
     let author = if client.name.is_empty() {
@@ -46,7 +48,7 @@ pub(super) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
 
 impl Client {
     /// `SUBSCRIBE channel...` and `PSUBSCRIBE pattern...`.
-    pub(super) async fn subscribe(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn subscribe(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let name = arguments[0].to_ascii_lowercase();
         let by_pattern = name == b"psubscribe";
         let mut replies = Vec::new();
@@ -84,7 +86,7 @@ impl Client {
 
     /// `PUBSUB CHANNELS [pattern]`, `PUBSUB NUMSUB [channel...]` and `PUBSUB NUMPAT`. They count the
     /// clients of all nodes.
-    pub(super) async fn pubsub(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn pubsub(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let caller = self.caller()?;
         let count = |only| {
             self.service
@@ -140,7 +142,7 @@ impl Client {
 
 /// `UNSUBSCRIBE [channel...]` and `PUNSUBSCRIBE [pattern...]`. Without arguments, the client leaves
 /// all of them.
-pub(super) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn unsubscribe(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let name = arguments[0].to_ascii_lowercase();
     let by_pattern = name == b"punsubscribe";
     let subjects: Vec<Subject> = if arguments.len() > 1 {

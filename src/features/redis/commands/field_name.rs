@@ -2,13 +2,13 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
-use super::reply::{RedisError, Reply};
+use crate::protocol::reply::{RedisError, Reply};
 
 /// The names in a map are texts. A name that is not UTF-8 is stored in base64 after this prefix.
 const BINARY_PREFIX: &str = "$grapevine-base64url:";
 
 /// Returns the stored name of a field. No two fields have the same.
-pub(super) fn name(field: &[u8]) -> Result<String, RedisError> {
+pub(crate) fn name(field: &[u8]) -> Result<String, RedisError> {
     match str::from_utf8(field) {
         Ok(text) if binary_name(text).is_some() => Err(RedisError::refusal(
             "ERR this name of a field stands for a binary name; send its bytes",
@@ -25,6 +25,6 @@ fn binary_name(stored: &str) -> Option<Vec<u8>> {
 }
 
 /// The inverse of [`name`].
-pub(super) fn name_reply(stored: String) -> Reply {
+pub(crate) fn name_reply(stored: String) -> Reply {
     binary_name(&stored).map_or_else(|| stored.into(), |bytes| Reply::Bytes(bytes.into()))
 }

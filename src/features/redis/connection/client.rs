@@ -8,16 +8,18 @@ use grapevine_service::{
     access::{Principal, Refusal},
 };
 
-use super::{
-    decoder::{CommandLimits, integer},
-    reply::{Protocol, RedisError, Reply},
+use super::transaction::Transaction;
+use crate::{
+    protocol::{
+        decoder::{CommandLimits, integer},
+        reply::{Protocol, RedisError, Reply},
+    },
+    pubsub::subscriptions::Subscriptions,
     service::RedisService,
-    subscriptions::Subscriptions,
-    transaction::Transaction,
 };
 
 /// The version of Redis whose commands and replies these are.
-pub(super) const VERSION: &str = "7.0.15";
+pub(crate) const VERSION: &str = "7.0.15";
 
 /// The limits for a client that has no access token yet, as in Redis.
 const UNKNOWN: CommandLimits = CommandLimits {
@@ -45,8 +47,8 @@ const BAD_NAME: RedisError =
     RedisError::new("ERR Client names cannot contain spaces, newlines or special characters.");
 
 /// A client of one connection.
-pub(super) struct Client {
-    pub(super) service: Arc<RedisService>,
+pub(crate) struct Client {
+    pub(crate) service: Arc<RedisService>,
     /// The number of the connection.
     id: u64,
     address: SocketAddr,
@@ -55,20 +57,20 @@ pub(super) struct Client {
     /// Why it was not let in.
     refused: RedisError,
     /// The writes of this connection, for the write concern and `WAIT`.
-    pub(super) tracker: WriteTracker,
-    pub(super) protocol: Protocol,
-    pub(super) name: String,
-    pub(super) transaction: Option<Transaction>,
-    pub(super) subscriptions: Subscriptions,
+    pub(crate) tracker: WriteTracker,
+    pub(crate) protocol: Protocol,
+    pub(crate) name: String,
+    pub(crate) transaction: Option<Transaction>,
+    pub(crate) subscriptions: Subscriptions,
     /// False after a refused `SELECT`. Some clients ignore that error, and would then change or
     /// flush the keys of database 0.
-    pub(super) has_database: bool,
+    pub(crate) has_database: bool,
     /// Whether the connection ends after the replies so far.
-    pub(super) has_ended: bool,
+    pub(crate) has_ended: bool,
 }
 
 impl Client {
-    pub(super) fn new(service: Arc<RedisService>, address: SocketAddr, id: u64) -> Self {
+    pub(crate) fn new(service: Arc<RedisService>, address: SocketAddr, id: u64) -> Self {
         Self {
             tracker: WriteTracker::new(service.default_write_concern()),
             service,
@@ -86,7 +88,7 @@ impl Client {
     }
 
     /// Checks whether the client is still let in, and whether it needs no access token.
-    pub(super) fn check_access(&mut self) {
+    pub(crate) fn check_access(&mut self) {
         let is_valid = |caller: &Caller| caller.check_valid().is_ok();
         if !self.caller.as_ref().is_some_and(is_valid) {
             self.admit(None);
@@ -94,12 +96,12 @@ impl Client {
     }
 
     /// Returns the time in milliseconds since 1970.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.service.now_ms()
     }
 
     /// Returns what the client may send now.
-    pub(super) fn limits(&self) -> CommandLimits {
+    pub(crate) fn limits(&self) -> CommandLimits {
         match self.caller {
             Some(_) => self.service.command_limits(),
             None => UNKNOWN,
@@ -108,12 +110,12 @@ impl Client {
 
     /// Returns true if anybody could be this client: it has no access token, or that of a public
     /// web page.
-    pub(super) fn is_public(&self) -> bool {
+    pub(crate) fn is_public(&self) -> bool {
         self.caller().ok().is_none_or(Caller::is_public)
     }
 
     /// Returns the client with its rights, if it was let in.
-    pub(super) fn caller(&self) -> Result<&Caller, RedisError> {
+    pub(crate) fn caller(&self) -> Result<&Caller, RedisError> {
         self.caller.as_ref().ok_or_else(|| self.refused.clone())
     }
 
@@ -132,7 +134,7 @@ impl Client {
     }
 
     /// `AUTH [username] token`. The name of the user is not used.
-    pub(super) fn auth(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn auth(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let (token, has_user) = match arguments {
             [_, token] => (token, false),
             [_, _user, token] => (token, true),
@@ -148,7 +150,7 @@ impl Client {
     }
 
     /// `HELLO [version [AUTH username token] [SETNAME name]]`.
-    pub(super) fn hello(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn hello(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let protocol = match arguments.get(1).map(|version| integer(version)) {
             None => self.protocol,
             Some(Some(2)) => Protocol::Resp2,
@@ -201,7 +203,7 @@ impl Client {
     }
 
     /// `CLIENT`, with the subcommands that clients use when they connect.
-    pub(super) fn client(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn client(&mut self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let command = arguments[1].to_ascii_lowercase();
         match (command.as_slice(), &arguments[2..]) {
             (b"id", []) => Ok(Reply::count(self.id)),
@@ -229,7 +231,7 @@ impl Client {
     }
 
     /// `RESET`: the connection is as new.
-    pub(super) fn reset(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn reset(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         self.protocol = Protocol::default();
         self.name.clear();
         self.has_database = true;
@@ -239,14 +241,14 @@ impl Client {
         Ok(Reply::Status("RESET"))
     }
 
-    pub(super) fn quit(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn quit(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         self.has_ended = true;
         Ok(Reply::OK)
     }
 
     /// Ends the connection of a browser. A web page can make it send commands here, in the body of
     /// a request.
-    pub(super) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
         tracing::warn!(client = %self.address, "an HTTP request came to the port for Redis clients; its connection is closed");
         self.has_ended = true;
         Ok(Reply::Several(Vec::new()))
@@ -280,12 +282,12 @@ fn refused(refusal: Refusal) -> RedisError {
 }
 
 /// Returns the error for a wrong number of arguments.
-pub(super) fn wrong_arguments(command: &str) -> RedisError {
+pub(crate) fn wrong_arguments(command: &str) -> RedisError {
     format!("ERR wrong number of arguments for '{command}' command").into()
 }
 
 /// Returns the error for an unknown subcommand.
-pub(super) fn unknown_subcommand(command: &str, given: &[u8]) -> RedisError {
+pub(crate) fn unknown_subcommand(command: &str, given: &[u8]) -> RedisError {
     let given = String::from_utf8_lossy(&given[..given.len().min(128)]);
     RedisError::from(format!(
         "ERR unknown subcommand '{given}'. Try {command} HELP."

@@ -9,17 +9,15 @@ use bytes::Bytes;
 use grapevine_model::{Collection, KEY_COLLECTIONS, MAX_KEY_BYTES};
 use grapevine_service::{MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
-use super::{
-    client::Client,
-    cursors::ScanPosition,
-    decoder::integer,
+use super::{cursors::ScanPosition, hashes, keys::WRONG_TYPE, sets::set_key};
+use crate::{
+    connection::{client::Client, pipeline::Pipeline},
     glob::{literal_prefix, matches},
-    hashes,
-    keys::WRONG_TYPE,
     keyspace::{can_be_set, count_keys, key_names},
-    pipeline::Pipeline,
-    reply::{RedisError, Reply, to_replies},
-    sets::set_key,
+    protocol::{
+        decoder::integer,
+        reply::{RedisError, Reply, to_replies},
+    },
 };
 
 /// The number of keys in a page, if the client gives none.
@@ -68,7 +66,7 @@ impl Client {
     }
 
     /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
-    pub(super) async fn scan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn scan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let scan = self.scan_options(&arguments[1..], true)?;
         let mut keys = Vec::new();
         let mut next = Some(scan.position);
@@ -90,7 +88,7 @@ impl Client {
     }
 
     /// `HSCAN key cursor [MATCH pattern] [COUNT count]`. All fields are in one page.
-    pub(super) async fn hscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn hscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let scan = self.scan_options(&arguments[2..], false)?;
         let mut pipeline = Pipeline::default();
         pipeline.push_result(0, hashes::hgetall(self, arguments));
@@ -106,7 +104,7 @@ impl Client {
     }
 
     /// `SSCAN key cursor [MATCH pattern] [COUNT count]`.
-    pub(super) async fn sscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn sscan(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let scan = self.scan_options(&arguments[2..], false)?;
         let (_, after) = scan.position;
         let page = self.members(&arguments[1], after, scan.count).await?;
@@ -117,7 +115,7 @@ impl Client {
     }
 
     /// `SMEMBERS key`.
-    pub(super) async fn smembers(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn smembers(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let mut members = Vec::new();
         let mut bytes = 0;
         let mut after = None;
@@ -214,7 +212,7 @@ impl Client {
     }
 
     /// `KEYS pattern`.
-    pub(super) async fn keys(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn keys(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let pattern = checked_pattern(&arguments[1])?;
         let mut keys = Vec::new();
         let mut bytes = 0;
@@ -232,7 +230,7 @@ impl Client {
     }
 
     /// `DBSIZE`. For a limited token it lists the keys, which takes long if there are many.
-    pub(super) async fn dbsize(&self) -> Result<Reply, RedisError> {
+    pub(crate) async fn dbsize(&self) -> Result<Reply, RedisError> {
         if let Some(count) = count_keys(&self.service, self.caller()?).await? {
             return Ok(Reply::count(count));
         }
@@ -254,7 +252,7 @@ fn next_collection(collection: usize) -> Option<ScanPosition> {
 }
 
 /// Refuses a pattern that would make a search slow.
-pub(super) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
+pub(crate) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
     let fits = pattern.len() <= MAX_PATTERN_BYTES;
     fits.then_some(pattern)
         .ok_or_else(|| format!("ERR a pattern must have at most {MAX_PATTERN_BYTES} bytes").into())

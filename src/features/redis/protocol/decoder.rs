@@ -241,7 +241,7 @@ fn number(
 }
 
 /// Reads a whole number in its usual form: without a plus sign, spaces or needless zeros.
-pub(super) fn integer(text: &[u8]) -> Option<i64> {
+pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
         [b'0'] | [b'1'..=b'9', ..] => (1, text),
         [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),

@@ -8,11 +8,8 @@ use grapevine_service::{ChangeItem, Event, Listener};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{
-    glob::matches,
-    reply::Reply,
-    subscribers::{Subject, SubscriberGuard},
-};
+use super::subscribers::{Subject, SubscriberGuard};
+use crate::{glob::matches, protocol::reply::Reply};
 
 /// How many messages wait for one client. The others wait in the feed of the node, which all
 /// clients share.
@@ -28,20 +25,20 @@ enum Delivery {
 
 /// The subscriptions of a client.
 #[derive(Debug, Default)]
-pub(super) struct Subscriptions {
+pub(crate) struct Subscriptions {
     /// Each has a task that receives its messages.
-    pub(super) tasks: BTreeMap<Subject, (AbortOnDropHandle<()>, SubscriberGuard)>,
+    pub(crate) tasks: BTreeMap<Subject, (AbortOnDropHandle<()>, SubscriberGuard)>,
     /// The messages of all tasks. A client that never subscribes has no queue.
     queue: Option<(mpsc::Sender<Delivery>, mpsc::Receiver<Delivery>)>,
 }
 
 impl Subscriptions {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.tasks.is_empty()
     }
 
     /// Waits for the next message. Returns `None` if the connection must end.
-    pub(super) async fn next(&mut self) -> Option<Reply> {
+    pub(crate) async fn next(&mut self) -> Option<Reply> {
         let Some((_, deliveries)) = &mut self.queue else {
             return pending().await;
         };
@@ -55,7 +52,7 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn add(&mut self, subject: Subject, listener: Listener, guard: SubscriberGuard) {
+    pub(crate) fn add(&mut self, subject: Subject, listener: Listener, guard: SubscriberGuard) {
         let (sender, _) = self.queue.get_or_insert_with(|| mpsc::channel(MAX_WAITING));
         let receiving = receive(listener, subject.clone(), sender.clone());
         let task = AbortOnDropHandle::new(tokio::spawn(receiving));

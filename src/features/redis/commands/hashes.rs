@@ -4,14 +4,20 @@ use bytes::Bytes;
 use grapevine_model::kv::AddError;
 
 use super::{
-    client::{Client, wrong_arguments},
-    decoder::integer,
     field_name::name,
     keys::{PlanResult, first, one, only_item, read, to_reply},
-    keyspace::{KeyOperation, KeyQuery, KeyReply},
-    pipeline::{Render, Replies},
-    reply::{Protocol, RedisError, Reply},
     sets::random_count,
+};
+use crate::{
+    connection::{
+        client::{Client, wrong_arguments},
+        pipeline::{Render, Replies},
+    },
+    keyspace::{KeyOperation, KeyQuery, KeyReply},
+    protocol::{
+        decoder::integer,
+        reply::{Protocol, RedisError, Reply},
+    },
 };
 
 const NO_INTEGER: RedisError = RedisError::new("ERR hash value is not an integer");
@@ -20,18 +26,18 @@ fn names(fields: &[Bytes]) -> Result<Vec<String>, RedisError> {
     fields.iter().map(|field| name(field)).collect()
 }
 
-pub(super) fn hset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     set_fields("hset", arguments, first)
 }
 
-pub(super) fn hmset(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hmset(_: &Client, arguments: &[Bytes]) -> PlanResult {
     set_fields("hmset", arguments, |replies| match first(replies) {
         Reply::Integer(_) => Reply::OK,
         other => other,
     })
 }
 
-pub(super) fn hsetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hsetnx(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let operation = KeyOperation::CreateField(name(&arguments[2])?, arguments[3].clone());
     one(&arguments[1], operation, first)
 }
@@ -47,12 +53,12 @@ fn set_fields(command: &str, arguments: &[Bytes], render: Render) -> PlanResult 
     one(&arguments[1], operation, render)
 }
 
-pub(super) fn hdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hdel(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let changes = names(&arguments[2..])?.into_iter().map(|name| (name, None));
     one(&arguments[1], KeyOperation::change_fields(changes)?, first)
 }
 
-pub(super) fn hincrby(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hincrby(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let by = integer(&arguments[3]).ok_or(RedisError::NO_INTEGER)?;
     let operation = KeyOperation::AddToField(name(&arguments[2])?, by);
     one(&arguments[1], operation, |mut replies| {
@@ -68,22 +74,22 @@ fn values(arguments: &[Bytes], render: Render) -> PlanResult {
     read(&arguments[1], query, render)
 }
 
-pub(super) fn hget(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |replies| only_item(first(replies)))
 }
 
-pub(super) fn hmget(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hmget(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, first)
 }
 
-pub(super) fn hexists(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hexists(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |replies| match first(replies) {
         Reply::Array(values) => Reply::Integer((values != [Reply::Nothing]).into()),
         other => other,
     })
 }
 
-pub(super) fn hstrlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hstrlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     values(arguments, |mut replies| match replies.next() {
         Some(reply @ KeyReply::Values(_)) => Reply::count(reply.bytes()),
         other => other.map_or(Reply::Nothing, to_reply),
@@ -91,7 +97,7 @@ pub(super) fn hstrlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `HRANDFIELD key [count [WITHVALUES]]`.
-pub(super) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hrandfield(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let count = arguments
         .get(2)
         .map(|count| random_count(count))
@@ -128,7 +134,7 @@ fn field_names(replies: Replies) -> Reply {
     each_field(replies, |name, _| [name])
 }
 
-pub(super) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     read(&arguments[1], KeyQuery::FieldCount, first)
 }
 
@@ -136,14 +142,14 @@ fn fields(arguments: &[Bytes], render: Render) -> PlanResult {
     read(&arguments[1], KeyQuery::Fields, render)
 }
 
-pub(super) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, first)
 }
 
-pub(super) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, field_names)
 }
 
-pub(super) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
     fields(arguments, |replies| each_field(replies, |_, value| [value]))
 }

@@ -2,7 +2,7 @@
 
 use grapevine_service::MAX_TTL_S;
 
-use crate::{decoder::integer, reply::RedisError};
+use crate::protocol::{decoder::integer, reply::RedisError};
 
 /// How a command says when a key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

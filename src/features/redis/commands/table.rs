@@ -2,32 +2,33 @@
 
 use bytes::Bytes;
 
-use super::{
-    channels,
-    client::{Client, unknown_subcommand},
-    expiry, hashes, keys, multi,
-    pipeline::{CommandIndex, Plan},
-    reply::{RedisError, Reply},
-    server_info, sets,
+use super::{expiry, hashes, keys, multi, server_info, sets};
+use crate::{
+    connection::{
+        client::{Client, unknown_subcommand},
+        pipeline::{CommandIndex, Plan},
+    },
+    protocol::reply::{RedisError, Reply},
+    pubsub::channels,
 };
 
 /// A command.
-pub(super) struct CommandSpec {
+pub(crate) struct CommandSpec {
     /// The name in lower case.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// The number of arguments with the name; if it is negative, at least so many.
-    pub(super) arity: i8,
+    pub(crate) arity: i8,
     /// The command's kind of access to data.
-    pub(super) access: Access,
+    pub(crate) access: Access,
     /// The indices of the keys among the arguments: the first, the last (from the end, if it is
     /// negative) and the step.
-    pub(super) keys: [i8; 3],
-    pub(super) run: Run,
+    pub(crate) keys: [i8; 3],
+    pub(crate) run: Run,
 }
 
 /// A kind of access to data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Access {
+pub(crate) enum Access {
     /// It touches no data, and needs no access token.
     NoLogin,
     /// It touches no data, but needs an access token.
@@ -45,7 +46,7 @@ type Handler = fn(&mut Client, &[Bytes]) -> Result<Reply, RedisError>;
 
 /// How a command runs.
 #[derive(Clone, Copy)]
-pub(super) enum Run {
+pub(crate) enum Run {
     /// It reads or changes data. All such commands that have arrived share one commit.
     Data(fn(&Client, &[Bytes]) -> Result<Plan, RedisError>),
     /// It needs only what the connection knows.
@@ -58,7 +59,7 @@ pub(super) enum Run {
 
 /// The commands that take their time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Alone {
+pub(crate) enum Alone {
     Scan,
     Keys,
     DbSize,
@@ -110,7 +111,7 @@ const PAIRS: [i8; 3] = [1, -1, 2];
 const NONE: [i8; 3] = [0; 3];
 
 /// All commands, the most frequent first.
-pub(super) static COMMANDS: &[CommandSpec] = &[
+pub(crate) static COMMANDS: &[CommandSpec] = &[
     data("get", 2, Access::Read, ONE, keys::get),
     data("set", -3, Access::Write, ONE, keys::set),
     data("mget", -2, Access::Read, ALL, keys::mget),
@@ -222,20 +223,20 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
 ];
 
 /// Finds the command with this name.
-pub(super) fn find(name: &[u8]) -> Option<CommandIndex> {
+pub(crate) fn find(name: &[u8]) -> Option<CommandIndex> {
     let is_it = |command: &CommandSpec| command.name.as_bytes().eq_ignore_ascii_case(name);
     COMMANDS.iter().position(is_it)
 }
 
 impl CommandSpec {
     /// Returns true if the command reads or changes keys. Channels belong to no database.
-    pub(super) fn uses_database(&self) -> bool {
+    pub(crate) fn uses_database(&self) -> bool {
         !matches!(self.access, Access::NoLogin | Access::NoData)
             && !matches!(self.name, "publish" | "subscribe" | "psubscribe" | "pubsub")
     }
 
     /// Checks the number of arguments, with the name.
-    pub(super) fn accepts_arity(&self, arguments: usize) -> bool {
+    pub(crate) fn accepts_arity(&self, arguments: usize) -> bool {
         let expected = usize::from(self.arity.unsigned_abs());
         if self.arity < 0 {
             arguments >= expected

@@ -3,10 +3,8 @@
 use bytes::Bytes;
 use grapevine_server::{OutOfRequestMemory, Reservation};
 
-use super::{
-    pipeline::CommandIndex,
-    reply::{RedisError, Reply},
-};
+use super::pipeline::CommandIndex;
+use crate::protocol::reply::{RedisError, Reply};
 
 /// The maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 10_000;
@@ -15,7 +13,7 @@ const ARGUMENT_BYTES: usize = 64;
 
 /// The commands since `MULTI`.
 #[derive(Debug)]
-pub(super) struct Transaction {
+pub(crate) struct Transaction {
     commands: Vec<(CommandIndex, Vec<Bytes>)>,
     bytes: usize,
     /// The memory of the commands. `None` if a command was refused, so that none runs.
@@ -23,7 +21,7 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub(super) const fn new(memory: Reservation) -> Self {
+    pub(crate) const fn new(memory: Reservation) -> Self {
         Self {
             commands: Vec::new(),
             bytes: 0,
@@ -32,7 +30,7 @@ impl Transaction {
     }
 
     /// Adds a command. Its arguments are copied, so that they keep no larger memory.
-    pub(super) fn queue(
+    pub(crate) fn queue(
         &mut self,
         index: CommandIndex,
         arguments: &[Bytes],
@@ -64,19 +62,19 @@ impl Transaction {
     }
 
     /// Notes that a command was refused.
-    pub(super) fn fail(&mut self) {
+    pub(crate) fn fail(&mut self) {
         self.commands = Vec::new();
         self.bytes = 0;
         self.memory = None;
     }
 
     /// Returns the approximate memory of the commands.
-    pub(super) const fn buffered_bytes(&self) -> usize {
+    pub(crate) const fn buffered_bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the commands, if none was refused. Their memory is free again when this is dropped.
-    pub(super) fn finish(&mut self) -> Result<Vec<(CommandIndex, Vec<Bytes>)>, RedisError> {
+    pub(crate) fn finish(&mut self) -> Result<Vec<(CommandIndex, Vec<Bytes>)>, RedisError> {
         if self.memory.is_none() {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(RedisError::new(text));

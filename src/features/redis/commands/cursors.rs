@@ -8,10 +8,10 @@ use grapevine_util::mutex::lock;
 const MAX_CURSORS: usize = 16_384;
 
 /// Where a page begins: in which of `KEY_COLLECTIONS`, and after which key.
-pub(super) type ScanPosition = (usize, Option<String>);
+pub(crate) type ScanPosition = (usize, Option<String>);
 
 /// The cursors that clients may still use.
-pub(super) struct Cursors(Mutex<CursorTable>);
+pub(crate) struct Cursors(Mutex<CursorTable>);
 
 struct CursorTable {
     /// The number of the first cursor in `positions`.
@@ -33,7 +33,7 @@ impl Default for Cursors {
 
 impl Cursors {
     /// Returns the cursor for the page that begins at `position`.
-    pub(super) fn remember(&self, position: ScanPosition) -> u64 {
+    pub(crate) fn remember(&self, position: ScanPosition) -> u64 {
         let mut table = lock(&self.0);
         if table.positions.len() == MAX_CURSORS {
             table.positions.pop_front();
@@ -43,7 +43,7 @@ impl Cursors {
         table.first + table.positions.len() as u64 - 1
     }
 
-    pub(super) fn get(&self, cursor: u64) -> Option<ScanPosition> {
+    pub(crate) fn get(&self, cursor: u64) -> Option<ScanPosition> {
         let table = lock(&self.0);
         let number = usize::try_from(cursor.checked_sub(table.first)?).ok()?;
         table.positions.get(number).cloned()

@@ -2,17 +2,16 @@
 
 use bytes::Bytes;
 
-use super::{
-    client::Client,
-    keys::{PlanResult, count, first, one, read, two, value},
+use super::keys::{PlanResult, count, first, one, read, two, value};
+use crate::{
+    commands::time_unit::Unit,
+    connection::{client::Client, pipeline::Replies},
     keyspace::{ExpiryCondition, KeyOperation, KeyQuery, KeyReply},
-    pipeline::Replies,
-    reply::{RedisError, Reply},
+    protocol::reply::{RedisError, Reply},
 };
-use crate::time_unit::Unit;
 
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`.
-pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let expire = match &arguments[2..] {
         [] => return one(&arguments[1], value(), first),
         [option] if option.eq_ignore_ascii_case(b"persist") => PERSIST,
@@ -30,7 +29,7 @@ pub(super) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `EXPIRE key seconds [NX | XX | GT | LT]`, and its forms with milliseconds and with a time.
-pub(super) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let name = arguments[0].to_ascii_lowercase();
     let (name, unit) = match name.as_slice() {
         b"expire" => ("expire", Unit::Seconds),
@@ -79,12 +78,12 @@ const PERSIST: KeyOperation = KeyOperation::Expire {
     only_if: ExpiryCondition::Expires,
 };
 
-pub(super) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn persist(_: &Client, arguments: &[Bytes]) -> PlanResult {
     one(&arguments[1], PERSIST, count)
 }
 
 /// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`.
-pub(super) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn ttl(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let name = arguments[0].to_ascii_lowercase();
     let query = if name.ends_with(b"ttl") {
         KeyQuery::Ttl

@@ -4,48 +4,49 @@ use bytes::Bytes;
 use grapevine_model::set::SetKey;
 use grapevine_service::ServiceError;
 
-use super::{
-    client::Client,
-    decoder::integer,
-    keys::{PlanResult, first, id, one, only_item, read, text},
+use super::keys::{PlanResult, first, id, one, only_item, read, text};
+use crate::{
+    connection::{client::Client, pipeline::Plan},
     keyspace::{KeyOperation, KeyQuery, SetOperation},
-    pipeline::Plan,
-    reply::{RedisError, Reply},
+    protocol::{
+        decoder::integer,
+        reply::{RedisError, Reply},
+    },
 };
 
-pub(super) fn set_key(key: &[u8]) -> Result<SetKey, RedisError> {
+pub(crate) fn set_key(key: &[u8]) -> Result<SetKey, RedisError> {
     let set = SetKey::new(text(key)?);
     set.map_err(|error| ServiceError::from(error).into())
 }
 
-pub(super) fn sadd(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn sadd(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let members = arguments[2..].to_vec();
     let operation = KeyOperation::add_members(set_key(&arguments[1])?, members)?;
     one(&arguments[1], operation, first)
 }
 
-pub(super) fn srem(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn srem(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let members = arguments[2..].to_vec();
     let operation = KeyOperation::RemoveMembers(set_key(&arguments[1])?, members);
     one(&arguments[1], operation, first)
 }
 
-pub(super) fn smismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn smismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyQuery::AreMembers(arguments[2..].to_vec());
     read(&arguments[1], query, first)
 }
 
-pub(super) fn sismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn sismember(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = KeyOperation::Read(KeyQuery::AreMembers(arguments[2..].to_vec()));
     one(&arguments[1], query, |replies| only_item(first(replies)))
 }
 
-pub(super) fn scard(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn scard(_: &Client, arguments: &[Bytes]) -> PlanResult {
     read(&arguments[1], KeyQuery::MemberCount, first)
 }
 
 /// `SINTER`, `SUNION` and `SDIFF`, also with `STORE`; and `SMEMBERS` in a transaction.
-pub(super) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let name = arguments[0].to_ascii_lowercase();
     let operation = match name.as_slice() {
         b"sinter" | b"sinterstore" => SetOperation::Intersection,
@@ -63,7 +64,7 @@ pub(super) fn combine(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `SMOVE source target member`.
-pub(super) fn smove(client: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn smove(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let source = &arguments[1];
     let target = &arguments[2];
     let member = &arguments[3];
@@ -76,7 +77,7 @@ pub(super) fn smove(client: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// Reads the count of `SRANDMEMBER` or `HRANDFIELD`.
-pub(super) fn random_count(count: &[u8]) -> Result<i64, RedisError> {
+pub(crate) fn random_count(count: &[u8]) -> Result<i64, RedisError> {
     match integer(count).ok_or(RedisError::NO_INTEGER)? {
         i64::MIN => {
             let max = i64::MAX;
@@ -87,7 +88,7 @@ pub(super) fn random_count(count: &[u8]) -> Result<i64, RedisError> {
 }
 
 /// `SRANDMEMBER key [count]`.
-pub(super) fn srandmember(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn srandmember(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let query = |count| KeyOperation::Read(KeyQuery::RandomMembers(count));
     match &arguments[1..] {
         [key] => one(key, query(1), |replies| only_item(first(replies))),
@@ -102,7 +103,7 @@ pub(super) fn srandmember(_: &Client, arguments: &[Bytes]) -> PlanResult {
 }
 
 /// `SPOP key [count]`.
-pub(super) fn spop(_: &Client, arguments: &[Bytes]) -> PlanResult {
+pub(crate) fn spop(_: &Client, arguments: &[Bytes]) -> PlanResult {
     let pop = |count| set_key(&arguments[1]).map(|set| KeyOperation::PopMembers(set, count));
     match &arguments[1..] {
         [key] => one(key, pop(1)?, |replies| only_item(first(replies))),

@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{
-    client::Client,
-    decoder::integer,
-    reply::{RedisError, Reply},
+use crate::{
+    connection::client::Client,
+    protocol::{
+        decoder::integer,
+        reply::{RedisError, Reply},
+    },
 };
 
 impl Client {
     /// `WAIT replicas timeout`. Returns the number of replicas beside the one that took the writes.
-    pub(super) async fn wait(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+    pub(crate) async fn wait(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let replicas = integer(&arguments[1]).ok_or(RedisError::NO_INTEGER)?;
         let timeout_ms = integer(&arguments[2]);
         let timeout_ms = timeout_ms.ok_or(RedisError::new(

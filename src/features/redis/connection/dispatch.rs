@@ -8,9 +8,13 @@ use grapevine_model::Role;
 use super::{
     client::{Client, wrong_arguments},
     pipeline::{CommandIndex, Pipeline},
-    reply::{Protocol, RedisError, Reply},
-    sets,
-    table::{Access, Alone, COMMANDS, CommandSpec, Run, find},
+};
+use crate::{
+    commands::{
+        sets,
+        table::{Access, Alone, COMMANDS, CommandSpec, Run, find},
+    },
+    protocol::reply::{Protocol, RedisError, Reply},
 };
 
 /// The commands that a client may send with RESP2 while it is subscribed.
@@ -38,7 +42,7 @@ const NO_DATABASE: RedisError = RedisError::refusal(
 type RunsAlone = (CommandIndex, Vec<Bytes>);
 
 /// Adds a command to `pipeline`, or returns it if it runs alone.
-pub(super) fn take(
+pub(crate) fn take(
     client: &mut Client,
     arguments: Vec<Bytes>,
     pipeline: &mut Pipeline,
@@ -105,7 +109,7 @@ fn add(
 }
 
 /// Runs a command that runs alone. `pipeline` is empty.
-pub(super) async fn alone(
+pub(crate) async fn alone(
     client: &mut Client,
     index: CommandIndex,
     arguments: &[Bytes],

@@ -4,11 +4,9 @@
 
 use bytes::Bytes;
 
-use super::{
-    client::Client,
-    pipeline::Plan,
-    reply::{RedisError, Reply},
-    transaction::Transaction,
+use crate::{
+    connection::{client::Client, pipeline::Plan, transaction::Transaction},
+    protocol::reply::{RedisError, Reply},
 };
 
 const NO_WATCH: RedisError = RedisError::refusal(
@@ -18,7 +16,7 @@ const NO_SCRIPTS: RedisError = RedisError::refusal(
     "ERR scripts are not supported: their result could not be merged with that of another node",
 );
 
-pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR MULTI calls can not be nested"));
     }
@@ -27,13 +25,13 @@ pub(super) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, 
     Ok(Reply::OK)
 }
 
-pub(super) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn discard(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let transaction = client.transaction.take();
     transaction.ok_or(RedisError::new("ERR DISCARD without MULTI"))?;
     Ok(Reply::OK)
 }
 
-pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR WATCH inside MULTI is not allowed"));
     }
@@ -41,10 +39,10 @@ pub(super) fn watch(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, 
 }
 
 /// `UNWATCH` has nothing to undo. Clients send it when they clean up.
-pub(super) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn unwatch(_: &mut Client, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
     Ok(Reply::OK)
 }
 
-pub(super) fn script(_: &Client, _arguments: &[Bytes]) -> Result<Plan, RedisError> {
+pub(crate) fn script(_: &Client, _arguments: &[Bytes]) -> Result<Plan, RedisError> {
     Err(NO_SCRIPTS)
 }

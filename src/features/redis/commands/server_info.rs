@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use grapevine_telemetry::metrics::resident_bytes;
 
-use super::{
-    client::{Client, VERSION, unknown_subcommand, wrong_arguments},
-    decoder::integer,
+use crate::{
+    connection::client::{Client, VERSION, unknown_subcommand, wrong_arguments},
     glob::matches,
     keyspace::count_keys,
-    reply::{Protocol, RedisError, Reply},
+    protocol::{
+        decoder::integer,
+        reply::{Protocol, RedisError, Reply},
+    },
 };
 
 /// The sections of `INFO`, in the order of Redis.
@@ -33,7 +35,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("timeout", "0"),
 ];
 
-pub(super) fn ping(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn ping(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let text = match arguments {
         [_] => None,
         [_, text] => Some(text),
@@ -46,18 +48,18 @@ pub(super) fn ping(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, Re
     Ok(text.map_or(Reply::Status("PONG"), |text| Reply::Bytes(text.clone())))
 }
 
-pub(super) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn echo(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     Ok(Reply::Bytes(arguments[1].clone()))
 }
 
-pub(super) fn select(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn select(client: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     let result = check_database(&arguments[1]);
     client.has_database = result.is_ok();
     result.map(|()| Reply::OK)
 }
 
 /// There is one database, with the number 0.
-pub(super) fn check_database(index: &[u8]) -> Result<(), RedisError> {
+pub(crate) fn check_database(index: &[u8]) -> Result<(), RedisError> {
     match integer(index) {
         Some(0) => Ok(()),
         Some(_) => Err(RedisError::refusal("ERR DB index is out of range")),
@@ -65,7 +67,7 @@ pub(super) fn check_database(index: &[u8]) -> Result<(), RedisError> {
     }
 }
 
-pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
     let now_ms = client.now_ms();
     let seconds = now_ms / 1_000;
     let micros = now_ms % 1_000 * 1_000;
@@ -77,7 +79,7 @@ pub(super) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError
 
 impl Client {
     /// `INFO [section...]`.
-    pub(super) async fn info(&self, arguments: &[Bytes]) -> Reply {
+    pub(crate) async fn info(&self, arguments: &[Bytes]) -> Reply {
         let is_requested = |section: &str| {
             let names = ["all", "default", "everything", section];
             let is_name = |argument: &Bytes| {
@@ -174,7 +176,7 @@ impl Client {
 }
 
 /// `CONFIG GET`. The settings of a node are not changed by clients.
-pub(super) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
+pub(crate) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     match &arguments[1..] {
         [get, patterns @ ..] if get.eq_ignore_ascii_case(b"get") && !patterns.is_empty() => {
             let is_requested = |name: &str| {
