@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
+use crate::state::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
 
 /// Maximum number of leases in `Fences::without_room`.
 const MAX_LEASES_WITHOUT_ROOM: usize = 100;

@@ -1,6 +1,6 @@
 //! The errors of leases.
 
-use super::board::HeldLease;
+use crate::state::board::HeldLease;
 
 /// Why a lease was not given, renewed or read.
 #[derive(Debug, thiserror::Error)]

@@ -15,13 +15,17 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     Leasing,
-    board::HeldLease,
-    ensemble::Ensemble,
-    leases::{AcquireRequest, Change, Outcome},
-    messages::{Acquisition, CommandError, LeaderCommand, Migration, Reply},
     running_voter::{QUORUM_TIMEOUT, RunningVoter},
 };
-use crate::token::FencingToken;
+use crate::{
+    membership::ensemble::Ensemble,
+    network::messages::{Acquisition, CommandError, LeaderCommand, Migration, Reply},
+    state::{
+        board::HeldLease,
+        leases::{AcquireRequest, Change, Outcome},
+        token::FencingToken,
+    },
+};
 
 /// Maximum number of leases that end in one change.
 const MAX_EXPIRY_BATCH: usize = 500;

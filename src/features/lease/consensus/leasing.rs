@@ -22,17 +22,20 @@ use uuid::Uuid;
 
 use super::{
     LeaseError, LeaseFileError,
-    board::HeldLease,
     data::LocalData,
-    ensemble::{Ensemble, Voter},
-    leases::{AcquireRequest, Leases},
-    messages::{Acquisition, LeaderCommand, LeaseCall, Reply, Response},
     participant::Participant,
     running_voter::{Totals, VoterContext},
 };
 use crate::{
-    messages::{QUERY_TIMEOUT, milliseconds},
-    token::FencingToken,
+    membership::ensemble::{Ensemble, Voter},
+    network::messages::{
+        Acquisition, LeaderCommand, LeaseCall, QUERY_TIMEOUT, Reply, Response, milliseconds,
+    },
+    state::{
+        board::HeldLease,
+        leases::{AcquireRequest, Leases},
+        token::FencingToken,
+    },
 };
 
 /// How long the metrics show that two ensembles have met.

@@ -31,36 +31,25 @@
 //! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
 //! the data means, or who may use which lease.
 
-mod board;
-mod bootstrap;
 mod data;
-mod deadlines;
-mod ensemble;
 mod error;
 mod leader;
-mod leases;
 mod leasing;
 mod maintenance;
-mod members;
-mod messages;
+mod membership;
 mod mutex;
+mod network;
 mod participant;
-mod proposers;
 mod raft;
-mod reconfiguration;
-mod routing;
 mod running_voter;
-mod seeds;
-mod token;
-mod voters;
-mod wait_queue;
+mod state;
 
-pub use board::HeldLease;
 pub use data::{Fences, LocalData, ProposalRecords};
-pub use ensemble::{VOTER_COUNTS, Voter};
 pub use error::LeaseError;
-pub use leases::{AcquireRequest, Lease, MAX_LEASES};
 pub use leasing::{LeaseOptions, Leasing};
+pub use membership::ensemble::{VOTER_COUNTS, Voter};
+pub use membership::voters::{EnsembleStatus, RivalStatus, VoterStatus};
 pub use raft::LeaseFileError;
-pub use token::FencingToken;
-pub use voters::{EnsembleStatus, RivalStatus, VoterStatus};
+pub use state::board::HeldLease;
+pub use state::leases::{AcquireRequest, Lease, MAX_LEASES};
+pub use state::token::FencingToken;

@@ -7,11 +7,13 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_util::backoff::Backoff;
 use tokio::time::{sleep, timeout};
 
-use super::{
-    Leasing,
-    ensemble::{Ensembles, Voter},
-    members::stores_without_leases,
-    messages::{LeaderCommand, Reply},
+use super::Leasing;
+use crate::{
+    membership::ensemble::{Ensembles, Voter},
+    network::{
+        members::stores_without_leases,
+        messages::{LeaderCommand, Reply},
+    },
 };
 
 /// How often the voter and the connections are checked.

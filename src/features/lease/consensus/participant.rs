@@ -25,13 +25,17 @@ use tokio::{
 
 use super::{
     LeaseFileError,
-    bootstrap::{NodeState, Seat},
-    ensemble::{EnsembleId, Ensembles, VoterId},
-    messages::{Migration, Report},
     raft::{LeaseFile, Record, blocking},
     running_voter::{RunningVoter, VoterContext},
 };
-use crate::mutex::lock;
+use crate::{
+    membership::{
+        bootstrap::{NodeState, Seat},
+        ensemble::{EnsembleId, Ensembles, VoterId},
+    },
+    mutex::lock,
+    network::messages::{Migration, Report},
+};
 
 /// Maximum number of migrations that wait. Only failed bootstraps in a row make more than one.
 const MAX_MIGRATIONS: usize = 16;

@@ -25,19 +25,19 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{
-    board::Board,
-    bootstrap::Seat,
-    ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId, Voters},
-    leases::Leases,
-    messages::{CommandError, RaftCall, RaftResponse, Response},
-    raft::{
-        LeaseFile, LeaseFileError, Log, Machine, MinIndexes, Network, Raft, Record, Snapshot,
-        Types, Witness,
-    },
-    wait_queue::WaitQueues,
+use super::raft::{
+    LeaseFile, LeaseFileError, Log, Machine, MinIndexes, Network, Raft, Record, Snapshot, Types,
+    Witness,
 };
-use crate::mutex::lock;
+use crate::{
+    membership::{
+        bootstrap::Seat,
+        ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId, Voters},
+    },
+    mutex::lock,
+    network::messages::{CommandError, RaftCall, RaftResponse, Response},
+    state::{board::Board, leases::Leases, wait_queue::WaitQueues},
+};
 
 /// How often the leader tells the other voters that it is there.
 const HEARTBEAT_PERIOD: Duration = Duration::from_millis(150);

@@ -16,9 +16,11 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableHand
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    bootstrap::NodeState,
-    ensemble::{EnsembleId, VoterId},
-    messages::Migration,
+    membership::{
+        bootstrap::NodeState,
+        ensemble::{EnsembleId, VoterId},
+    },
+    network::messages::Migration,
 };
 
 const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log_v2");
@@ -221,7 +223,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::bootstrap::Seat;
+    use crate::membership::bootstrap::Seat;
 
     #[test]
     #[cfg(unix)]

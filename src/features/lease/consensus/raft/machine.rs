@@ -17,7 +17,7 @@ use super::{
     log::{on_disk, storage_error},
     types::{Entry, LogId, Membership, Snapshot, SnapshotMeta},
 };
-use crate::{
+use crate::state::{
     board::Board,
     leases::{Leases, Outcome},
 };

@@ -19,8 +19,8 @@ use openraft::{
 
 use super::{Snapshot, Types, Vote, Witness};
 use crate::{
-    ensemble::{Voter, VoterId},
-    messages::{LeaseCall, RaftCall, RaftResponse, Response},
+    membership::ensemble::{Voter, VoterId},
+    network::messages::{LeaseCall, RaftCall, RaftResponse, Response},
 };
 
 /// The pause before a voter that could not be reached is tried again.

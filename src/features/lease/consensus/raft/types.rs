@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use openraft::type_config::alias;
 
 use crate::{
-    ensemble::{Voter, VoterId},
-    leases::{Change, Outcome},
+    membership::ensemble::{Voter, VoterId},
+    state::leases::{Change, Outcome},
 };
 
 openraft::declare_raft_types!(

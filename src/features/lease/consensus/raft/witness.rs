@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 use tokio_util::sync::CancellationToken;
 
 use super::{LeaseFile, Vote, types::MinIndexes};
-use crate::{ensemble::VoterId, mutex::lock};
+use crate::{membership::ensemble::VoterId, mutex::lock};
 
 /// One voter's record of the logs of all voters.
 pub(crate) struct Witness {

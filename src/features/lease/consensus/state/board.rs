@@ -8,9 +8,8 @@ use tokio::sync::watch;
 use super::{
     deadlines::Deadlines,
     leases::{Change, Lease, Leases, Outcome},
-    mutex::lock,
 };
-use crate::token::FencingToken;
+use crate::{mutex::lock, state::token::FencingToken};
 
 /// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +30,7 @@ struct Entries {
 
 /// The leases of one voter, in memory. The Raft state machine writes them, and requests read them.
 #[derive(Debug)]
-pub(super) struct Board {
+pub(crate) struct Board {
     entries: Mutex<Entries>,
     /// Rises with every change.
     changes: watch::Sender<u64>,
@@ -39,7 +38,7 @@ pub(super) struct Board {
 }
 
 impl Board {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             entries: Mutex::default(),
             changes: watch::Sender::new(0),
@@ -48,12 +47,12 @@ impl Board {
     }
 
     /// Returns the time by the monotonic clock of this voter.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Applies a change from the log. Call [`Self::announce`] afterwards to wake the waiters.
-    pub(super) fn apply(&self, change: &Change, term: u64) -> Outcome {
+    pub(crate) fn apply(&self, change: &Change, term: u64) -> Outcome {
         let now_ms = self.now_ms();
         let Entries { leases, deadlines } = &mut *lock(&self.entries);
         let outcome = leases.apply(change, term);
@@ -72,7 +71,7 @@ impl Board {
     }
 
     /// Replaces all leases by those of a snapshot.
-    pub(super) fn replace(&self, leases: Leases) {
+    pub(crate) fn replace(&self, leases: Leases) {
         let now_ms = self.now_ms();
         let mut entries = lock(&self.entries);
         entries.deadlines = Deadlines::default();
@@ -83,22 +82,22 @@ impl Board {
     }
 
     /// Wakes everybody who waits for a change.
-    pub(super) fn announce(&self) {
+    pub(crate) fn announce(&self) {
         self.changes.send_modify(|number| *number += 1);
     }
 
     /// Returns a channel that changes with the leases.
-    pub(super) fn changes(&self) -> watch::Receiver<u64> {
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
     /// Reads the leases.
-    pub(super) fn read<T>(&self, read: impl FnOnce(&Leases) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Leases) -> T) -> T {
         read(&lock(&self.entries).leases)
     }
 
     /// Returns a lease, if somebody holds it.
-    pub(super) fn get(&self, name: &str) -> Option<HeldLease> {
+    pub(crate) fn get(&self, name: &str) -> Option<HeldLease> {
         let now_ms = self.now_ms();
         let entries = lock(&self.entries);
         let lease = entries.leases.get(name)?;
@@ -106,7 +105,7 @@ impl Board {
     }
 
     /// Returns at most `limit` leases after `after` whose names begin with `prefix`.
-    pub(super) fn list(&self, prefix: &str, after: &str, limit: usize) -> Vec<HeldLease> {
+    pub(crate) fn list(&self, prefix: &str, after: &str, limit: usize) -> Vec<HeldLease> {
         let now_ms = self.now_ms();
         let entries = lock(&self.entries);
         let leases = entries.leases.after(after);
@@ -118,20 +117,20 @@ impl Board {
     }
 
     /// Gives a lease its full time from `requested_ms` on. Returns false if it is lost.
-    pub(super) fn renew(&self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
+    pub(crate) fn renew(&self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
         lock(&self.entries)
             .deadlines
             .renew(name, token, requested_ms)
     }
 
     /// Gives every lease its full time again.
-    pub(super) fn restart(&self) {
+    pub(crate) fn restart(&self) {
         let now_ms = self.now_ms();
         lock(&self.entries).deadlines.restart(now_ms);
     }
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&self, limit: usize) -> Vec<(String, FencingToken)> {
+    pub(crate) fn expired(&self, limit: usize) -> Vec<(String, FencingToken)> {
         let now_ms = self.now_ms();
         lock(&self.entries).deadlines.expired(now_ms, limit)
     }

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::leases::Lease;
-use crate::token::FencingToken;
+use crate::state::token::FencingToken;
 
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
@@ -25,12 +25,12 @@ struct Deadline {
 
 /// The time at which each lease ends.
 #[derive(Debug, Default)]
-pub(super) struct Deadlines(BTreeMap<String, Deadline>);
+pub(crate) struct Deadlines(BTreeMap<String, Deadline>);
 
 impl Deadlines {
     /// Starts the TTL of a new lease. Does nothing if this token has a deadline already, because
     /// only a renewal may extend a lease.
-    pub(super) fn begin(&mut self, name: &str, lease: &Lease, now_ms: u64) {
+    pub(crate) fn begin(&mut self, name: &str, lease: &Lease, now_ms: u64) {
         let current = self.0.get(name);
         if current.is_some_and(|current| current.token == lease.token) {
             return;
@@ -45,12 +45,12 @@ impl Deadlines {
     }
 
     /// Forgets a lease that has ended.
-    pub(super) fn forget(&mut self, name: &str) {
+    pub(crate) fn forget(&mut self, name: &str) {
         self.0.remove(name);
     }
 
     /// Gives every lease its full time again.
-    pub(super) fn restart(&mut self, now_ms: u64) {
+    pub(crate) fn restart(&mut self, now_ms: u64) {
         for deadline in self.0.values_mut() {
             deadline.ends_at_ms = now_ms.saturating_add(deadline.ttl_ms);
             deadline.is_ending = false;
@@ -59,7 +59,7 @@ impl Deadlines {
 
     /// Gives a lease its full time from `requested_ms` on, the time at which the renewal arrived.
     /// Returns false if the lease has ended or is ending.
-    pub(super) fn renew(&mut self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
+    pub(crate) fn renew(&mut self, name: &str, token: FencingToken, requested_ms: u64) -> bool {
         let Some(deadline) = self.0.get_mut(name) else {
             return false;
         };
@@ -72,7 +72,7 @@ impl Deadlines {
     }
 
     /// Returns at most `limit` leases whose time is over. From now on they cannot be renewed.
-    pub(super) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, FencingToken)> {
+    pub(crate) fn expired(&mut self, now_ms: u64, limit: usize) -> Vec<(String, FencingToken)> {
         let deadlines = self.0.iter_mut();
         let deadlines = deadlines.filter(|(_, deadline)| deadline.ends_at_ms <= now_ms);
         deadlines
@@ -85,7 +85,7 @@ impl Deadlines {
     }
 
     /// Returns how long a lease still lasts.
-    pub(super) fn left_ms(&self, name: &str, now_ms: u64) -> u64 {
+    pub(crate) fn left_ms(&self, name: &str, now_ms: u64) -> u64 {
         let deadline = self.0.get(name);
         deadline.map_or(0, |deadline| deadline.ends_at_ms.saturating_sub(now_ms))
     }

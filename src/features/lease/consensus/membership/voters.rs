@@ -10,15 +10,19 @@ use grapevine_cluster::Member;
 use uuid::Uuid;
 
 use super::{
-    LeaseError, Leasing,
     bootstrap::{self, Plan, Quorum, Request, Survey},
-    data::Fences,
     ensemble::{Ensembles, VOTER_COUNTS, Voter},
-    members::{check_voting_hubs, ephemeral_stores, stores_without_leases},
-    messages::{LeaderCommand, LeaseCall, Reply, Report, Response},
     proposers::check_proposers,
 };
-use crate::token::{FENCE_LIMIT, FencingToken};
+use crate::{
+    LeaseError, Leasing,
+    data::Fences,
+    network::{
+        members::{check_voting_hubs, ephemeral_stores, stores_without_leases},
+        messages::{LeaderCommand, LeaseCall, Reply, Report, Response},
+    },
+    state::token::{FENCE_LIMIT, FencingToken},
+};
 
 /// How long a node may take to read its fences, or to store a proposal.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);

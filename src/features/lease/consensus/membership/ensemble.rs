@@ -15,7 +15,7 @@ use grapevine_cluster::calls::Callee;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::token::FencingToken;
+use crate::state::token::FencingToken;
 
 /// The allowed numbers of voters. An ensemble works while more than half of them are connected.
 pub const VOTER_COUNTS: [usize; 3] = [1, 3, 5];
@@ -29,10 +29,10 @@ const MAX_PENDING: usize = 2;
 const MAX_EPOCH_STEP: u32 = 4_096;
 
 /// The id of a voter. A node gets a new one each time it becomes a voter.
-pub(super) type VoterId = Uuid;
+pub(crate) type VoterId = Uuid;
 
 /// One set of voters.
-pub(super) type Voters = BTreeMap<VoterId, Voter>;
+pub(crate) type Voters = BTreeMap<VoterId, Voter>;
 
 /// A member that votes, or could.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -40,13 +40,13 @@ pub struct Voter {
     /// The name of the node.
     pub name: String,
     /// The id of its store.
-    pub(super) store: Uuid,
+    pub(crate) store: Uuid,
     /// The address at which it listened for peers when it became a voter (`host:port`).
-    pub(super) peer: String,
+    pub(crate) peer: String,
 }
 
 impl Voter {
-    pub(super) fn callee(&self) -> Callee<'_> {
+    pub(crate) fn callee(&self) -> Callee<'_> {
         Callee {
             name: &self.name,
             store: self.store,
@@ -58,30 +58,30 @@ impl Voter {
 /// The identity of an ensemble. A later epoch is greater. Within an epoch, the older ensemble is greater,
 /// so a newcomer does not displace the voters of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct EnsembleId {
+pub(crate) struct EnsembleId {
     /// Greater than the epochs of all ensembles that this one replaces.
-    pub(super) epoch: u32,
+    pub(crate) epoch: u32,
     /// A UUID of version 7.
-    pub(super) uuid: Reverse<Uuid>,
+    pub(crate) uuid: Reverse<Uuid>,
 }
 
 /// An ensemble.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Ensemble {
-    pub(super) id: EnsembleId,
+pub(crate) struct Ensemble {
+    pub(crate) id: EnsembleId,
     /// 0 while the ensemble is only proposed. From 1 on, it rises with each change of the voters.
-    pub(super) revision: u64,
-    pub(super) voters: Voters,
+    pub(crate) revision: u64,
+    pub(crate) voters: Voters,
     /// The other sets of voters while a change is unfinished. Raft may already use any of them, so
     /// a majority of this ensemble means a majority of each set.
-    pub(super) pending: Vec<Voters>,
+    pub(crate) pending: Vec<Voters>,
     /// The token floor: all fencing tokens that this ensemble gives out from now on are greater.
-    pub(super) above: FencingToken,
+    pub(crate) above: FencingToken,
     /// The ensembles that the bootstrap of this one has stopped, or found to be lost.
-    pub(super) replaces: BTreeSet<EnsembleId>,
+    pub(crate) replaces: BTreeSet<EnsembleId>,
     /// The voters of those ensembles that responded during the bootstrap. This ensemble waits for them to
     /// hand over their leases.
-    pub(super) survivors: BTreeMap<VoterId, EnsembleId>,
+    pub(crate) survivors: BTreeMap<VoterId, EnsembleId>,
 }
 
 impl Ensemble {
@@ -90,7 +90,7 @@ impl Ensemble {
     }
 
     /// Returns the voters, and those of a pending change.
-    pub(super) fn all_voters(&self) -> impl Iterator<Item = (&VoterId, &Voter)> {
+    pub(crate) fn all_voters(&self) -> impl Iterator<Item = (&VoterId, &Voter)> {
         self.sets()
             .flatten()
             .collect::<BTreeMap<_, _>>()
@@ -98,23 +98,23 @@ impl Ensemble {
     }
 
     /// Finds one of [`Self::all_voters`].
-    pub(super) fn voter(&self, id: &VoterId) -> Option<&Voter> {
+    pub(crate) fn voter(&self, id: &VoterId) -> Option<&Voter> {
         self.sets().find_map(|voters| voters.get(id))
     }
 
     /// Returns the sorted names of [`Self::all_voters`].
-    pub(super) fn sorted_names(&self) -> Vec<String> {
+    pub(crate) fn sorted_names(&self) -> Vec<String> {
         let names = self.all_voters().map(|(_, voter)| voter.name.clone());
         names.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the names of the voters, for messages.
-    pub(super) fn names(&self) -> String {
+    pub(crate) fn names(&self) -> String {
         self.sorted_names().join(", ")
     }
 
     /// Returns true if `predicate` holds for more than half of each set of voters.
-    pub(super) fn has_majority(&self, predicate: impl Fn(&VoterId, &Voter) -> bool) -> bool {
+    pub(crate) fn has_majority(&self, predicate: impl Fn(&VoterId, &Voter) -> bool) -> bool {
         self.sets().all(|voters| {
             let count = voters
                 .iter()
@@ -127,46 +127,46 @@ impl Ensemble {
 
 /// The ensembles that a node knows, each in its newest revision. The order of merges does not matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Ensembles(BTreeMap<EnsembleId, Ensemble>);
+pub(crate) struct Ensembles(BTreeMap<EnsembleId, Ensemble>);
 
 impl Ensembles {
     /// Returns the ensemble that keeps the leases.
-    pub(super) fn current(&self) -> Option<&Ensemble> {
+    pub(crate) fn current(&self) -> Option<&Ensemble> {
         self.0.values().next_back()
     }
 
-    pub(super) fn current_id(&self) -> Option<EnsembleId> {
+    pub(crate) fn current_id(&self) -> Option<EnsembleId> {
         self.0.keys().next_back().copied()
     }
 
-    pub(super) fn get(&self, id: EnsembleId) -> Option<&Ensemble> {
+    pub(crate) fn get(&self, id: EnsembleId) -> Option<&Ensemble> {
         self.0.get(&id)
     }
 
-    pub(super) fn ids(&self) -> BTreeSet<EnsembleId> {
+    pub(crate) fn ids(&self) -> BTreeSet<EnsembleId> {
         self.0.keys().copied().collect()
     }
 
     /// Returns the greatest token floor of all ensembles.
-    pub(super) fn floor(&self) -> Option<FencingToken> {
+    pub(crate) fn floor(&self) -> Option<FencingToken> {
         self.0.values().map(|ensemble| ensemble.above).max()
     }
 
     /// Returns all ensembles but the current one.
-    pub(super) fn former(&self) -> impl Iterator<Item = &Ensemble> {
+    pub(crate) fn former(&self) -> impl Iterator<Item = &Ensemble> {
         self.0.values().rev().skip(1)
     }
 
     /// Returns the former ensembles that no bootstrap has replaced, for example that of another
     /// cluster which joined this one. They may have given out leases at the same time as the
     /// current ensemble.
-    pub(super) fn rivals(&self) -> impl Iterator<Item = &Ensemble> {
+    pub(crate) fn rivals(&self) -> impl Iterator<Item = &Ensemble> {
         self.former()
             .filter(|ensemble| !self.is_replaced(ensemble.id))
     }
 
     /// Returns true if the bootstrap of another ensemble has stopped this one, or found it to be lost.
-    pub(super) fn is_replaced(&self, id: EnsembleId) -> bool {
+    pub(crate) fn is_replaced(&self, id: EnsembleId) -> bool {
         self.0
             .values()
             .any(|ensemble| ensemble.replaces.contains(&id))
@@ -174,7 +174,7 @@ impl Ensembles {
 
     /// Returns the survivors of the current ensemble and of its rivals, including those that have
     /// already handed over their leases.
-    pub(super) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &EnsembleId)> {
+    pub(crate) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &EnsembleId)> {
         let ensembles = self.current().into_iter().chain(self.rivals());
         ensembles.flat_map(|ensemble| &ensemble.survivors)
     }
@@ -183,7 +183,7 @@ impl Ensembles {
     ///
     /// The wait for an ensemble ends when most of its voters have handed over. For a replaced ensemble, it
     /// also ends when all of its survivors have.
-    pub(super) fn awaited(
+    pub(crate) fn awaited(
         &self,
         has_handed_over: impl Fn(&VoterId) -> bool,
     ) -> BTreeSet<EnsembleId> {
@@ -196,7 +196,7 @@ impl Ensembles {
     }
 
     /// Adds an ensemble, or a newer revision of it.
-    pub(super) fn insert(&mut self, ensemble: &Ensemble) {
+    pub(crate) fn insert(&mut self, ensemble: &Ensemble) {
         let epoch = self.current_id().map_or(0, |id| id.epoch);
         let is_valid = ensemble.id.epoch.saturating_sub(epoch) <= MAX_EPOCH_STEP
             && ensemble.pending.len() <= MAX_PENDING
@@ -220,12 +220,12 @@ impl Ensembles {
         }
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         other.0.values().for_each(|ensemble| self.insert(ensemble));
     }
 
     /// Returns true if `other` has no ensemble and no revision that would be new here.
-    pub(super) fn includes(&self, other: &Self) -> bool {
+    pub(crate) fn includes(&self, other: &Self) -> bool {
         let mut merged = self.clone();
         merged.merge(other);
         let revision = |ensemble: &Ensemble| (ensemble.id, ensemble.revision);

@@ -7,17 +7,17 @@ use std::{
 
 use tokio::sync::OwnedMutexGuard;
 
-use super::mutex::lock;
+use crate::mutex::lock;
 
 type Queue = Arc<tokio::sync::Mutex<()>>;
 
 /// The queues, by the name of the lease. There is one while somebody waits.
 #[derive(Debug, Default)]
-pub(super) struct WaitQueues(Mutex<BTreeMap<String, Queue>>);
+pub(crate) struct WaitQueues(Mutex<BTreeMap<String, Queue>>);
 
 /// The permit of the waiter at the head of a queue.
 #[derive(Debug)]
-pub(super) struct QueuePermit<'a> {
+pub(crate) struct QueuePermit<'a> {
     wait_queues: &'a WaitQueues,
     name: &'a str,
     guard: Option<OwnedMutexGuard<()>>,
@@ -25,7 +25,7 @@ pub(super) struct QueuePermit<'a> {
 
 impl WaitQueues {
     /// Waits until everybody who came earlier for the lease `name` has gone.
-    pub(super) async fn acquire<'a>(&'a self, name: &'a str) -> QueuePermit<'a> {
+    pub(crate) async fn acquire<'a>(&'a self, name: &'a str) -> QueuePermit<'a> {
         let mut permit = QueuePermit {
             wait_queues: self,
             name,

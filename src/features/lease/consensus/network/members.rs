@@ -19,11 +19,13 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{
+use super::messages::{LeaseCall, QUERY_TIMEOUT, Report, Response};
+use crate::{
     LeaseError, Leasing,
-    bootstrap::Survey,
-    ensemble::{Ensemble, Voter, Voters},
-    messages::{LeaseCall, QUERY_TIMEOUT, Report, Response},
+    membership::{
+        bootstrap::Survey,
+        ensemble::{Ensemble, Voter, Voters},
+    },
 };
 
 const METERED_QUERY_TIMEOUT: Duration = Duration::from_secs(6);
@@ -54,7 +56,7 @@ impl Leasing {
 
     /// Returns the stores of the [connected](Self::connected) members. A large cluster is no full
     /// mesh, so there the hubs count too to which links lead through others.
-    pub(super) async fn callable(&self) -> BTreeMap<ReplicaId, Uuid> {
+    pub(crate) async fn callable(&self) -> BTreeMap<ReplicaId, Uuid> {
         let mut stores = BTreeMap::clone(&self.0.driver.overlay_hubs());
         if !stores.is_empty() {
             // The overlay can be a moment old.
@@ -67,7 +69,7 @@ impl Leasing {
     }
 
     /// Reads the entries of the member list. `None` while one of them has not arrived in full.
-    pub(super) async fn read_member_list(&self) -> Option<Vec<Member>> {
+    pub(crate) async fn read_member_list(&self) -> Option<Vec<Member>> {
         let members = self.0.members.clone();
         let listed = spawn_blocking(move || members.read()).await;
         let listed = listed
@@ -79,7 +81,7 @@ impl Leasing {
 
     /// Returns the members of the cluster by their stores, this node included. Nobody dials a
     /// metered member, so it only counts if it was named as a voter.
-    pub(super) async fn members(&self, listed: Vec<Member>) -> BTreeMap<Uuid, Voter> {
+    pub(crate) async fn members(&self, listed: Vec<Member>) -> BTreeMap<Uuid, Voter> {
         let listed = listed.into_iter();
         let listed = listed.filter(|member| !member.metered || self.is_voter(member.store_id));
         // A later incarnation of a store replaces an earlier one.
@@ -97,7 +99,7 @@ impl Leasing {
 
     /// Returns the names of the members on which a voter could run. A disconnected member counts
     /// even if it is not in `with_leases`, because it may have restarted with the feature `lease`.
-    pub(super) async fn possible_voters(
+    pub(crate) async fn possible_voters(
         &self,
         all_members: &BTreeMap<Uuid, Voter>,
         with_leases: &BTreeMap<Uuid, Voter>,
@@ -113,7 +115,7 @@ impl Leasing {
     }
 
     /// Returns the names of the voting hubs on the list of this node, by their stores.
-    pub(super) async fn listed_names(&self) -> Result<BTreeMap<Uuid, String>, String> {
+    pub(crate) async fn listed_names(&self) -> Result<BTreeMap<Uuid, String>, String> {
         let listed = self
             .read_member_list()
             .await
@@ -140,7 +142,7 @@ impl Leasing {
     /// Two ensembles would give out leases.
     ///
     /// If all members respond, this records the members that all of them list, for later commands.
-    pub(super) async fn check_known_voters(
+    pub(crate) async fn check_known_voters(
         &self,
         voters: &Voters,
         survey: &Survey,
@@ -179,7 +181,7 @@ impl Leasing {
 
     /// Fails if a responder lists a member that this node does not. That member could be a voter
     /// that joined during a network partition, and this node would mistake it for a removed one.
-    pub(super) async fn check_member_lists(
+    pub(crate) async fn check_member_lists(
         &self,
         all_members: &BTreeMap<Uuid, Voter>,
         responders: &[&Voter],
@@ -210,7 +212,7 @@ impl Leasing {
     }
 
     /// Returns true if the current ensemble or a former one names the node with this store.
-    pub(super) fn is_voter(&self, store: Uuid) -> bool {
+    pub(crate) fn is_voter(&self, store: Uuid) -> bool {
         let ensembles = self.0.participant.ensembles();
         let all = ensembles.current().into_iter().chain(ensembles.former());
         let mut voters = all.flat_map(Ensemble::all_voters);
@@ -242,7 +244,7 @@ impl Leasing {
         })
     }
 
-    /// Sends a query to the [`LocalData`](super::LocalData) of a member. Returns `None` if it does
+    /// Sends a query to the [`LocalData`](crate::LocalData) of a member. Returns `None` if it does
     /// not respond in time.
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn ask<'a>(&'a self, member: &'a Voter, query: Vec<u8>) -> BoxFuture<'a, Option<Vec<u8>>> {
@@ -258,7 +260,7 @@ impl Leasing {
     }
 
     /// Tells a node the ensembles that this one knows, and learns those that it knows.
-    pub(super) async fn exchange(&self, node: &Voter) -> Option<Report> {
+    pub(crate) async fn exchange(&self, node: &Voter) -> Option<Report> {
         let record = self.0.participant.record();
         let call = LeaseCall::Exchange(record.state.ensembles.clone(), record.pending_migrations());
         let Ok(Response::Report(report)) = self.call(node, call, self.query_timeout()).await else {
@@ -270,7 +272,7 @@ impl Leasing {
     }
 
     /// Exchanges the ensembles with several nodes at once. Returns the reports by their stores.
-    pub(super) async fn exchange_all<'a>(
+    pub(crate) async fn exchange_all<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a Voter>,
     ) -> BTreeMap<Uuid, Report> {
@@ -290,7 +292,7 @@ impl Leasing {
     }
 
     /// Asks a node, which may be this one.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         node: &Voter,
         call: LeaseCall,
@@ -304,7 +306,7 @@ impl Leasing {
 }
 
 /// Fails if `names` has a leaf or an ephemeral node.
-pub(super) fn check_voting_hubs(listed: &[Member], names: &[String]) -> Result<(), LeaseError> {
+pub(crate) fn check_voting_hubs(listed: &[Member], names: &[String]) -> Result<(), LeaseError> {
     let is_refused = |member: &&Member| !member.is_voting_hub() && names.contains(&member.name);
     let Some(Member { name, metered, .. }) = listed.iter().find(is_refused) else {
         return Ok(());
@@ -320,7 +322,7 @@ pub(super) fn check_voting_hubs(listed: &[Member], names: &[String]) -> Result<(
 }
 
 /// Returns the stores that only ephemeral members have.
-pub(super) fn ephemeral_stores(listed: &[Member]) -> BTreeSet<Uuid> {
+pub(crate) fn ephemeral_stores(listed: &[Member]) -> BTreeSet<Uuid> {
     let stores = |ephemeral: bool| -> BTreeSet<Uuid> {
         let members = listed.iter().filter(|member| member.ephemeral == ephemeral);
         members.map(|member| member.store_id).collect()
@@ -329,7 +331,7 @@ pub(super) fn ephemeral_stores(listed: &[Member]) -> BTreeSet<Uuid> {
 }
 
 /// Returns the stores of the members that lack the feature `lease`.
-pub(super) fn stores_without_leases(listed: &[Member]) -> BTreeSet<Uuid> {
+pub(crate) fn stores_without_leases(listed: &[Member]) -> BTreeSet<Uuid> {
     // A later incarnation of a store replaces an earlier one.
     let newest: BTreeMap<Uuid, &Member> = listed
         .iter()

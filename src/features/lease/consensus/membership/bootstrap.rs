@@ -29,39 +29,39 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::ensemble::{Ensemble, EnsembleId, Ensembles, VoterId, Voters};
-use crate::{data::Fences, token::FencingToken};
+use crate::{data::Fences, state::token::FencingToken};
 
 /// The right of a node to vote in one ensemble, under one id. It is valid only with the Raft log in
 /// the lease file: a node that loses the log also loses the seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Seat {
-    pub(super) ensemble: EnsembleId,
-    pub(super) id: VoterId,
+pub(crate) struct Seat {
+    pub(crate) ensemble: EnsembleId,
+    pub(crate) id: VoterId,
     /// A new voter gets its seat before the ensemble lists it. So revisions up to this one may lack
     /// the voter, and only a later revision without it ends the seat. 0 for the first voters.
-    pub(super) since: u64,
+    pub(crate) since: u64,
 }
 
 /// A node's record of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct NodeState {
+pub(crate) struct NodeState {
     /// The ensembles that were founded, and those that they replace.
-    pub(super) ensembles: Ensembles,
+    pub(crate) ensembles: Ensembles,
     /// The ensemble that this node has accepted, with those that it replaces, until it is founded.
-    pub(super) proposal: Option<Ensembles>,
-    pub(super) seat: Option<Seat>,
+    pub(crate) proposal: Option<Ensembles>,
+    pub(crate) seat: Option<Seat>,
 }
 
 impl NodeState {
     /// Returns the seat of this node if it is in the current ensemble. The node may still be a
     /// learner.
-    pub(super) fn active_seat(&self) -> Option<Seat> {
+    pub(crate) fn active_seat(&self) -> Option<Seat> {
         let current = self.ensembles.current_id();
         self.seat.filter(|seat| Some(seat.ensemble) == current)
     }
 
     /// Adds the ensembles that another node knows.
-    pub(super) fn learn(&mut self, ensembles: &Ensembles) {
+    pub(crate) fn learn(&mut self, ensembles: &Ensembles) {
         self.ensembles.merge(ensembles);
         let Some(current) = self.ensembles.current() else {
             return;
@@ -76,7 +76,7 @@ impl NodeState {
     }
 
     /// Accepts a proposal, as the node with the store `store`. Returns false if it declines.
-    pub(super) fn accept(&mut self, store: Uuid, proposal: &Ensembles) -> bool {
+    pub(crate) fn accept(&mut self, store: Uuid, proposal: &Ensembles) -> bool {
         let Some(ensemble) = proposal.current() else {
             return false;
         };
@@ -105,7 +105,7 @@ impl NodeState {
     }
 
     /// Learns of a pending change. Returns false unless this node still votes as `voter`.
-    pub(super) fn prepare(&mut self, ensembles: &Ensembles, voter: VoterId) -> bool {
+    pub(crate) fn prepare(&mut self, ensembles: &Ensembles, voter: VoterId) -> bool {
         self.learn(ensembles);
         self.active_seat().is_some_and(|seat| seat.id == voter)
     }
@@ -114,7 +114,7 @@ impl NodeState {
     ///
     /// `expected` is the seat that the leader last saw on this node. If the node has another one by
     /// now, the offer is out of date, and the node declines it.
-    pub(super) fn join(&mut self, seat: Seat, expected: Option<Seat>) -> bool {
+    pub(crate) fn join(&mut self, seat: Seat, expected: Option<Seat>) -> bool {
         let may_join = self.proposal.is_none()
             && self.ensembles.current_id() == Some(seat.ensemble)
             && self.seat == expected;
@@ -132,37 +132,37 @@ fn is_later(proposal: &Ensembles, than: EnsembleId) -> bool {
 
 /// The request of the operator.
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     /// The voters, with the ids that they get if the ensemble is new.
-    pub(super) voters: Voters,
+    pub(crate) voters: Voters,
     /// The id that the ensemble gets if it is new.
-    pub(super) uuid: Uuid,
-    pub(super) anew: bool,
-    pub(super) min_token: FencingToken,
+    pub(crate) uuid: Uuid,
+    pub(crate) anew: bool,
+    pub(crate) min_token: FencingToken,
 }
 
 /// The responses of the members.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// The stores of all members.
-    pub(super) members: BTreeSet<Uuid>,
+    pub(crate) members: BTreeSet<Uuid>,
     /// The names of the members that could vote without this node knowing it, by their stores.
-    pub(super) possible_voters: BTreeMap<Uuid, String>,
+    pub(crate) possible_voters: BTreeMap<Uuid, String>,
     /// The states of those that responded.
-    pub(super) states: BTreeMap<Uuid, NodeState>,
+    pub(crate) states: BTreeMap<Uuid, NodeState>,
     /// The ensembles that give out leases now.
-    pub(super) serving: BTreeSet<EnsembleId>,
+    pub(crate) serving: BTreeSet<EnsembleId>,
     /// The ensembles that have a voter which knows the leases of all former ensembles.
-    pub(super) complete: BTreeSet<EnsembleId>,
+    pub(crate) complete: BTreeSet<EnsembleId>,
     /// The former voters that have not handed over their leases yet, each with its ensemble.
-    pub(super) migrations: BTreeMap<VoterId, EnsembleId>,
-    pub(super) fences: Fences,
+    pub(crate) migrations: BTreeMap<VoterId, EnsembleId>,
+    pub(crate) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.
-    pub(super) now_ms: u64,
+    pub(crate) now_ms: u64,
 }
 
 impl Survey {
-    pub(super) fn quorum(&self) -> Quorum {
+    pub(crate) fn quorum(&self) -> Quorum {
         let seats = self.states.values().filter_map(|state| state.seat);
         let former_voters = self.migrations.keys().copied();
         Quorum {
@@ -175,7 +175,7 @@ impl Survey {
 
 /// The part of a [`Survey`] that decides who must accept a proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Quorum {
+pub(crate) struct Quorum {
     members: BTreeSet<Uuid>,
     possible_voters: BTreeMap<Uuid, String>,
     /// The voters that still have their state, and so can report each change of their ensemble that
@@ -185,7 +185,7 @@ pub(super) struct Quorum {
 
 impl Quorum {
     /// Checks that the members with the stores `acceptors` are enough to found `proposal`.
-    pub(super) fn check(
+    pub(crate) fn check(
         &self,
         proposal: &Ensembles,
         acceptors: &BTreeSet<Uuid>,
@@ -236,7 +236,7 @@ impl Quorum {
 
 /// The work of a command.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Plan {
+pub(crate) enum Plan {
     /// Ask the leader of the current ensemble to change its voters.
     Reconfigure,
     /// Ask the members to accept this ensemble.
@@ -244,7 +244,7 @@ pub(super) enum Plan {
 }
 
 /// Decides what a command does. The error says why it is refused.
-pub(super) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
+pub(crate) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     let responders = survey.states.keys().copied().collect();
     check_voters(&request.voters, &responders)?;
     let mut ensembles = Ensembles::default();
@@ -378,7 +378,7 @@ fn proposal(
 }
 
 /// Returns `proposal` as a founded ensemble.
-pub(super) fn found(proposal: &Ensembles) -> Ensembles {
+pub(crate) fn found(proposal: &Ensembles) -> Ensembles {
     let mut founded = proposal.clone();
     if let Some(ensemble) = proposal.current() {
         founded.insert(&Ensemble {

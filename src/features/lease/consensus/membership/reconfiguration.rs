@@ -12,24 +12,25 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{
-    Leasing,
     bootstrap::Seat,
     ensemble::{Ensemble, Voter, VoterId, Voters},
-    leases::Change,
-    messages::{LeaseCall, Reply, Response},
-    running_voter::RunningVoter,
 };
-use crate::token::FencingToken;
+use crate::{
+    Leasing,
+    network::messages::{LeaseCall, Reply, Response},
+    running_voter::RunningVoter,
+    state::{leases::Change, token::FencingToken},
+};
 
 /// The timeout for a change of the voters.
-pub(super) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
+pub(crate) const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The timeout for a node to write to its disk, and to start its voter.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLACED: &str = "other voters were set";
 
 impl RunningVoter {
     /// Replaces the voters, and makes all later tokens greater than `above`.
-    pub(super) async fn reconfigure(
+    pub(crate) async fn reconfigure(
         &self,
         node: &Leasing,
         voters: Vec<Voter>,

@@ -8,13 +8,17 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{
+use super::messages::{CommandError, LeaderCommand, LeaseCall, Reply, Response};
+use crate::{
     LeaseError, Leasing,
-    ensemble::{Ensemble, EnsembleId, Voter},
-    messages::{CommandError, LeaderCommand, LeaseCall, Reply, Response},
-    reconfiguration::RECONFIGURE_TIMEOUT,
+    leasing::Route,
+    membership::{
+        ensemble::{Ensemble, EnsembleId, Voter},
+        reconfiguration::RECONFIGURE_TIMEOUT,
+    },
+    mutex::lock,
+    network::messages::milliseconds,
 };
-use crate::{leasing::Route, messages::milliseconds, mutex::lock};
 
 /// How long a request waits for a leader. The voters need about 2 s to elect a new one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +30,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Leasing {
     /// Passes `command` to the leader. Tries again while the voters elect one.
-    pub(super) fn command(
+    pub(crate) fn command(
         &self,
         command: LeaderCommand,
     ) -> BoxFuture<'_, Result<Reply, LeaseError>> {
@@ -72,7 +76,7 @@ impl Leasing {
     }
 
     /// Runs a command if this node leads, or relays it.
-    pub(super) async fn handle_command(
+    pub(crate) async fn handle_command(
         &self,
         ensembles: BTreeSet<EnsembleId>,
         command: LeaderCommand,
@@ -105,7 +109,7 @@ impl Leasing {
     }
 
     /// Returns the current ensemble. Asks the other members if this node knows none.
-    pub(super) async fn current_ensemble(&self) -> Option<Ensemble> {
+    pub(crate) async fn current_ensemble(&self) -> Option<Ensemble> {
         let current = || {
             self.0
                 .participant

@@ -14,17 +14,17 @@ use futures_util::future::join_all;
 use grapevine_util::codec;
 use uuid::Uuid;
 
-use super::{
+use super::ensemble::{EnsembleId, Ensembles, Voter};
+use crate::{
     LeaseError, Leasing,
     data::{LocalData, ProposalRecords},
-    ensemble::{EnsembleId, Ensembles, Voter},
-    messages::{LeaseCall, QUERY_TIMEOUT, Response},
+    network::messages::{LeaseCall, QUERY_TIMEOUT, Response},
 };
 
 impl Leasing {
     /// Records `proposal`, and returns the members without whose consent it must not be founded.
     /// `all_members` includes those without the feature, and `has_others` says if there are any.
-    pub(super) async fn record_proposal(
+    pub(crate) async fn record_proposal(
         &self,
         proposal: &Ensembles,
         (all_members, has_others): (&BTreeMap<Uuid, Voter>, bool),
@@ -125,7 +125,7 @@ fn unknown_proposers(
 }
 
 /// Refuses a proposal unless all `proposers` are among the stores `acceptors`.
-pub(super) fn check_proposers(
+pub(crate) fn check_proposers(
     proposers: &[Voter],
     acceptors: &BTreeSet<Uuid>,
 ) -> Result<(), String> {

@@ -10,7 +10,7 @@ use std::ops::Range;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use super::*;
-use crate::ensemble::Voter;
+use crate::membership::ensemble::Voter;
 
 const NODES: usize = 4;
 /// The number of members, unless a test needs all [`NODES`].

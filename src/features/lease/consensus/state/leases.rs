@@ -18,8 +18,10 @@ use std::{
 use grapevine_model::TOKEN_LIMIT;
 use serde::{Deserialize, Serialize};
 
-use super::ensemble::VoterId;
-use crate::token::{FENCE_LIMIT, FencingToken};
+use crate::{
+    membership::ensemble::VoterId,
+    state::token::{FENCE_LIMIT, FencingToken},
+};
 
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
@@ -60,14 +62,14 @@ pub struct AcquireRequest {
 
 impl AcquireRequest {
     /// Returns true if an earlier attempt of this request acquired `lease`.
-    pub(super) fn is_retry_of(&self, lease: &Lease) -> bool {
+    pub(crate) fn is_retry_of(&self, lease: &Lease) -> bool {
         (self.request, &self.holder, self.ttl_ms) == (lease.request, &lease.holder, lease.ttl_ms)
     }
 }
 
 /// A change that the voters have agreed on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// Gives a lease to a holder, if nobody has it.
     Acquire {
         /// The request of the client.
@@ -115,7 +117,7 @@ impl fmt::Display for Change {
 
 /// The result of applying a [`Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// The holder has the lease.
     Granted(Lease),
     /// Another holder has it.
@@ -132,7 +134,7 @@ pub(super) enum Outcome {
 
 /// The leases that are held, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Leases {
+pub(crate) struct Leases {
     /// The greatest token so far. It is never forgotten, so no token comes twice.
     last: FencingToken,
     by_name: BTreeMap<String, Lease>,
@@ -144,12 +146,12 @@ pub(super) struct Leases {
 
 impl Leases {
     /// Returns the lease with this name, if somebody holds it.
-    pub(super) fn get(&self, name: &str) -> Option<&Lease> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Lease> {
         self.by_name.get(name)
     }
 
     /// Returns the leases in the order of their names, from the first one after `after`.
-    pub(super) fn after<'a>(
+    pub(crate) fn after<'a>(
         &'a self,
         after: &'a str,
     ) -> impl Iterator<Item = (&'a str, &'a Lease)> {
@@ -159,32 +161,32 @@ impl Leases {
     }
 
     /// Returns the number of leases that are held.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_name.len()
     }
 
     /// Returns the greatest token so far.
-    pub(super) const fn last_token(&self) -> FencingToken {
+    pub(crate) const fn last_token(&self) -> FencingToken {
         self.last
     }
 
     /// Returns the session token that the last release of a lease has recorded.
-    pub(super) fn released(&self, name: &str) -> Option<&str> {
+    pub(crate) fn released(&self, name: &str) -> Option<&str> {
         self.released.get(name).map(|(_, session)| session.as_str())
     }
 
     /// Returns true if this voter of another ensemble has handed over its leases.
-    pub(super) fn has_taken_over(&self, voter: &VoterId) -> bool {
+    pub(crate) fn has_taken_over(&self, voter: &VoterId) -> bool {
         self.taken_over.contains(voter)
     }
 
     /// Returns the voters of other ensembles that have handed over their leases.
-    pub(super) const fn taken_over(&self) -> &BTreeSet<VoterId> {
+    pub(crate) const fn taken_over(&self) -> &BTreeSet<VoterId> {
         &self.taken_over
     }
 
     /// Applies a change that the leader of the term `term` has made.
-    pub(super) fn apply(&mut self, change: &Change, term: u64) -> Outcome {
+    pub(crate) fn apply(&mut self, change: &Change, term: u64) -> Outcome {
         match change {
             Change::Acquire {
                 acquisition,

@@ -8,12 +8,12 @@ use grapevine_cluster::calls::EndpointId;
 use tokio::{net::lookup_host, time::timeout};
 use uuid::Uuid;
 
-use super::{LeaseError, Leasing, ensemble::Voter};
-use crate::messages::QUERY_TIMEOUT;
+use super::ensemble::Voter;
+use crate::{LeaseError, Leasing, network::messages::QUERY_TIMEOUT};
 
 impl Leasing {
     /// Fails if this node has seeds other than itself, and none of them is a member yet.
-    pub(super) async fn check_seeds(
+    pub(crate) async fn check_seeds(
         &self,
         members: &BTreeMap<Uuid, Voter>,
     ) -> Result<(), LeaseError> {

@@ -12,22 +12,22 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest, Vote
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{
-    board::HeldLease,
-    bootstrap::{NodeState, Seat},
+use crate::{
     data::{Fences, ProposalRecords},
-    ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId},
-    leases::AcquireRequest,
+    membership::{
+        bootstrap::{NodeState, Seat},
+        ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId},
+    },
     raft::{MinIndexes, SnapshotMeta, Types, Vote},
+    state::{board::HeldLease, leases::AcquireRequest, token::FencingToken},
 };
-use crate::token::FencingToken;
 
 /// The timeout for a simple query to another node, including the time to connect.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum LeaseCall {
+pub(crate) enum LeaseCall {
     /// Learn these ensembles, expect the leases of these former voters, and report your state.
     Exchange(Ensembles, BTreeMap<VoterId, EnsembleId>),
     /// Which fences are in your data?
@@ -59,7 +59,7 @@ pub(super) enum LeaseCall {
         /// A follower may pass it on to its leader.
         may_relay: bool,
     },
-    /// A query for the [`LocalData`](super::LocalData) of the node.
+    /// A query for the [`LocalData`](crate::LocalData) of the node.
     Data(Vec<u8>),
     /// Which proposals are recorded in your data?
     Proposals,
@@ -77,7 +77,7 @@ impl Call for LeaseCall {
 
 /// The messages of `openraft`.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum RaftCall {
+pub(crate) enum RaftCall {
     Append(AppendEntriesRequest<Types>),
     PreVote(VoteRequest<Types>),
     Vote(VoteRequest<Types>),
@@ -90,7 +90,7 @@ pub(super) enum RaftCall {
 
 /// The responses to them.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum RaftResponse {
+pub(crate) enum RaftResponse {
     Append(StreamAppendResult<Types>),
     Vote(VoteResponse<Types>),
     Snapshot(Vote),
@@ -98,7 +98,7 @@ pub(super) enum RaftResponse {
 
 /// The response to a call.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Response {
+pub(crate) enum Response {
     Report(Box<Report>),
     Fences(Fences),
     Accepted(bool),
@@ -113,50 +113,50 @@ pub(super) enum Response {
 
 /// A node's description of itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Report {
-    pub(super) state: NodeState,
+pub(crate) struct Report {
+    pub(crate) state: NodeState,
     /// The id under which it votes now.
-    pub(super) voter: Option<VoterId>,
+    pub(crate) voter: Option<VoterId>,
     /// The leader, if this voter is in contact with one that has a majority.
-    pub(super) leader: Option<VoterId>,
+    pub(crate) leader: Option<VoterId>,
     /// The former ensembles for whose leases this voter still waits.
-    pub(super) awaited: BTreeSet<EnsembleId>,
+    pub(crate) awaited: BTreeSet<EnsembleId>,
     /// The former voter ids of this node whose leases it has not handed over yet, with their
     /// ensembles.
-    pub(super) migrations: BTreeMap<VoterId, EnsembleId>,
+    pub(crate) migrations: BTreeMap<VoterId, EnsembleId>,
 }
 
 impl Report {
     /// Returns the ensemble in which the node votes, if that waits for no former ensemble.
-    pub(super) fn complete(&self) -> Option<EnsembleId> {
+    pub(crate) fn complete(&self) -> Option<EnsembleId> {
         let is_complete = self.voter.is_some() && self.awaited.is_empty();
         self.state.ensembles.current_id().filter(|_| is_complete)
     }
 
     /// Returns the ensemble in which the node votes, if that gives out leases now.
-    pub(super) fn serving(&self) -> Option<EnsembleId> {
+    pub(crate) fn serving(&self) -> Option<EnsembleId> {
         self.leader.and(self.complete())
     }
 }
 
 /// The state of a voter when its ensemble was stopped.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Migration {
-    pub(super) ensemble: EnsembleId,
-    pub(super) voter: VoterId,
+pub(crate) struct Migration {
+    pub(crate) ensemble: EnsembleId,
+    pub(crate) voter: VoterId,
     /// The greatest token in its log.
-    pub(super) last_token: FencingToken,
+    pub(crate) last_token: FencingToken,
     /// The leases that may still be held, with the longest time that they last, in milliseconds.
-    pub(super) leases: Vec<(String, u64)>,
+    pub(crate) leases: Vec<(String, u64)>,
     /// The voters of still earlier ensembles whose leases are among these.
-    pub(super) taken_over: BTreeSet<VoterId>,
+    pub(crate) taken_over: BTreeSet<VoterId>,
     /// False if the voter had no leader since its start. Then the leases may be very old.
-    pub(super) had_leader: bool,
+    pub(crate) had_leader: bool,
 }
 
 /// Something that only the leader can do.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum LeaderCommand {
+pub(crate) enum LeaderCommand {
     /// Gives a lease to a holder. Waits in the queue, at most for `wait_ms`.
     Acquire {
         acquisition: AcquireRequest,
@@ -196,7 +196,7 @@ pub(super) enum LeaderCommand {
 
 /// The reply of the leader to a [`LeaderCommand`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     /// The holder has got the lease. The last release has recorded this session token.
     Acquired(Acquisition),
     /// The holder still has the lease.
@@ -223,7 +223,7 @@ pub(super) enum Reply {
 
 /// Why a voter has not run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum CommandError {
+pub(crate) enum CommandError {
     /// It does not lead, or too few voters respond to it.
     NoLeader,
     /// It knows other ensembles than the caller.
