@@ -9,7 +9,8 @@
     counts    increments of one counter with idempotency keys, compared with PUTs of new keys
     burst     36 nodes converge with twice their idle CPU time (needs root and cgroup v1)
 
-The starts are simulated: cargo runs `tests/cluster/incarnations/history.rs` to write their history.
+The starts are simulated: cargo runs `tests/cluster/membership/incarnations/history.rs` to write
+their history.
 """
 
 import contextlib

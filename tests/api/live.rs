@@ -1,6 +1,9 @@
 //! Live events: a client that reconnects, to any node, misses nothing, and a client that reads too
 //! slowly is disconnected alone.
 
+mod filters;
+mod listeners;
+
 use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};

@@ -7,7 +7,7 @@ use grapevine_model::{Collection, EntityId, Schema};
 use grapevine_redis::keyspace::{KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
     Command, Features, KvCommand, Lifetime, Preconditions, Reply, Write, cbor,
-    commands::{EncodedReply, EncodedWrite},
+    write::{EncodedReply, EncodedWrite},
 };
 use serde::Serialize;
 

@@ -2,10 +2,13 @@
 
 mod certificate;
 mod first_token;
+mod hostile;
 mod sealed_files;
+mod secrets;
 mod stolen_laptop;
 mod unbind;
 mod unmet;
+mod unread;
 
 use std::{
     fs,

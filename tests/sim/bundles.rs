@@ -12,12 +12,14 @@ use grapevine_sync::engine::{BundleMembership, BundleRelation, Event, EvictionId
 use rand::RngExt;
 
 use crate::{
-    client::Change,
-    fault::Fault,
-    history::was_removed,
-    member_list::{entry_id, store_id},
-    node::{Job, NodeView},
-    world::{SimEvent, World},
+    clients::client::Change,
+    reference::history::was_removed,
+    world::{
+        SimEvent, World,
+        fault::Fault,
+        member_list::{entry_id, store_id},
+        node::{Job, NodeView},
+    },
 };
 
 /// The longest time that a bundle takes.

@@ -12,6 +12,8 @@
     reason = "vectors read like those of the product, which are not small"
 )]
 
+mod id_handover;
+mod own_edits;
 mod protocol;
 mod state;
 

@@ -11,7 +11,10 @@ use std::{
     time::Instant,
 };
 
-use crate::{fault::Fault, invariants::Observation, world::World};
+use crate::{
+    invariants::Observation,
+    world::{World, fault::Fault},
+};
 
 /// `.ci/nightly seeds` runs many more each night.
 const DEFAULT_SEEDS: u64 = 3;

@@ -17,10 +17,12 @@ use rand::{
 };
 
 use crate::{
-    client::Change,
-    member_list::store_id,
-    node::{Disk, Node},
-    world::{SimEvent, World},
+    clients::client::Change,
+    world::{
+        SimEvent, World,
+        member_list::store_id,
+        node::{Disk, Node},
+    },
 };
 
 /// The number of hash tags that clients use.

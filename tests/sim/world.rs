@@ -1,6 +1,15 @@
 //! The world: the nodes, the events to come, and the history.
 
 mod commands;
+pub(crate) mod fault;
+pub(crate) mod member_list;
+mod nemesis;
+pub(crate) mod network;
+pub(crate) mod node;
+pub(crate) mod positions;
+pub(crate) mod settings;
+mod watch;
+pub(crate) mod writer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,16 +33,16 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use crate::{
     bundles::Bundle,
-    client,
-    fault::Fault,
-    history::History,
+    clients::{client, offline_client::OfflineClient},
     invariants::{Invariant, Observation},
-    member_list::store_id,
-    network::{Network, Packet},
-    node::{Completion, Disk, Job, Node, NodeView},
-    offline_client::OfflineClient,
-    partition_contents::PartitionContents,
-    settings::Settings,
+    reference::{history::History, partition_contents::PartitionContents},
+    world::{
+        fault::Fault,
+        member_list::store_id,
+        network::{Network, Packet},
+        node::{Completion, Disk, Job, Node, NodeView},
+        settings::Settings,
+    },
 };
 
 /// The time of day at which every run begins.

@@ -7,7 +7,7 @@ use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
 use crate::{
-    mirror::client::Endpoint,
+    clients::mirror::client::Endpoint,
     support::{
         nodes::{TestCluster, TestNode, secrets, url},
         responses::{send, token},

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::failover::{Api, Cluster, MANY, succeed, unless_unavailable};
 use crate::{
-    mirror::{
+    clients::mirror::{
         PROTOCOLS,
         client::{Endpoint, Mirror, PageOutcome, Protocol},
         contacts_in, write_randomly,

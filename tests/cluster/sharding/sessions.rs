@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::failover::{Api, Cluster, MANY, succeed, unless_unavailable};
 use crate::{
-    mirror::client::Endpoint,
+    clients::mirror::client::Endpoint,
     support::responses::{body, expect, send, token},
 };
 

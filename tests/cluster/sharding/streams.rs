@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::failover::{Api, Cluster, succeed, unless_unavailable};
 use crate::{
-    mirror::client::Endpoint,
+    clients::mirror::client::Endpoint,
     support::{events::Events, nodes::TestCluster, responses::expect, wait::eventually},
 };
 

@@ -20,7 +20,7 @@ use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCom
 use grapevine_service::{
     Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, Lifetime,
     MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Tags,
-    Write, cbor, commands::EncodedWrite, read_set,
+    Write, cbor, read_set, write::EncodedWrite,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
-    disk_full::SmallDisk,
+    disks::disk_full::SmallDisk,
     support::{
         client::{NodeClient, http_client},
         cluster::all_see_all,

@@ -6,7 +6,7 @@ use grapevine_model::{Claim, PartitionId, Transition};
 use grapevine_store::WalEntry;
 
 use super::{Observation, to_check};
-use crate::{partition_contents::PartitionContents, world::World};
+use crate::{reference::partition_contents::PartitionContents, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     for (number, partition) in to_check(world, observed) {
@@ -70,6 +70,6 @@ fn claim(partition: PartitionId, mut vector: VersionVector, commit: &WalEntry) -
 fn the_check_finds_an_incomplete_commit() {
     super::fault_test::assert_finds(
         super::Invariant::Together,
-        crate::fault::Fault::TearsCommits,
+        crate::world::fault::Fault::TearsCommits,
     );
 }

@@ -2,7 +2,7 @@
 //! digests are equal.
 
 use super::{Observation, to_check};
-use crate::{partition_contents::PartitionContents, world::World};
+use crate::{reference::partition_contents::PartitionContents, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     // A member that lost a part of its past may meet one that has not collected yet what others
@@ -33,6 +33,6 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
 fn the_check_finds_an_entity_that_is_lost_on_the_way_to_the_writer() {
     super::fault_test::assert_finds(
         super::Invariant::Digests,
-        crate::fault::Fault::LosesEntities,
+        crate::world::fault::Fault::LosesEntities,
     );
 }

@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{Dot, FieldCell, FieldKey, ReplicaId, Seq};
 use grapevine_model::{Claim, Op, PartitionId};
 
 use super::Observation;
-use crate::{history::is_local, world::World};
+use crate::{reference::history::is_local, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let Observation::Durable { node, commit } = observed else {
@@ -87,7 +87,10 @@ fn check_foreign(world: &World, op: &Op) -> Result<(), String> {
 fn the_check_finds_an_old_copy_that_goes_on_under_its_old_replica_id() {
     use grapevine_model::Collection;
 
-    use crate::{client, fault::Fault, settings::Settings, world::World};
+    use crate::{
+        clients::client,
+        world::{World, fault::Fault, settings::Settings},
+    };
 
     let mut world = World::new(
         1,

@@ -4,7 +4,7 @@
 use grapevine_model::{PartitionState, Presence};
 
 use super::Observation;
-use crate::{partition_contents::PartitionContents, world::World};
+use crate::{reference::partition_contents::PartitionContents, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     match observed {
@@ -67,5 +67,8 @@ fn survives(published: &PartitionState, restored: &PartitionState) -> Result<(),
 
 #[test]
 fn the_check_finds_writes_that_are_acknowledged_too_early() {
-    super::fault_test::assert_finds(super::Invariant::Durable, crate::fault::Fault::AcksEarly);
+    super::fault_test::assert_finds(
+        super::Invariant::Durable,
+        crate::world::fault::Fault::AcksEarly,
+    );
 }

@@ -11,7 +11,7 @@ use grapevine_model::{Cursor, EntityId};
 use grapevine_sync::engine::PullRequest;
 
 use super::Observation;
-use crate::{partition_contents::PartitionContents, world::World};
+use crate::{reference::partition_contents::PartitionContents, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let Observation::Served {
@@ -87,6 +87,6 @@ fn exact(
 fn the_check_finds_a_page_without_unclaimed_cells() {
     super::fault_test::assert_finds(
         super::Invariant::ExactDelta,
-        crate::fault::Fault::OmitsUnclaimed,
+        crate::world::fault::Fault::OmitsUnclaimed,
     );
 }

@@ -8,7 +8,7 @@ use grapevine_model::{Claim, Collection, EntityId, PartitionId};
 use grapevine_store::read_entity;
 
 use super::{Invariant, Observation, fault_test::assert_finds};
-use crate::{fault::Fault, world::World};
+use crate::world::{World, fault::Fault};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let Observation::Published {
@@ -124,7 +124,8 @@ fn cells(entity: &Entity) -> Vec<FieldCell> {
 #[test]
 fn the_check_finds_a_collection_without_a_member_that_holds_what_we_lack() {
     // Random runs reach this case too seldom.
-    let (world, _) = crate::rules::all_have_the_removal(Some(Fault::CollectsWhatAllHave));
+    let (world, _) =
+        crate::scenarios::rules::all_have_the_removal(Some(Fault::CollectsWhatAllHave));
     let violated: Vec<_> = world.violations.iter().map(|(which, _)| *which).collect();
     assert_eq!(violated, [Invariant::Collection]);
 }

@@ -8,7 +8,7 @@ use grapevine_store::read_entity;
 
 use super::{Observation, to_check};
 use crate::{
-    history::{Writes, seen_by},
+    reference::history::{Writes, seen_by},
     world::World,
 };
 
@@ -109,6 +109,6 @@ fn holds(entity: &Entity, FieldCell { field: key, cell }: &FieldCell) -> bool {
 fn the_check_finds_a_delta_that_is_claimed_before_it_is_complete() {
     super::fault_test::assert_finds(
         super::Invariant::Incorporation,
-        crate::fault::Fault::ClaimsEarly,
+        crate::world::fault::Fault::ClaimsEarly,
     );
 }

@@ -6,7 +6,7 @@ use grapevine_model::{Claim, EntityId, Op, Transition};
 use grapevine_store::{WalEntry, read_entity};
 
 use super::Observation;
-use crate::{world::World, writer::PriorState};
+use crate::world::{World, writer::PriorState};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let Observation::Published {
@@ -72,5 +72,8 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntr
 
 #[test]
 fn the_check_finds_cells_that_overwrite_held_ones() {
-    super::fault_test::assert_finds(super::Invariant::Join, crate::fault::Fault::Overwrites);
+    super::fault_test::assert_finds(
+        super::Invariant::Join,
+        crate::world::fault::Fault::Overwrites,
+    );
 }

@@ -22,7 +22,10 @@ use grapevine_model::{CommitRecord, DeltaPage, PartitionId};
 use grapevine_store::{State, WalEntry};
 use grapevine_sync::engine::{EngineCommand, PullRequest};
 
-use crate::{offline_client::DecidedEdit, world::World, writer::PriorState};
+use crate::{
+    clients::offline_client::DecidedEdit,
+    world::{World, writer::PriorState},
+};
 
 /// An observation to check.
 pub(crate) enum Observation<'a> {
@@ -167,7 +170,7 @@ fn to_check(world: &World, observed: &Observation<'_>) -> Vec<(usize, PartitionI
 
 pub(crate) mod fault_test {
     use super::Invariant;
-    use crate::{fault::Fault, world::World};
+    use crate::world::{World, fault::Fault};
 
     /// Checks that a random run with this fault violates this invariant.
     pub(crate) fn assert_finds(invariant: Invariant, fault: Fault) {

@@ -10,7 +10,8 @@ use grapevine_sync::{DeltaRequest, Message, engine::EngineCommand};
 
 use super::Observation;
 use crate::{
-    member_list::store_id, node::Node, partition_contents::PartitionContents, world::World,
+    reference::partition_contents::PartitionContents,
+    world::{World, member_list::store_id, node::Node},
 };
 
 type Checked = Result<(), String>;

@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::{DELETION_PREFIX, EditOutcome};
 
 use super::Observation;
-use crate::{offline_client::DecidedEdit, world::World};
+use crate::{clients::offline_client::DecidedEdit, world::World};
 
 /// Attributes about the origin of a contact, with timestamps of the same edit.
 const BOOKKEEPING: [&str; 3] = ["created", "touched", "request"];
@@ -163,6 +163,6 @@ fn check_once(world: &World, decided: &DecidedEdit) -> Result<(), String> {
 fn the_check_finds_edits_that_are_ordered_by_their_arrival() {
     super::fault_test::assert_finds(
         super::Invariant::OfflineEdit,
-        crate::fault::Fault::RanksByArrival,
+        crate::world::fault::Fault::RanksByArrival,
     );
 }

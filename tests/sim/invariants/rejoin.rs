@@ -7,7 +7,9 @@ use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
 use super::{Invariant, Observation, fault_test::assert_finds};
 use crate::{
-    fault::Fault, partition_contents::PartitionContents, rules::deleted_meanwhile, world::World,
+    reference::partition_contents::PartitionContents,
+    scenarios::rules::deleted_meanwhile,
+    world::{World, fault::Fault},
 };
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {

@@ -5,7 +5,7 @@ use grapevine_crdt::raw::{FieldCell, Timestamp};
 use grapevine_model::{EntityCells, EntityId};
 
 use super::Observation;
-use crate::{history::is_local, world::World};
+use crate::{reference::history::is_local, world::World};
 
 pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), String> {
     let (node, commit) = match observed {
@@ -107,5 +107,8 @@ fn is_written_again(world: &World, id: &EntityId, cell: &FieldCell) -> bool {
 
 #[test]
 fn the_check_finds_a_restarted_node_that_forgets_its_clock() {
-    super::fault_test::assert_finds(super::Invariant::Time, crate::fault::Fault::ForgetsClock);
+    super::fault_test::assert_finds(
+        super::Invariant::Time,
+        crate::world::fault::Fault::ForgetsClock,
+    );
 }

@@ -5,11 +5,10 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 
 use super::tagged;
 use crate::{
-    client,
+    clients::client,
     invariants::Observation,
     random::{MAX_ASKING_MS, assert_seeds_pass, collect_all},
-    settings::Settings,
-    world::World,
+    world::{World, settings::Settings},
 };
 
 /// `.ci/nightly sharding` runs many more each night.

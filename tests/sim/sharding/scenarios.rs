@@ -9,13 +9,9 @@ use grapevine_model::{
 use grapevine_sync::{Message, engine::Ticket};
 
 use crate::{
-    client::{self, Change},
-    fault::Fault,
+    clients::client::{self, Change},
     invariants::{Invariant, Observation},
-    network::Packet,
-    node::Job,
-    settings::Settings,
-    world::{SimEvent, World},
+    world::{SimEvent, World, fault::Fault, network::Packet, node::Job, settings::Settings},
 };
 
 /// The number of rounds in which the nodes do all that they can.

@@ -1,6 +1,6 @@
 """Checks the builds without features, and runs the smallest program beside a full one.
 
-tests/cluster/features.rs has the details, with features that are turned off at run time.
+tests/cluster/membership/features.rs has the details, with features that are turned off at run time.
 """
 
 import os

@@ -6,7 +6,7 @@
 //!
 //! `restart` has both steps, `client` makes their calls, and `keeper` is the side of the hub.
 //!
-//! Invariant: the right to write under an id moves, and is never copied. `tests/sim/id_handover.rs`
+//! Invariant: the right to write under an id moves, and is never copied. `tests/sim/model_check/id_handover.rs`
 //! checks the protocol, and shows why it needs each rule.
 
 mod client;

@@ -13,7 +13,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::BLOCKS_PER_MIB;
 use crate::{
-    disk_full::SmallDisk,
+    disks::disk_full::SmallDisk,
     nemesis::{
         network::{Conditions, MAX_NODES, Network},
         site::{Isolation, Port, run_node, stop_and_verify},

@@ -1,0 +1,16 @@
+//! The collections, and the operations that they share.
+
+mod batch;
+mod conflicts;
+mod counters;
+mod expiry;
+mod fencing;
+mod grammar;
+mod kv;
+mod lists;
+mod maps;
+mod old_edits;
+mod records;
+mod retries;
+mod sets;
+mod topics;

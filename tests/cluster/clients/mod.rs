@@ -1,0 +1,7 @@
+//! Clients that move between nodes, or work offline.
+
+mod checkpoints;
+pub(crate) mod mirror;
+mod offline_client;
+mod session_hops;
+mod session_order;

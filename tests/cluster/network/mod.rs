@@ -1,0 +1,10 @@
+//! The links between nodes, and peers that misuse them.
+
+mod exchange;
+mod hostile_peer;
+mod invalid_messages;
+mod links;
+mod secret;
+mod slow;
+mod transport;
+mod versions;

@@ -1,0 +1,6 @@
+//! Disks that are full, damaged, copied or restored.
+
+mod backup;
+mod copies;
+mod damage;
+pub(crate) mod disk_full;

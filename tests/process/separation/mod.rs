@@ -1,0 +1,6 @@
+//! Sites that work apart, and merge afterwards.
+
+mod bundle;
+mod conflicts;
+mod offline;
+mod recount;

@@ -1,0 +1,6 @@
+//! The simulated clients and their writes.
+
+pub(crate) mod client;
+pub(crate) mod offline_client;
+pub(crate) mod records;
+mod values;

@@ -1,0 +1,18 @@
+//! Directed schedules: dangerous situations that random runs may miss. `stage` has their shared
+//! steps.
+
+mod absence;
+mod barrier;
+mod bundle_sites;
+mod fleet;
+mod gc;
+mod idempotency_records;
+mod leaves;
+mod links;
+mod lost_past;
+mod offline_edits;
+mod quorum;
+pub(crate) mod rules;
+mod stage;
+pub(crate) mod transfers;
+mod votes;
