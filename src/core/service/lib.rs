@@ -32,12 +32,21 @@ pub use access::{AccessEnded, ClientAddress, RequestId, RequestSource};
 pub use admin::bundles::BundleImport;
 pub use admin::cluster::{Convergence, HealthCheck};
 pub use admin::recovery::Recovery;
+pub use admin::recovery::command::RecoverCommand;
 pub use audit::AuditEntry;
 pub use calls::ServiceCall;
 pub use data::maps::reads::no_field;
 pub use data::node_names::NodeNames;
 pub use data::sets::commands as set_commands;
 pub use data::sets::{SetCleanUp, first_members, read_set, sample_items, sample_members};
+pub use data::{
+    counters::CounterCommand,
+    kv::{KvCommand, delete as delete_value, value_tag},
+    lifetime::{Lifetime, MAX_TTL_S},
+    maps::commands::MapCommand,
+    sets::commands::SetCommand,
+    topics::commands::{TopicCommand, message_tag},
+};
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
 pub use fencing::checks::{check_lease, check_lease_text, read_holder};
@@ -53,6 +62,7 @@ pub use live::events::{ChangeItem, Changes, Event};
 pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
+pub use offline::command::{EditSource, OfflineCommand};
 pub use read::begin::ViewSource;
 pub use read::data_view::DataView;
 pub use read::long_read::long_read;
@@ -69,11 +79,9 @@ pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
 pub use write::concern::WriteTracker;
 pub use write::idempotency::{IdempotencyKeys, RecordPlan, StableVectors};
 pub use write::{
-    Command, CommandPart, CommandWriter, CommitContext, CommitResult, CounterCommand, EditSource,
-    FeatureCommand, FeatureReply, HintedChange, KvCommand, Lifetime, MAX_TTL_S, MapCommand,
-    OfflineCommand, OtherPartitions, Outcome, PendingWrites, RecoverCommand, Replies, Reply,
-    RequestContext, SetCommand, SharedCommits, TopicCommand, Write, WriteList, bytes_of,
-    check_reply_size, delete_value, map_edit, message_tag, run_all, value_tag,
+    Command, CommandPart, CommandWriter, CommitContext, CommitResult, FeatureCommand, FeatureReply,
+    HintedChange, OtherPartitions, Outcome, PendingWrites, Replies, Reply, RequestContext,
+    SharedCommits, Write, WriteList, bytes_of, check_reply_size, map_edit, run_all,
 };
 
 pub use admin::metadata::{Metadata, MetadataItem};

@@ -7,10 +7,10 @@ use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Preconditions, ServiceError, Tag, Tags,
+    Lifetime, Preconditions, ServiceError, Tag, Tags,
     data::to_api,
     write::{
-        CommandWriter, Lifetime, Reply,
+        CommandWriter, Reply,
         idempotency::keyed_request::{KeyScope, KeyedCount, Lookup},
     },
 };

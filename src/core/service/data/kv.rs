@@ -14,8 +14,8 @@ use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Preconditions, ServiceError, Tag,
-    write::{CommandWriter, Lifetime, Reply},
+    Lifetime, Preconditions, ServiceError, Tag,
+    write::{CommandWriter, Reply},
 };
 
 /// A change of a key-value.

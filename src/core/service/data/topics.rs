@@ -16,7 +16,7 @@ use grapevine_store::{
 use super::to_api;
 use crate::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Reply, Service, ServiceError,
-    Session, TopicCommand, Write, write::no_message,
+    Session, TopicCommand, Write, data::topics::commands::no_message,
 };
 
 pub(crate) use rows::IDS;

@@ -18,9 +18,10 @@ use tokio::{
 };
 
 use crate::{
-    Caller, Coordinator, DataView, Reader, Service, ServiceError, Session, read_set,
+    Caller, Coordinator, CounterCommand, DataView, Reader, Service, ServiceError, Session,
+    read_set,
     sharding::{ClusterRows, Commits},
-    write::{CounterCommand, Reply, Write},
+    write::{Reply, Write},
 };
 
 impl Service {

@@ -3,9 +3,9 @@
 use grapevine_api::{MessageBody, RetentionBody};
 use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic};
 
-use super::{Command, TopicCommand, Write};
+use super::{Command, Write};
 use crate::{
-    Service, ServiceError,
+    Service, ServiceError, TopicCommand,
     data::topics::commands::{message_draft, message_id},
 };
 

@@ -8,12 +8,11 @@ use grapevine_model::{
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CounterCommand, FeatureCommand, HintedChange, KvCommand, Lifetime, MapCommand, OfflineCommand,
-    RecoverCommand, SetCommand, TopicCommand,
-};
+use super::{FeatureCommand, HintedChange};
 use crate::{
-    Caller, Metadata, Preconditions, Reply, ServiceError, audit::AuditEntry, fencing::checks,
+    Caller, CounterCommand, KvCommand, Lifetime, MapCommand, Metadata, OfflineCommand,
+    Preconditions, RecoverCommand, Reply, ServiceError, SetCommand, TopicCommand,
+    audit::AuditEntry, fencing::checks,
 };
 
 /// A change that a client asks for.

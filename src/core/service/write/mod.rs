@@ -40,16 +40,3 @@ pub use self::{
     writer::{CommandWriter, OtherPartitions, RequestContext, bytes_of, map_edit},
 };
 pub(crate) use self::{commit::Destination, encoding::try_map, hint::HintEdit, run::Full};
-pub(crate) use crate::data::topics::commands::no_message;
-pub use crate::{
-    admin::recovery::command::RecoverCommand,
-    data::{
-        counters::CounterCommand,
-        kv::{KvCommand, delete as delete_value, value_tag},
-        lifetime::{Lifetime, MAX_TTL_S},
-        maps::commands::MapCommand,
-        sets::commands::SetCommand,
-        topics::commands::{TopicCommand, message_tag},
-    },
-    offline::command::{EditSource, OfflineCommand},
-};

@@ -5,13 +5,13 @@ use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Command, CommandWriter, CounterCommand, Replies, Reply, RequestContext, Write,
-    check_reply_size, idempotency::keyed_request::reserve_key, writer::MAX_READ_BYTES,
+    Command, CommandWriter, Replies, Reply, RequestContext, Write, check_reply_size,
+    idempotency::keyed_request::reserve_key, writer::MAX_READ_BYTES,
 };
 use crate::{
-    Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes, admin::metadata::command,
-    data::sets::commands::refuse_large_sets, fencing::checks::check_holder,
-    offline::command::EditDots,
+    CounterCommand, Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes,
+    admin::metadata::command, data::sets::commands::refuse_large_sets,
+    fencing::checks::check_holder, offline::command::EditDots,
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes

@@ -21,8 +21,8 @@ use tokio::{
 
 use super::{plan, topic_cutoffs::TopicCutoffs};
 use crate::{
-    Caller, Command, Features, Reader, Reply, Service, ServiceError, Session, Write, Writes,
-    data::sets::with_lifetimes, long_read, write::RecoverCommand,
+    Caller, Command, Features, Reader, RecoverCommand, Reply, Service, ServiceError, Session,
+    Write, Writes, data::sets::with_lifetimes, long_read,
 };
 
 /// The number of rows that the search for outdated copies first fetches from other nodes.

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
 use crate::{
-    Preconditions, ServiceError, Tag,
+    Lifetime, Preconditions, ServiceError, Tag,
     data::maps::reads::no_map,
-    write::{CommandWriter, Lifetime, Reply, map_edit},
+    write::{CommandWriter, Reply, map_edit},
 };
 
 /// A change of a map.

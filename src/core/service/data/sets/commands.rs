@@ -15,12 +15,12 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Preconditions, ServiceError, WriteReceipt,
+    Lifetime, Preconditions, ServiceError, WriteReceipt,
     data::{
         sets::{first_members, no_set, read_set, set_tag},
         to_api,
     },
-    write::{CommandWriter, Lifetime, Reply},
+    write::{CommandWriter, Reply},
 };
 
 /// The maximum number of members that a command removes in one commit without naming them, all

@@ -12,9 +12,9 @@ use grapevine_model::EntityId;
 use grapevine_store::BatchWriter;
 
 use crate::{
-    ServiceError, WriteReceipt,
+    CounterCommand, ServiceError, WriteReceipt,
     write::{
-        CommandWriter, CounterCommand, Reply, RequestContext,
+        CommandWriter, Reply, RequestContext,
         idempotency::keyed_request::{KeyScope, KeyedCount, Lookup},
     },
 };

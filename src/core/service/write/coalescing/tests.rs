@@ -8,9 +8,9 @@ use grapevine_store::{BatchWriter, DeltaBudget, MemoryRows, State, WriteBatch, r
 
 use super::hot_keys::HotKeys;
 use crate::{
-    Features, IdempotencyKeys, WriteReceipt,
+    CounterCommand, Features, IdempotencyKeys, Lifetime, WriteReceipt,
     write::{
-        CommitContext, CounterCommand, Lifetime, Outcome, Reply, RequestContext, Write,
+        CommitContext, Outcome, Reply, RequestContext, Write,
         idempotency::{has_all_records, with_corrections},
         run_all,
     },
