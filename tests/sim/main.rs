@@ -7,6 +7,9 @@
 //!
 //! The simulation checks the invariants of the design at every step. Each has a file under
 //! `invariants`, with a test that the check finds a fault.
+//!
+//! `world` has the nodes and the network, `clients` write to them, and `reference` says what they
+//! must show in the end. The tests are in `random` and `scenarios`.
 
 mod bundles;
 mod clients;

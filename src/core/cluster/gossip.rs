@@ -1,4 +1,7 @@
 //! Gossip: which nodes there are, and their addresses.
+//!
+//! `datagram` encodes a message, and `sealed_datagram` an encrypted one. `sealer` encrypts,
+//! decrypts and refuses replays. `socket` sends and receives, and `seeds` resolves host names.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,10 +7,8 @@
 //! earlier ones. The reports of the sync engine say which members are alive. `founding` decides
 //! whether a new node begins a cluster, or waits for its own.
 //!
-//! `datagram` encodes a gossip message, `sealed_datagram` encodes an encrypted one. `sealer`
-//! encrypts, decrypts and refuses replays. `socket` sends and receives. `seeds` resolves the host
-//! names of seeds periodically. A message that is too large for a datagram is sent by the
-//! [`driver`], over TCP. The layers above use all of it through [`ClusterView`].
+//! The layers above use all of it through [`ClusterView`], and send requests to other nodes by
+//! [`calls`].
 //!
 //! Invariants: gossip starts without waiting for a name server or a seed. No datagram and no send
 //! error ends gossip. If chitchat itself fails, it is restarted under a higher generation.

@@ -1,4 +1,5 @@
-//! The HTTP API, version 1: one file per resource, on top of the service.
+//! The HTTP API, version 1, on top of the service. The handlers are in `data`, `live`, `cluster`
+//! and `admin`.
 //!
 //! `router` declares the routes of an [`axum::Router`], each with its [`Policy`]. `middleware` has
 //! the layers around the handlers, and [`serve`] runs the router on a listener. Each handler carries

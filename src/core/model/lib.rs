@@ -1,7 +1,12 @@
 //! The types of the stored data: collections, partitions, and the messages between replicas.
 //!
-//! `counter`, `kv`, `topic` and `message` are typed views of [`grapevine_crdt::raw::Entity`]. These
-//! modules know nothing of storage, the network or HTTP, and get the time as an argument.
+//! * `data` has what users see, as typed views of [`grapevine_crdt::raw::Entity`].
+//! * `collections` has the rules by which the store treats each kind of data.
+//! * [`offline_edit`] merges the edits of offline clients, and `positions` name what they have read.
+//! * `access` has access tokens and their rights.
+//! * `partitioning` decides where a key lives, and `replication` has what nodes exchange.
+//!
+//! These modules know nothing of storage, the network or HTTP, and get the time as an argument.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

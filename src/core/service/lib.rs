@@ -3,9 +3,15 @@
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
 //!
-//! Writes are [`commands`], and reads begin in `reads`. `live` has the listeners, and `concern` waits
-//! for copies. A cluster with a layout adds `sharding`, `hints` and [`rebalance`]. A feature plugs
-//! in by the traits [`Feature`] and [`FeatureCommand`].
+//! * `request` has the caller and the session that come with each operation.
+//! * `write` and `read` have the steps that all writes and all reads share.
+//! * `data` has the rules of each collection, `offline` merges the edits of offline clients, and
+//!   `fencing` checks the writes under a lease.
+//! * `live` sends changes to listeners.
+//! * `admin` has the operations on members, access tokens and backups.
+//! * `sharding` forwards requests in a cluster with a layout, by `calls` to other nodes.
+//!
+//! A feature plugs in by the traits [`Feature`] and [`FeatureCommand`].
 
 mod admin;
 mod audit;

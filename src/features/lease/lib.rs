@@ -1,6 +1,6 @@
 //! The feature `lease`: at most one holder at a time, in the whole cluster.
 //!
-//! * `start` starts [`Leasing`], which is this node's part of the Raft ensemble. That ensemble is the
+//! * `start` starts [`Leasing`], which is this node's part of the Raft cluster. Its code is the
 //!   crate in the folder `consensus`.
 //! * `requests` has [`Leases`], which checks and answers the requests of clients. `http` has their
 //!   routes.

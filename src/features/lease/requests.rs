@@ -73,7 +73,7 @@ impl Leases {
         Self { service, leasing }
     }
 
-    /// Returns this node's part of the Raft ensemble, which checks no access rights.
+    /// Returns this node's part of the Raft cluster, which checks no access rights.
     #[must_use]
     pub const fn leasing(&self) -> &Leasing {
         &self.leasing

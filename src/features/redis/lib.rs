@@ -1,10 +1,9 @@
 //! The Redis protocol, RESP2 and RESP3, on top of the service: strings, hashes, sets and
 //! channels.
 //!
-//! `decoder` reads commands, `table` lists them, and `reply` writes the replies. `dispatch` puts
-//! the commands that have arrived together on a `connection` into a `pipeline`, which shares one
-//! read or one durable commit. `docs/reference/redis-commands.md` lists the commands, and says how
-//! they merge.
+//! `protocol` reads commands and writes replies. A `connection` runs the commands that have arrived
+//! together in one read or one durable commit. `commands` and `pubsub` have their code, and
+//! `docs/reference/redis-commands.md` lists them.
 //!
 //! [`keyspace`] says what a command does with the stored data. The other modules only translate.
 

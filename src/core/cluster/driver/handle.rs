@@ -429,7 +429,7 @@ impl Driver {
         self.shared.changes.subscribe()
     }
 
-    /// Returns an endpoint that changes whenever a peer connects or disconnects.
+    /// Returns a receiver that changes whenever a peer connects or disconnects.
     #[must_use]
     pub fn up_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.shared.up.subscribe()

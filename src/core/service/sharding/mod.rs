@@ -8,6 +8,9 @@
 //! The [`Coordinator`] serves `sessions` and `positions`. Both refer to the known cut, which
 //! `vectors` and `cut_worker` maintain. `changes` and `messages` read what a client has missed, and
 //! a `follower` reads new changes for listeners.
+//!
+//! `hints` keeps the writes for which no replica can be reached, and [`rebalance`] changes the
+//! layout.
 
 mod all_replicas;
 mod attempts;

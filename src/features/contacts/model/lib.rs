@@ -1,8 +1,10 @@
 //! The address book: what a contact is, how edits and imports change it, and how contacts are
 //! found.
 //!
-//! A contact is a typed view of a [`grapevine_crdt::raw::Entity`]. `vcard` and `csv` read and write
-//! address book files. Everything here is pure, and gets the time as an argument.
+//! A contact is a typed view of a [`grapevine_crdt::raw::Entity`]. It consists of `fields`, and
+//! `editing` changes them. [`vcard`] and [`csv`] read and write files, [`identity`] finds the
+//! contact of an imported card, and [`cards`] merges what phones send. Everything here is pure, and
+//! gets the time as an argument.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -16,17 +16,13 @@
 //!
 //! Modules:
 //!
-//! * `leases` has the leases that are held, and `deadlines` when they end. Both are pure. `board`
-//!   holds them in memory.
-//! * `ensemble` says who the voters are, and `bootstrap` how an ensemble begins. Both are pure. `voters`
-//!   shows and sets the voters. Before a new ensemble begins, `seeds` and `proposers` look for ensembles
-//!   that this node may not know. `participant` stores the state of this node.
+//! * `state` has the leases that are held, and when they end.
+//! * `membership` says who the voters are, and how an ensemble begins and changes. `participant`
+//!   stores what this node has agreed to.
 //! * `raft` connects `openraft` with the lease file and the network.
-//! * `running_voter` is a voter, and `leader` what it does if it leads. `reconfiguration` changes
-//!   the voters of a working ensemble.
-//! * `leasing` takes the requests of every node, and `routing` passes them to the leader.
+//! * `running_voter` is a voter, and `leader` what it does if it leads.
+//! * `leasing` takes the requests of every node, and `network` passes them to the leader.
 //!   `maintenance` spreads the ensembles to all members.
-//! * `members` chooses other nodes and calls them, and `messages` has what they say.
 //!
 //! `docs/guides/leases.md` has the promises, with their times. This crate must not know HTTP, what
 //! the data means, or who may use which lease.

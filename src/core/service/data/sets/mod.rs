@@ -1,4 +1,4 @@
-//! Reads of sets, the deletion of a whole set, and the clean-up of expired sets.
+//! Sets: their reads and writes, and the clean-up of expired sets.
 
 mod clean_up;
 pub mod commands;
