@@ -9,14 +9,14 @@ use grapevine_crdt::raw::{Entity, LazyOrMap, PnCounterView, SharedLifetimes};
 use crate::{Collection, EntityId, IndexRules, MessageDraft, offline_edit::has_stale_duplicates};
 
 /// The first byte of the rows.
-const TAG: u8 = 7;
+pub(super) const TAG: u8 = 7;
 /// The first byte of the rows that are due only when deletions of their time are forgotten.
-const DELAYED_TAG: u8 = 15;
+pub(super) const DELAYED_TAG: u8 = 15;
 
 /// The first byte of the rows of transient messages. They have the time of the post.
-const TRANSIENT_TAG: u8 = 16;
+pub(super) const TRANSIENT_TAG: u8 = 16;
 /// The first byte of the rows of entities with stale duplicates of offline edits.
-const DUPLICATES_TAG: u8 = 21;
+pub(super) const DUPLICATES_TAG: u8 = 21;
 
 /// The time in the row of an absent map that has conflicts. A count of the keys finds it there.
 const NEVER_DUE_MS: u64 = u64::MAX - 1;

@@ -7,9 +7,8 @@ use grapevine_crdt::raw::Entity;
 
 /// The rules for the index rows of a collection.
 ///
-/// A row has a key and no value. Its first byte names the index: 7, 15 and 16 for what expires, 13 and
-/// 14 for idempotency records, 21 for duplicates of offline edits, and 1 to 6, 8, 9, 12 and 20 for
-/// contacts.
+/// A row has a key and no value. Its first byte names the index. A feature must not use one of
+/// [`Schema::CORE_INDEX_TAGS`](crate::Schema::CORE_INDEX_TAGS).
 #[derive(Debug)]
 pub struct IndexRules {
     /// Returns the version of these rules. After a change, the index is built again.

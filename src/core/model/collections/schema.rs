@@ -56,6 +56,16 @@ pub struct Schema {
 }
 
 impl Schema {
+    /// The first bytes of the index rows of the core. All indexes share one table.
+    pub const CORE_INDEX_TAGS: [u8; 6] = [
+        expiry_index::TAG,
+        expiry_index::DELAYED_TAG,
+        expiry_index::TRANSIENT_TAG,
+        expiry_index::DUPLICATES_TAG,
+        idempotency::RequestRow::TAG,
+        idempotency::DuplicateRow::TAG,
+    ];
+
     /// The schema of a node without the address book. It stores and merges contacts like all other
     /// entities, but has no index, no history and no offline edits for them.
     pub const CORE: &Self = &Self {

@@ -230,7 +230,7 @@ pub struct RequestRow<'a> {
 }
 
 impl<'a> RequestRow<'a> {
-    const TAG: u8 = 13;
+    pub(crate) const TAG: u8 = 13;
 
     /// Returns a key before the rows of `pool`, and after those of the lesser pools.
     #[must_use]

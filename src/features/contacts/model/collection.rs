@@ -28,7 +28,7 @@ pub const SCHEMA: &Schema = &Schema {
 };
 
 /// The version of the rules for index rows. Increase it with every change of the rules.
-const INDEX_RULES: u8 = 15;
+const INDEX_RULES: u8 = 16;
 
 /// The version of `icu_collator_data`. A test compares it with `Cargo.lock`.
 const COLLATION: &str = "2.4.0";

@@ -70,13 +70,13 @@ pub enum IndexList {
     /// The name of a group, the id of its stored card.
     GroupCards = 12,
     /// The id of a group, the copy of its name with its time, the id of the member.
-    Memberships = 13,
+    Memberships = 26,
     /// The `UID` of a member that no contact has yet, the id of the group.
-    AwaitedMembers = 14,
+    AwaitedMembers = 27,
     /// A former name of a group, the id of the group.
-    FormerGroupNames = 15,
+    FormerGroupNames = 28,
     /// The name of a group with its time, the id of its stored card.
-    GroupNames = 16,
+    GroupNames = 29,
     /// The time of a deletion as a [`sort_key`], the id of the deleted contact or group.
     Trash = 20,
     /// The sort key of an import, the id of a contact that it created.
@@ -132,10 +132,10 @@ impl IndexList {
             6 => Self::Emails,
             8 => Self::Merged,
             12 => Self::GroupCards,
-            13 => Self::Memberships,
-            14 => Self::AwaitedMembers,
-            15 => Self::FormerGroupNames,
-            16 => Self::GroupNames,
+            26 => Self::Memberships,
+            27 => Self::AwaitedMembers,
+            28 => Self::FormerGroupNames,
+            29 => Self::GroupNames,
             20 => Self::Trash,
             24 => Self::Imports,
             25 => Self::ImportsInTrash,
@@ -522,6 +522,13 @@ mod tests {
         let terms = ContactTerms::from_entity(&entity).expect("the contact is visible");
         assert!(terms.name.len() <= MAX_SORT_BYTES);
         assert_eq!(terms.other_words.len(), MAX_INDEXED_WORDS);
+    }
+
+    #[test]
+    fn no_list_shares_its_first_byte_with_an_index_of_the_core() {
+        for tag in grapevine_model::Schema::CORE_INDEX_TAGS {
+            assert_eq!(IndexList::from_tag(tag), None);
+        }
     }
 
     #[test]
