@@ -11,8 +11,8 @@ use grapevine_secret::{Secret, SecretError, Secrets};
 
 use crate::embedded::{Node, SetupError};
 
-/// Returns a new cluster secret, for [`NodeBuilder::secret`] or as the text of a secret file. Anyone
-/// who has it can join the cluster, and read and change all data.
+/// Returns a new cluster secret, for [`NodeBuilder::secret`] or as the text of a secret file.
+/// Anyone who has it can join the cluster, and read and change all data.
 #[must_use]
 pub fn new_secret() -> String {
     Secret::random().reveal().to_string()
@@ -71,8 +71,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Listens for peers at this address. Default: a free port on loopback. Any other address needs a
-    /// secret.
+    /// Listens for peers at this address. Default: a free port on loopback. Any other address needs
+    /// a secret.
     pub const fn listen(mut self, address: SocketAddr) -> Self {
         self.config.peer = address;
         self

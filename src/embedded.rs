@@ -225,8 +225,8 @@ impl Node {
         .await
     }
 
-    /// Refuses further writes, sends the last ones to another node for at most ten seconds, and stops.
-    /// Returns true if they have arrived. Otherwise they go out after the next start.
+    /// Refuses further writes, sends the last ones to another node for at most ten seconds, and
+    /// stops. Returns true if they have arrived. Otherwise they go out after the next start.
     ///
     /// If cancelled, the node stops at once.
     pub async fn shutdown(mut self) -> bool {

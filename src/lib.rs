@@ -23,8 +23,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! A node has all methods of the [`Client`] of the crate `grapevine-client`, with the same types and
-//! errors. So the same code works with a cluster over HTTP. `docs/guides/embedding.md` is the
+//! A node has all methods of the [`Client`] of the crate `grapevine-client`, with the same types
+//! and errors. So the same code works with a cluster over HTTP. `docs/guides/embedding.md` is the
 //! guide.
 //!
 //! | feature | what it adds |
@@ -35,8 +35,8 @@
 //! | `cli`, `redis` (default) | the program `grapevine`, and its Redis protocol |
 //! | `otlp` | traces |
 //!
-//! With `default-features = false`, the build has no clap, ICU, phonenumber or openraft. Such a node
-//! still stores and passes on all data of its cluster.
+//! With `default-features = false`, the build has no clap, ICU, phonenumber or openraft. Such a
+//! node still stores and passes on all data of its cluster.
 
 #![warn(clippy::missing_errors_doc)]
 

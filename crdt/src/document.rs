@@ -100,8 +100,8 @@ impl<T: Crdt> Document<T> {
     /// A copy that is not listed still catches up, for example a new device, or a backup that a
     /// program loads at its start.
     ///
-    /// **List each copy that a running [`Replica`] has counted in, and may edit again.** Otherwise a
-    /// counter that was reset or removed here can end with different values on different copies.
+    /// **List each copy that a running [`Replica`] has counted in, and may edit again.** Otherwise
+    /// a counter that was reset or removed here can end with different values on different copies.
     ///
     /// ```
     /// use grapevine_crdt::{Document, OrSet, Replica};

@@ -77,8 +77,8 @@ impl<K: Ord + Clone, E: MapEntry> IndexedMap<K, E> {
 
     /// Changes the entry of a key. Returns the entry, and the result of `edit`.
     ///
-    /// A document has all dots of one [`DocumentWriter`] or none. So one early dot in the index stands for
-    /// all changes that `writer` makes to the entry, also after this call.
+    /// A document has all dots of one [`DocumentWriter`] or none. So one early dot in the index
+    /// stands for all changes that `writer` makes to the entry, also after this call.
     pub(crate) fn edit<R>(
         &mut self,
         writer: &mut DocumentWriter<'_>,

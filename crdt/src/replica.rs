@@ -1,8 +1,8 @@
 //! Hands out the dots and the times of writes.
 //!
-//! Invariant: no dot names two writes, and each write has seen all earlier ones of its writer id. So
-//! a replica goes on under an id only in a copy that has the last write of that id. For any other
-//! copy, such as a clone or an old file, it takes a new id.
+//! Invariant: no dot names two writes, and each write has seen all earlier ones of its writer id.
+//! So a replica goes on under an id only in a copy that has the last write of that id. For any
+//! other copy, such as a clone or an old file, it takes a new id.
 
 use std::{
     collections::BTreeMap,
@@ -37,10 +37,11 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Returns a replica that differs from all others. `now_ms` returns the milliseconds since 1970.
+    /// Returns a replica that differs from all others. `now_ms` returns the milliseconds since
+    /// 1970.
     ///
-    /// The clock decides only between concurrent changes. A change always replaces those that it has
-    /// seen, even if the clock is wrong.
+    /// The clock decides only between concurrent changes. A change always replaces those that it
+    /// has seen, even if the clock is wrong.
     pub fn new(now_ms: impl FnMut() -> u64 + Send + Sync + 'static) -> Self {
         let random = || u128::from(RandomState::new().hash_one(()));
         Self::with_seed(random() << u64::BITS | random(), now_ms)

@@ -145,8 +145,8 @@ impl KnownMembers {
         unlisted.chain(listed).collect()
     }
 
-    /// Returns true if both have the same name, and the other members dial them at the same address.
-    /// Then only one of them can exist. Nodes that nobody dials can share both by mistake.
+    /// Returns true if both have the same name, and the other members dial them at the same
+    /// address. Then only one of them can exist. Nodes that nobody dials can share both by mistake.
     pub(super) fn has_same_address(&self, ours: &Member, member: &Member) -> bool {
         let is_loopback = |member: &Member| {
             let addr = member.peer.parse::<SocketAddr>();

@@ -11,8 +11,8 @@ use tokio::runtime::Handle;
 use super::{NodeCore, features};
 
 impl NodeCore {
-    /// Returns a client with all rights, which works until the node stops. Call it on the runtime of
-    /// the node.
+    /// Returns a client with all rights, which works until the node stops. Call it on the runtime
+    /// of the node.
     #[must_use]
     pub fn handle(&self) -> Client {
         let api = Arc::downgrade(self.api());

@@ -1,4 +1,5 @@
-//! Generates the lists of settings and commands. `tests/process/monitoring/metrics.rs` generates the metrics.
+//! Generates the lists of settings and commands. `tests/process/monitoring/metrics.rs` generates
+//! the metrics.
 
 use grapevine_config::SETTINGS;
 

@@ -2,8 +2,8 @@
 //! acknowledged write is lost, no increment counts twice, no session reads older data than it
 //! wrote, and all nodes agree in the end.
 //!
-//! This test needs network namespaces and takes minutes: `.ci/nightly nemesis` runs it. It checks the
-//! histories of the clients, and the data on every node after the last fault. The tests of the
+//! This test needs network namespaces and takes minutes: `.ci/nightly nemesis` runs it. It checks
+//! the histories of the clients, and the data on every node after the last fault. The tests of the
 //! checker run with the others.
 
 mod checker;

@@ -121,8 +121,8 @@ impl World {
         );
     }
 
-    /// A node that owns nothing takes the place of an owner whose disk is lost, in the layout that it
-    /// knows. Returns false if there is none.
+    /// A node that owns nothing takes the place of an owner whose disk is lost, in the layout that
+    /// it knows. Returns false if there is none.
     fn take_over(&mut self, number: usize) -> bool {
         let store = store_id(self.nodes[number].store);
         let Some(stored) = self.nodes[number].state.layout().cloned() else {

@@ -49,8 +49,8 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
     .await
 }
 
-/// Drops `future` when it wakes up from its wait number `point`, or at once if that is 0. Returns its
-/// output if it ends before.
+/// Drops `future` when it wakes up from its wait number `point`, or at once if that is 0. Returns
+/// its output if it ends before.
 pub(crate) async fn cancel_at<F: Future>(mut point: u32, future: F) -> Option<F::Output> {
     let mut future = Box::pin(future);
     poll_fn(|context| {

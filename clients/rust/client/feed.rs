@@ -45,12 +45,13 @@ struct Event {
 }
 
 /// A [`Stream`] of events. If a node fails, or if you read slowly, the feed continues from its
-/// position. It misses no event, but it may return one twice. Of several changes of a key that it has
-/// missed, it returns the last. It leaves a frozen node when a heartbeat is missing, within 17 s.
+/// position. It misses no event, but it may return one twice. Of several changes of a key that it
+/// has missed, it returns the last. It leaves a frozen node when a heartbeat is missing, within 17
+/// s.
 ///
-/// After an error, you can go on reading. [`ProblemKind::Gone`] says that the position has become too
-/// old: the feed then continues with new events, so read the data again. Only the feed of a node
-/// inside your program ends, when that node stops.
+/// After an error, you can go on reading. [`ProblemKind::Gone`] says that the position has become
+/// too old: the feed then continues with new events, so read the data again. Only the feed of a
+/// node inside your program ends, when that node stops.
 pub struct Feed<T> {
     /// The stream owns all work in progress, so a cancelled call loses none.
     events: BoxStream<'static, (Result<T>, Option<String>)>,
@@ -94,8 +95,8 @@ impl<T> Feed<T> {
         StreamExt::next(self).await
     }
 
-    /// Returns a position before all events that the feed has not returned yet. Store it, and pass it
-    /// as `since` later, to any node. The feed of a lease has none.
+    /// Returns a position before all events that the feed has not returned yet. Store it, and pass
+    /// it as `since` later, to any node. The feed of a lease has none.
     #[must_use]
     pub fn position(&self) -> Option<&str> {
         self.position.as_deref()

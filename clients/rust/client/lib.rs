@@ -21,9 +21,9 @@
 //!
 //! # Cancellation
 //!
-//! You can drop any future, for example in `select!` or after a timeout, and the client keeps working.
-//! A future that is *cancel safe* then has had no effect, and loses nothing. A cancelled write may
-//! still happen, and the session may not include it.
+//! You can drop any future, for example in `select!` or after a timeout, and the client keeps
+//! working. A future that is *cancel safe* then has had no effect, and loses nothing. A cancelled
+//! write may still happen, and the session may not include it.
 
 #![warn(clippy::missing_errors_doc)]
 

@@ -15,7 +15,8 @@ pub(crate) struct CellTotals {
     pub(crate) value_bytes: usize,
     /// The number of tombstones, removals and clearings.
     pub(crate) deletions: usize,
-    /// The number of values that lost in an attribute, or that a map stores beside a concurrent one.
+    /// The number of values that lost in an attribute, or that a map stores beside a concurrent
+    /// one.
     pub(crate) conflicts: usize,
     /// The number of cells that a user wrote, without tombstones.
     pub(crate) contents: usize,

@@ -1,9 +1,10 @@
 //! Errors in bytes or cells that come from peers and disks.
 //!
-//! Malformed input must not cause a panic. The decoders of [`VersionVector`](crate::raw::VersionVector),
-//! [`CausalContext`](crate::raw::CausalContext) and [`Field`](crate::raw::Field) refuse what would break an
-//! invariant of the type. [`FieldCell::check`](crate::raw::FieldCell::check) finds cells that no honest
-//! writer makes. This module knows no encoding.
+//! Malformed input must not cause a panic. The decoders of
+//! [`VersionVector`](crate::raw::VersionVector), [`CausalContext`](crate::raw::CausalContext) and
+//! [`Field`](crate::raw::Field) refuse what would break an invariant of the type.
+//! [`FieldCell::check`](crate::raw::FieldCell::check) finds cells that no honest writer makes. This
+//! module knows no encoding.
 
 use core::fmt;
 

@@ -53,7 +53,8 @@ proptest! {
         }
     }
 
-    /// A replica corrects with some of the acceptances, and settles some of these. Then another does.
+    /// A replica corrects with some of the acceptances, and settles some of these. Then another
+    /// does.
     #[test]
     fn a_request_never_counts_zero_times(rounds in prop::collection::vec((0..3_usize, any::<u16>(), 0..6_u64), 0..8)) {
         let mut nodes = [1, 2, 3].map(Node::new);

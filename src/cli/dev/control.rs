@@ -1,5 +1,5 @@
-//! The controls of a running `grapevine dev`: an HTTP server on loopback, and the commands that call
-//! it.
+//! The controls of a running `grapevine dev`: an HTTP server on loopback, and the commands that
+//! call it.
 
 use std::sync::Arc;
 

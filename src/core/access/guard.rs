@@ -250,7 +250,8 @@ impl Guard {
         }
     }
 
-    /// Returns true if this node has the access tokens of its cluster, or knows that there are none.
+    /// Returns true if this node has the access tokens of its cluster, or knows that there are
+    /// none.
     #[must_use]
     pub fn knows_tokens(&self) -> bool {
         self.store.snapshot().state().has_met_cluster()

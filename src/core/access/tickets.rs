@@ -34,8 +34,8 @@ impl Tickets {
         format!("{PREFIX}{claim}.{signature}")
     }
 
-    /// Returns the holder of a ticket and the time at which the ticket expires. Returns `None` if no
-    /// node of this cluster signed it.
+    /// Returns the holder of a ticket and the time at which the ticket expires. Returns `None` if
+    /// no node of this cluster signed it.
     pub(super) fn read<'a>(&self, ticket: &'a str) -> Option<(&'a str, u64)> {
         let (claim, signature) = ticket.strip_prefix(PREFIX)?.rsplit_once('.')?;
         let signature = blake3::Hash::from_hex(signature).ok()?;

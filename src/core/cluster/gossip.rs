@@ -179,8 +179,8 @@ impl Gossip {
         gossip
     }
 
-    /// Publishes the addresses (`host:port`) at which other nodes reach this one. When `peer` stands
-    /// for another IP address than before, gossip begins again under a higher generation.
+    /// Publishes the addresses (`host:port`) at which other nodes reach this one. When `peer`
+    /// stands for another IP address than before, gossip begins again under a higher generation.
     pub async fn advertise(&self, http: &str, peer: &str) {
         lock(&self.shared.published).extend([(HTTP, http.to_owned()), (PEER, peer.to_owned())]);
         self.shared.advertised.send_if_modified(|advertised| {

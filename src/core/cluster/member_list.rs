@@ -161,8 +161,8 @@ impl MemberList {
     /// has entered the list. So every node gets the new entry first. Does nothing if `successor`
     /// has ended too.
     ///
-    /// A copy of the directory may have continued `earlier`, and written its entry again. That entry
-    /// must stay, so the tombstone ranks just above the entry that this node has.
+    /// A copy of the directory may have continued `earlier`, and written its entry again. That
+    /// entry must stay, so the tombstone ranks just above the entry that this node has.
     pub async fn remove_earlier(
         &self,
         earlier: ReplicaId,

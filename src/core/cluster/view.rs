@@ -244,8 +244,8 @@ pub trait ClusterView: Send + Sync + 'static {
         false
     }
 
-    /// Returns why this node does not have its partitions yet, after its start or after it became an
-    /// owner.
+    /// Returns why this node does not have its partitions yet, after its start or after it became
+    /// an owner.
     fn missing_partitions(&self) -> Option<String> {
         None
     }

@@ -2,8 +2,9 @@
 //! and `admin`.
 //!
 //! `router` declares the routes of an [`axum::Router`], each with its [`Policy`]. `middleware` has
-//! the layers around the handlers, and [`serve`] runs the router on a listener. Each handler carries
-//! its own API description (see [`openapi::describe`]). Every error is an RFC 9457 [`problem`].
+//! the layers around the handlers, and [`serve`] runs the router on a listener. Each handler
+//! carries its own API description (see [`openapi::describe`]). Every error is an RFC 9457
+//! [`problem`].
 //!
 //! A feature adds its paths by [`Routes`]. Its handlers use [`request`] and [`problem`].
 //!

@@ -210,8 +210,8 @@ impl OfflineEdit {
         Timestamp::from_unix_ms(at_ms.min(now_ms))
     }
 
-    /// Returns the idempotency key and the amount of a count. A count leaves no trace in its counter,
-    /// so the caller of [`Self::apply`] must recognize a repeated one.
+    /// Returns the idempotency key and the amount of a count. A count leaves no trace in its
+    /// counter, so the caller of [`Self::apply`] must recognize a repeated one.
     #[must_use]
     pub fn count(&self) -> Option<(CountKey, i128)> {
         let by = self.operation.count()?;

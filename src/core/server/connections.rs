@@ -54,8 +54,8 @@ impl Connections {
         }
     }
 
-    /// Returns a slot for a connection that `abort_token` closes. Waits only if all other connections
-    /// are busy with a request.
+    /// Returns a slot for a connection that `abort_token` closes. Waits only if all other
+    /// connections are busy with a request.
     pub(crate) async fn acquire(&self, abort_token: CancellationToken) -> ConnectionPermit {
         let slot = loop {
             if self.slots.available_permits() == 0 {

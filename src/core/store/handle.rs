@@ -266,8 +266,8 @@ impl Store {
         publication.disk.fault().max(refusal).max(ended)
     }
 
-    /// Lets an idle writer test the disk, so that [`Self::disk_fault`] shows a fault before a client
-    /// meets it.
+    /// Lets an idle writer test the disk, so that [`Self::disk_fault`] shows a fault before a
+    /// client meets it.
     pub fn probe_disk(&self) {
         if self.queue().0 == 0 {
             let _busy = self.inner.queue.try_send(Job::Probe);

@@ -39,8 +39,8 @@ pub(super) fn collection_key(partition: PartitionId, collection: Collection, key
     bytes
 }
 
-/// Returns the key of the size of the family that an entity belongs to, if the collection counts its
-/// families.
+/// Returns the key of the size of the family that an entity belongs to, if the collection counts
+/// its families.
 pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Vec<u8>> {
     let Partitioning::Families {
         separator,

@@ -7,8 +7,8 @@
 //! The simulation runs the same kernel over rows in memory.
 //!
 //! Invariants: rows and version vector change together. The record of a commit in the write-ahead
-//! log determines everything that the commit changes. The index `log` has a row for exactly the dots
-//! that some stored cell carries.
+//! log determines everything that the commit changes. The index `log` has a row for exactly the
+//! dots that some stored cell carries.
 //!
 //! The store must not know peers, HTTP, or what the bytes in a cell mean. It names no collection:
 //! the [`CollectionRules`](grapevine_model::CollectionRules) say what is special about one.

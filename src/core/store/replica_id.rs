@@ -1,8 +1,8 @@
 //! Creates replica ids. They are UUIDs of version 7 (RFC 9562), with a mark of their store.
 //!
-//! The member list forgets an incarnation when the next one begins. The mark still tells which member
-//! made an old write. It has 26 bits, so it is only good for display. The time and the last 48
-//! bits, which are random, keep the ids apart.
+//! The member list forgets an incarnation when the next one begins. The mark still tells which
+//! member made an old write. It has 26 bits, so it is only good for display. The time and the last
+//! 48 bits, which are random, keep the ids apart.
 
 use grapevine_crdt::raw::ReplicaId;
 use uuid::{Builder, Uuid, Variant, Version};

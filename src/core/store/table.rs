@@ -28,8 +28,8 @@ pub enum Table {
     History = 6,
     /// (time, key in [`Table::History`]): the versions of all entities, the oldest first.
     HistoryTimes = 7,
-    /// (partition, collection, family) -> number of visible entities, for the collections that count
-    /// them.
+    /// (partition, collection, family) -> number of visible entities, for the collections that
+    /// count them.
     Sizes = 8,
 }
 

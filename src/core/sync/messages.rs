@@ -4,8 +4,8 @@
 //! [`Message`] encoded with [`codec`](grapevine_util::codec). The first message in each direction
 //! is [`Message::Hello`]. It is not sent again.
 //!
-//! In a message with a page, the entities come first. So a repeated page begins with the same bytes,
-//! and a connection can go on where the last one broke.
+//! In a message with a page, the entities come first. So a repeated page begins with the same
+//! bytes, and a connection can go on where the last one broke.
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Rank, ReplicaId, Timestamp};

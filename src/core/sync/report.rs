@@ -86,8 +86,8 @@ pub struct Report {
     pub settled: bool,
     /// Says how to read `cut`.
     pub kind: ReportKind,
-    /// True if the origin had open partitions and was pulling. Its peers wait until it can claim the
-    /// cells, because they would have to fetch them again after that.
+    /// True if the origin had open partitions and was pulling. Its peers wait until it can claim
+    /// the cells, because they would have to fetch them again after that.
     pub catching_up: bool,
     /// The peers to which the origin had a connection, sorted.
     pub links: Vec<ReplicaId>,
@@ -197,8 +197,8 @@ impl Report {
     }
 
     /// Returns the vectors of a full report. Returns `None` if the origin and this node have
-    /// different writes of an incarnation that is not named. The origin is assumed to have no writes of
-    /// `unknown`, which are not named either.
+    /// different writes of an incarnation that is not named. The origin is assumed to have no
+    /// writes of `unknown`, which are not named either.
     pub(crate) fn decode(
         &self,
         view: &dyn View,

@@ -1,8 +1,8 @@
 //! Gives the members of a renamed or restored group its present name.
 //!
 //! The node that renames a group updates the members that it has. This loop updates those that
-//! another node had added at the same time. [`membership`](grapevine_contacts_model::membership) explains
-//! why all nodes can do that at once.
+//! another node had added at the same time. [`membership`](grapevine_contacts_model::membership)
+//! explains why all nodes can do that at once.
 
 use std::{
     convert::Infallible,

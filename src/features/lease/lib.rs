@@ -4,8 +4,8 @@
 //!   crate in the folder `consensus`.
 //! * `requests` has [`Leases`], which checks and answers the requests of clients. `http` has their
 //!   routes.
-//! * `succession` makes a new holder observe the writes of the last one, and `sharded_succession` does
-//!   the same in a cluster with a layout.
+//! * `succession` makes a new holder observe the writes of the last one, and `sharded_succession`
+//!   does the same in a cluster with a layout.
 //! * `floors` stores the token floors, so that a restored cluster repeats no fencing token.
 //!
 //! Fences are a part of the core, because every node must merge the data that holders have written.

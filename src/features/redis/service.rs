@@ -78,9 +78,9 @@ impl RedisService {
         }
     }
 
-    /// Makes as many writes as fit in one durable commit. Returns the replies to those, and the other
-    /// writes. There is at least one reply, unless the first write deletes a large set and needs
-    /// further commits. With a layout, all get a reply.
+    /// Makes as many writes as fit in one durable commit. Returns the replies to those, and the
+    /// other writes. There is at least one reply, unless the first write deletes a large set and
+    /// needs further commits. With a layout, all get a reply.
     ///
     /// A thread of the first caller's runtime may wait for the disk, so that runtime should not
     /// serve peers.

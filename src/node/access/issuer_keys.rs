@@ -39,7 +39,8 @@ const MAX_JWKS_BYTES: usize = 1_024 * 1_024;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 const FILE_PERIOD: Duration = Duration::from_secs(1);
 const URL_PERIOD: Duration = Duration::from_secs(300);
-/// The least time between two attempts. Anybody can cause one, with a token that has an unknown key.
+/// The least time between two attempts. Anybody can cause one, with a token that has an unknown
+/// key.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// While such attempts find no new key, the pause grows by this much each time.
 const PAUSE_STEP: Duration = Duration::from_millis(100);

@@ -98,7 +98,8 @@ impl OwnIncarnations {
     }
 
     /// Removes the earlier incarnations that are not `alive` from the member list, and forgets
-    /// them. If one adds itself again, it still runs in the directory that this one was copied from.
+    /// them. If one adds itself again, it still runs in the directory that this one was copied
+    /// from.
     pub(crate) async fn remove_earlier(
         &mut self,
         member_list: &MemberList,

@@ -16,7 +16,8 @@ use grapevine_sync::engine::BarrierKind;
 
 use crate::{context::NodeContext, status::barrier};
 
-/// Makes the node a member again when dropped. The client's request may be cancelled before the end.
+/// Makes the node a member again when dropped. The client's request may be cancelled before the
+/// end.
 struct LeaveAttempt<'a>(&'a AtomicBool);
 
 impl Drop for LeaveAttempt<'_> {

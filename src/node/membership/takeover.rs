@@ -30,7 +30,8 @@ const REDIAL_TIME: Duration = Duration::from_secs(7);
 pub(crate) struct Takeover {
     /// False for a node of weight 0, which takes nothing over.
     can_own: bool,
-    /// When the node started, if its disk was empty and the operator has not asked for a new cluster.
+    /// When the node started, if its disk was empty and the operator has not asked for a new
+    /// cluster.
     empty_start: Option<Instant>,
     progress: Mutex<Progress>,
 }

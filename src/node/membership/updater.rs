@@ -30,7 +30,8 @@ const ROUND_PERIOD: Duration = Duration::from_millis(200);
 /// The same for a node that knows of no other, until its data or its links change.
 const IDLE_ROUND_PERIOD: Duration = Duration::from_secs(2);
 
-/// A round visits every member. So the node pauses this long for each, between the two periods above.
+/// A round visits every member. So the node pauses this long for each, between the two periods
+/// above.
 const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 
 /// The least time between two reads of the member list. It is read when it has changed.
@@ -244,8 +245,8 @@ impl Membership {
         }
     }
 
-    /// Tells the driver and gossip where peers may be found: at the seeds, and at the addresses from
-    /// gossip and from the member list. Metered members are left out.
+    /// Tells the driver and gossip where peers may be found: at the seeds, and at the addresses
+    /// from gossip and from the member list. Metered members are left out.
     async fn set_addresses(&self, known: &KnownMembers) {
         let ours = &self.ourselves;
         let metered = known.metered_addresses();

@@ -140,8 +140,8 @@ impl CatchUp {
     }
 }
 
-/// Returns true if this node is connected to its cluster, and has fetched all that it knows to lack.
-/// Unlike [`CatchUpStatus`], this never holds for a node that is alone.
+/// Returns true if this node is connected to its cluster, and has fetched all that it knows to
+/// lack. Unlike [`CatchUpStatus`], this never holds for a node that is alone.
 pub(crate) async fn has_downloaded(node: &NodeContext) -> bool {
     let reports = node.driver.peers().await;
     let mut sources = sources(node, &reports).peekable();

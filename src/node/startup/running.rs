@@ -50,7 +50,8 @@ use crate::{
     },
 };
 
-/// The time that coordinators get to hear that a replica stops, before it refuses their connections.
+/// The time that coordinators get to hear that a replica stops, before it refuses their
+/// connections.
 const STOP_NOTICE: Duration = Duration::from_millis(100);
 
 /// How long an ephemeral node tries to leave its cluster when it stops.
@@ -94,8 +95,8 @@ impl NodeCore {
         self.node.seeds.clone()
     }
 
-    /// Opens the store and starts everything above it. `http` is the address on which the node serves
-    /// HTTP, if it does. `config` has passed [`prepare`].
+    /// Opens the store and starts everything above it. `http` is the address on which the node
+    /// serves HTTP, if it does. `config` has passed [`prepare`].
     pub(crate) async fn start(
         config: &NodeConfig,
         addresses: PeerAddresses,
@@ -301,7 +302,8 @@ impl std::fmt::Debug for NodeCore {
     }
 }
 
-/// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the features.
+/// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the
+/// features.
 pub(crate) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
     if let Some(path) = &config.cluster_secret_file
         && config.cluster_secrets.is_empty()

@@ -33,7 +33,8 @@ pub(crate) struct SeedCheck {
 }
 
 impl SeedCheck {
-    /// Starts the task. A metered node has none: it is no seed of others, so they found the cluster.
+    /// Starts the task. A metered node has none: it is no seed of others, so they found the
+    /// cluster.
     pub(crate) fn start(node: &Arc<NodeContext>) -> Arc<Self> {
         let check = Arc::new(Self {
             node: Arc::clone(node),

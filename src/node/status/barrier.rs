@@ -100,8 +100,8 @@ pub(crate) async fn wait_at_hub(
     }
 }
 
-/// Returns true if a live hub keeps the writes of `leaver`. An ephemeral hub may soon lose them, so it
-/// counts only in a cluster that has no other kind.
+/// Returns true if a live hub keeps the writes of `leaver`. An ephemeral hub may soon lose them, so
+/// it counts only in a cluster that has no other kind.
 fn has_receiver(members: &[MemberStatus], leaver: ReplicaId) -> bool {
     let mut hubs = members.iter().filter(|member| !member.leaf);
     let all_ephemeral = hubs.clone().all(|hub| hub.ephemeral);

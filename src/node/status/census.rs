@@ -1,8 +1,8 @@
 //! The census: counts the entities of each collection and their bytes, in the background.
 //!
 //! The numbers are not updated with each write, and a scrape does not read the store. A round reads
-//! the rows of the partitions that have changed, page by page, and pauses after each page for many times as long as the page took. So
-//! the numbers are as old as the last round.
+//! the rows of the partitions that have changed, page by page, and pauses after each page for many
+//! times as long as the page took. So the numbers are as old as the last round.
 //!
 //! Invariant: the census uses a small part of one core ([`REST_FACTOR`]), however much data there
 //! is.

@@ -197,8 +197,8 @@ impl ClusterView for NodeView {
 }
 
 impl NodeView {
-    /// Combines the member list and the reports into one list, sorted by name. It includes connected
-    /// nodes that are not on the member list yet.
+    /// Combines the member list and the reports into one list, sorted by name. It includes
+    /// connected nodes that are not on the member list yet.
     fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {

@@ -34,8 +34,8 @@ pub(crate) struct CheckpointWorker {
     pub(crate) rounds: AtomicU64,
 }
 
-/// Returns how long deletions are remembered, and how much space they may take. While clients get new
-/// positions, the time between checkpoints is at most 10 s, unless there are many leaves.
+/// Returns how long deletions are remembered, and how much space they may take. While clients get
+/// new positions, the time between checkpoints is at most 10 s, unless there are many leaves.
 pub(crate) fn tombstone_retention(config: &NodeConfig) -> TombstoneRetention {
     let position_ttl_ms = config.remember_deletions_s.saturating_mul(1_000);
     TombstoneRetention {

@@ -3,7 +3,8 @@
 //!
 //! One live replica is chosen for each entity, so that not every node writes the same. If the
 //! nodes disagree about which members are alive, an entity may be trimmed by more than one node, or
-//! by none until the next round. For the entities of a feature, only nodes with the feature are chosen.
+//! by none until the next round. For the entities of a feature, only nodes with the feature are
+//! chosen.
 //!
 //! A node without writes of users reads the conflicts again only when one becomes too old.
 

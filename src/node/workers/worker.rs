@@ -15,8 +15,8 @@ pub(crate) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
     workers(cluster.known_members().await)
 }
 
-/// Returns the live hubs among `members`, or without one the live leaves. Leaves do not know of each
-/// other who is alive, so many of them would do the same work.
+/// Returns the live hubs among `members`, or without one the live leaves. Leaves do not know of
+/// each other who is alive, so many of them would do the same work.
 fn workers(mut members: Vec<MemberStatus>) -> Vec<ReplicaId> {
     let has_hub = members.iter().any(|member| member.alive && !member.leaf);
     members.retain(|member| member.alive && !(has_hub && member.leaf));

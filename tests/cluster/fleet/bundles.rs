@@ -1,5 +1,5 @@
-//! Bundles are a link between sites: they keep members alive and let them collect tombstones, and an
-//! evicted site rejoins through them.
+//! Bundles are a link between sites: they keep members alive and let them collect tombstones, and
+//! an evicted site rejoins through them.
 
 use std::time::{Duration, Instant};
 
@@ -168,8 +168,8 @@ async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
     let id = create(&home, "Ada").await;
     delete(&home, &id).await;
     carry(&home, &ship).await.expect("the bundle is accepted");
-    // The deletion is kept until a checkpoint of the ship covers it. A timer writes that checkpoint,
-    // which may be too late for the only bundle of this test.
+    // The deletion is kept until a checkpoint of the ship covers it. A timer writes that
+    // checkpoint, which may be too late for the only bundle of this test.
     let published = ship.service().checkpoints().publish().await;
     published.expect("the store writes");
     // The ship's report knows nothing of the next incarnations.

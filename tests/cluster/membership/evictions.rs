@@ -1,4 +1,5 @@
-//! Only most hubs or an operator evict a member, and no node waits for an absent one (invariant 37).
+//! Only most hubs or an operator evict a member, and no node waits for an absent one (invariant
+//! 37).
 
 use std::{convert::Infallible, time::Duration};
 

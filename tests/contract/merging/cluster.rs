@@ -50,7 +50,8 @@ pub(super) enum Step {
     Sync,
     Wait,
     Restart(usize),
-    /// The first node evicts another. The model knows nothing of that, because it changes no result.
+    /// The first node evicts another. The model knows nothing of that, because it changes no
+    /// result.
     Evict(usize),
     /// An evicted node returns through the first node.
     Rejoin(usize, RejoinCause),

@@ -1,5 +1,6 @@
 //! Traces: a write can be followed from its request to the nodes that receive it, no span contains
-//! written data, and an absent collector does not slow a node down. `.ci/nightly otlp` runs these tests.
+//! written data, and an absent collector does not slow a node down. `.ci/nightly otlp` runs these
+//! tests.
 
 use std::{
     collections::BTreeMap,

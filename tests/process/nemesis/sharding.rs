@@ -1,7 +1,8 @@
 //! Six nodes with two copies store more than the disk of any one of them. Under load, one joins,
 //! one leaves, and one is destroyed and replaced, while others are killed and cut off.
 //!
-//! This test needs mounts and network namespaces, and takes minutes: `.ci/nightly sharding` runs it.
+//! This test needs mounts and network namespaces, and takes minutes: `.ci/nightly sharding` runs
+//! it.
 
 mod clients;
 mod fleet;

@@ -19,7 +19,8 @@ use crate::support::{
 const PERIOD: Duration = Duration::from_millis(50);
 static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 
-/// The requests for one new key: a count with a majority, a read in its session, and Redis commands.
+/// The requests for one new key: a count with a majority, a read in its session, and Redis
+/// commands.
 #[derive(Clone, Debug)]
 pub(super) struct Round {
     key: String,

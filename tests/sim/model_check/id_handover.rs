@@ -1,9 +1,9 @@
 //! A model check of the hand-over of a replica id (`docs/design/membership.md`).
 //!
 //! The model follows one id. Two machines have disks on which its node can start, and two hubs can
-//! keep its permit. The search tries every order of writes, stops, starts, crashes, evictions, copies
-//! of disks, snapshots of a hub's memory, and lost, late and repeated messages. Each rule is switched
-//! off once, and a dot must then be used twice.
+//! keep its permit. The search tries every order of writes, stops, starts, crashes, evictions,
+//! copies of disks, snapshots of a hub's memory, and lost, late and repeated messages. Each rule is
+//! switched off once, and a dot must then be used twice.
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 

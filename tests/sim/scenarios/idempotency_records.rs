@@ -142,8 +142,8 @@ fn a_catch_up_has_only_the_records_of_valid_keys_and_of_duplicates() {
     world.converge();
 }
 
-/// Two hubs without a link accept one request. A leaf carries their writes to each other. If it gets
-/// no expired records, all vectors cover both records, and no node can correct the counter.
+/// Two hubs without a link accept one request. A leaf carries their writes to each other. If it
+/// gets no expired records, all vectors cover both records, and no node can correct the counter.
 #[test]
 fn a_leaf_that_fails_over_carries_the_expired_records_that_the_other_hub_lacks() {
     for fault in [

@@ -252,7 +252,8 @@ impl World {
     }
 }
 
-/// Node 1 restarts. Node 0 is still pulling its new entry when the removal of the old one is pushed.
+/// Node 1 restarts. Node 0 is still pulling its new entry when the removal of the old one is
+/// pushed.
 #[test]
 fn a_member_stays_listed_if_its_removal_arrives_before_its_next_entry() {
     use grapevine_sync::Message;

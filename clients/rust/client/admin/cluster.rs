@@ -110,8 +110,8 @@ impl Cluster<'_> {
         self.0.send(Call::delete(path)).await.map(drop)
     }
 
-    /// Waits until all members have the writes that were made before the call, for at most `wait` (up
-    /// to 60 s). It also waits for members that are not alive.
+    /// Waits until all members have the writes that were made before the call, for at most `wait`
+    /// (up to 60 s). It also waits for members that are not alive.
     ///
     /// Cancel safe.
     ///

@@ -15,8 +15,8 @@ pub use grapevine_api::{Change, Message, MessageBody, TopicSettings};
 pub struct Topics<'a>(pub(crate) &'a Client);
 
 impl Client {
-    /// Follows the changes in `collection` of keys that start with `prefix`: from now on, or since a
-    /// [position](Feed::position). When it returns, the feed has begun. So if you watch first and
+    /// Follows the changes in `collection` of keys that start with `prefix`: from now on, or since
+    /// a [position](Feed::position). When it returns, the feed has begun. So if you watch first and
     /// list then, you miss nothing.
     ///
     /// Cancel safe.
@@ -135,8 +135,8 @@ impl Topics<'_> {
         List::new(self.0, call.optional("since", since))
     }
 
-    /// Follows a topic. Returns the messages since a time (RFC 3339) or a [position](Feed::position),
-    /// if it is given, and then each new message.
+    /// Follows a topic. Returns the messages since a time (RFC 3339) or a
+    /// [position](Feed::position), if it is given, and then each new message.
     ///
     /// Cancel safe.
     ///

@@ -70,7 +70,8 @@ pub struct RecordChange<T> {
 impl Client {
     /// Returns the table `name`. The record `saw` of the table `tools` is the map `tools/saw`.
     ///
-    /// No `/` is added if the name is empty, or already ends with ASCII punctuation, as `tools:` does.
+    /// No `/` is added if the name is empty, or already ends with ASCII punctuation, as `tools:`
+    /// does.
     #[must_use]
     pub fn table<T>(&self, name: &str) -> Table<T> {
         let needs_slash = name.ends_with(|last: char| !last.is_ascii_punctuation());
@@ -189,7 +190,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         Ok(None)
     }
 
-    /// Adds `by` to an integer field at the top of a record, and returns the sum. `None` stands at 0.
+    /// Adds `by` to an integer field at the top of a record, and returns the sum. `None` stands at
+    /// 0.
     ///
     /// The additions of all nodes add up, and each node checks only its own sum. So give the field
     /// a signed type if nodes subtract from it while they are apart.

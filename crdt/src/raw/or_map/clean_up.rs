@@ -53,7 +53,8 @@ impl OrMapView<'_> {
 
     /// Returns true if a replica that has been away since `since` may have writes that depend on
     /// this map's data, deadlines or baselines. `is_away` says if that replica may have further
-    /// increments of the owner of a slot. [`Self::clean_up`] could change the result of such writes.
+    /// increments of the owner of a slot. [`Self::clean_up`] could change the result of such
+    /// writes.
     #[must_use]
     pub fn concerns_absent_replica(
         &self,

@@ -100,7 +100,8 @@ impl Slot {
         }
     }
 
-    /// Returns the generation of the increment `seq`; `None` if it is cancelled, or not in the slot.
+    /// Returns the generation of the increment `seq`; `None` if it is cancelled, or not in the
+    /// slot.
     pub(crate) fn generation_of(&self, seq: Seq) -> Option<Generation> {
         let run = self.runs.iter().find(|run| seq <= run.end.last)?;
         (seq >= self.baseline.epoch && seq > self.baseline.last).then_some(run.generation)

@@ -17,8 +17,9 @@ impl PnCounterView<'_> {
         times
     }
 
-    /// Returns the external counts that were deleted or have expired: their fields, and the times of
-    /// that. Those of a counter that was reset stay until it is deleted, because their writers go on.
+    /// Returns the external counts that were deleted or have expired: their fields, and the times
+    /// of that. Those of a counter that was reset stay until it is deleted, because their writers
+    /// go on.
     pub fn deleted_tallies(&self) -> impl Iterator<Item = (&FieldKey, u64)> {
         let may_be_reset = !self.map.entries.is_empty();
         let slots = self.map.slots.iter().filter(move |stored| {

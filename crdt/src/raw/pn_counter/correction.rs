@@ -1,18 +1,19 @@
 //! Corrects a counter after several replicas have counted the same request.
 //!
 //! Replicas that are cut off from each other can both accept a request. Each counts it in its own
-//! slot, and stores an [`Acceptance`] outside the counter. A replica that later has both acceptances
-//! writes into the counter how much each slot has too much.
+//! slot, and stores an [`Acceptance`] outside the counter. A replica that later has both
+//! acceptances writes into the counter how much each slot has too much.
 //!
 //! The counter has one sum for each slot, however many requests were repeated. A replica computes
-//! these sums from all its acceptances, and replaces the old ones. So if two replicas correct the same
-//! request, it is still subtracted only once.
+//! these sums from all its acceptances, and replaces the old ones. So if two replicas correct the
+//! same request, it is still subtracted only once.
 //!
-//! A reset can cancel only some of the counts in a sum. That sum is then ignored until a replica has
-//! computed it again. Before acceptances are forgotten, their part of the sum is *settled*: it is
-//! kept, and no longer computed.
+//! A reset can cancel only some of the counts in a sum. That sum is then ignored until a replica
+//! has computed it again. Before acceptances are forgotten, their part of the sum is *settled*: it
+//! is kept, and no longer computed.
 //!
-//! Law: a request that no reset has observed counts at least once, whatever acceptances are missing.
+//! Law: a request that no reset has observed counts at least once, whatever acceptances are
+//! missing.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +49,8 @@ impl From<&Acceptance> for Correction {
 }
 
 impl PnCounterView<'_> {
-    /// Returns the cells of the write `dot` at `time` after which each of `requests` counts once, or
-    /// not at all if a reset has observed it. Returns none if the counter needs no change.
+    /// Returns the cells of the write `dot` at `time` after which each of `requests` counts once,
+    /// or not at all if a reset has observed it. Returns none if the counter needs no change.
     ///
     /// `requests` has the acceptances of every request that has several. This replica must have
     /// received their counts. Acceptances up to `settle_until` may be forgotten afterwards. The sum

@@ -128,7 +128,8 @@ impl<'a> PnCounterView<'a> {
         all.max().map(|(.., corrections)| corrections)
     }
 
-    /// Returns the generation of the corrected counts; `None` if one is cancelled, or has not arrived.
+    /// Returns the generation of the corrected counts; `None` if one is cancelled, or has not
+    /// arrived.
     pub(super) fn generation(&self, correction: &Correction) -> Option<Generation> {
         let slot = self.map.slot("", correction.owner)?.slot;
         slot.generation_of(correction.last)

@@ -26,7 +26,8 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Reads the standard claims and those with these `names`. Refuses a token that is not valid yet.
+    /// Reads the standard claims and those with these `names`. Refuses a token that is not valid
+    /// yet.
     pub(super) fn read<'a>(
         json: &Value,
         key: String,
@@ -75,8 +76,8 @@ fn time_ms(json: &Value, name: &str) -> Result<Option<u64>, InvalidJwt> {
         .transpose()
 }
 
-/// Reads a claim that is a text, a whole number, or a list of these. If no claim has the whole name,
-/// its dots lead into nested objects.
+/// Reads a claim that is a text, a whole number, or a list of these. If no claim has the whole
+/// name, its dots lead into nested objects.
 fn values(json: &Value, name: &str) -> Vec<String> {
     let nested = || name.split('.').fold(json, |object, member| &object[member]);
     let claim = json.get(name).unwrap_or_else(nested);

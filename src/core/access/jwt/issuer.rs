@@ -39,7 +39,8 @@ impl User {
         &self.claims.issuer
     }
 
-    /// Returns the text that stands for the user in a ticket. It is no JWT, so it opens nothing else.
+    /// Returns the text that stands for the user in a ticket. It is no JWT, so it opens nothing
+    /// else.
     pub(crate) fn to_ticket(&self) -> String {
         let bytes = codec::encode(&self.claims).expect("a token is far smaller than the limit");
         BASE64_URL_SAFE_NO_PAD.encode(bytes)
@@ -158,7 +159,8 @@ impl Issuer {
         Ok(user)
     }
 
-    /// Reads the result of [`User::to_ticket`] from a ticket that a node of this cluster has signed.
+    /// Reads the result of [`User::to_ticket`] from a ticket that a node of this cluster has
+    /// signed.
     pub(crate) fn user_from_ticket(&self, text: &str) -> Option<Arc<User>> {
         let claims = codec::decode(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
         let user = self.user(claims).ok()?;

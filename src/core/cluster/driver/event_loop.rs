@@ -1,9 +1,9 @@
 //! The event loop: the one task that owns the sync engine.
 //!
-//! The engine does no I/O. This loop waits for an event, such as a message of a peer, a local commit
-//! or a tick of the timer. It gives the event to the engine ([`EventLoop::step`]), and executes the
-//! commands that come back ([`EventLoop::execute`]). Other tasks do the work that waits for the disk
-//! or for a socket, so one slow peer cannot stop the loop.
+//! The engine does no I/O. This loop waits for an event, such as a message of a peer, a local
+//! commit or a tick of the timer. It gives the event to the engine ([`EventLoop::step`]), and
+//! executes the commands that come back ([`EventLoop::execute`]). Other tasks do the work that
+//! waits for the disk or for a socket, so one slow peer cannot stop the loop.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -74,8 +74,8 @@ pub(super) struct EventLoop {
     pub(super) commits: Option<mpsc::Receiver<Arc<[CommitRecord]>>>,
     /// The queue of the task that applies the operations of peers to the store.
     apply_queue: mpsc::Sender<PendingOp>,
-    /// Operations that did not fit into that queue. While there are any, the loop reads no messages.
-    /// So this holds at most the operations of one message and of the running pulls.
+    /// Operations that did not fit into that queue. While there are any, the loop reads no
+    /// messages. So this holds at most the operations of one message and of the running pulls.
     backlog: VecDeque<PendingOp>,
     /// The queue of the task that reads the pages of deltas for peers.
     page_requests: mpsc::Sender<PageRequest>,

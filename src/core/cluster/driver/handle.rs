@@ -196,8 +196,8 @@ impl Driver {
         });
     }
 
-    /// Asks all members for new reports, until the guard is dropped. Returns the number of the poll,
-    /// for a [`Barrier`].
+    /// Asks all members for new reports, until the guard is dropped. Returns the number of the
+    /// poll, for a [`Barrier`].
     pub fn poll(&self) -> (u64, Guard) {
         let number = self.shared.last_poll.fetch_add(1, Ordering::SeqCst) + 1;
         (number, self.shared.polls.enter())
@@ -308,7 +308,8 @@ impl Driver {
         });
     }
 
-    /// Returns the conditions of this node and of the peers that are up, by the ids of their stores.
+    /// Returns the conditions of this node and of the peers that are up, by the ids of their
+    /// stores.
     #[must_use]
     pub fn conditions(&self) -> Arc<BTreeMap<Uuid, Condition>> {
         self.shared.conditions.load_full()

@@ -13,7 +13,8 @@ use grapevine_sync::{
 
 use super::{PeerReport, event_loop::EventLoop, shared::OpenLink};
 
-/// The time between two checks for members whose sync has stalled. Clock samples are refreshed then.
+/// The time between two checks for members whose sync has stalled. Clock samples are refreshed
+/// then.
 const STALL_CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Clocks are measured again only if ours moved by at least this much, in milliseconds.

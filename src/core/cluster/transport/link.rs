@@ -119,8 +119,8 @@ impl LinkSender {
         self.0.traffic.totals().bytes_in
     }
 
-    /// Compresses with a short history, which saves memory at both ends. It has an effect only before
-    /// the first compressed frame.
+    /// Compresses with a short history, which saves memory at both ends. It has an effect only
+    /// before the first compressed frame.
     pub(crate) fn use_short_history(&self) {
         self.0.window_log.store(SHORT_WINDOW_LOG, Ordering::SeqCst);
     }

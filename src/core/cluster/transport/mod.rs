@@ -5,8 +5,8 @@
 //! layers above are the same for both. [`Link::open`] returns a [`LinkSender`] and a
 //! [`LinkReceiver`]. The sender has three bounded lanes (`outbox`): for control messages, for
 //! pushes and for pages. A task (`writer`) sends them in turns, in compressed chunks (`chunk`,
-//! `compression`), and only as fast as the peer receives them (`window`). The `receiver` returns one
-//! [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
+//! `compression`), and only as fast as the peer receives them (`window`). The `receiver` returns
+//! one [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
 //!
 //! Before that, [`admit`] does the handshake. Both sides agree on a protocol version and, with a
 //! cluster secret, prove that they have it. From then on all bytes are encrypted (`sealed`), which

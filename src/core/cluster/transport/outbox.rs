@@ -1,8 +1,8 @@
 //! The outbox: what waits to be sent over one link. It has a bounded queue for each lane, and cuts
 //! their frames into chunks. The lanes take turns, as far as the send window allows.
 //!
-//! A full queue refuses frames, so nothing waits for a peer. Losing a frame is allowed: anti-entropy
-//! finds the writes of a lost push, and a lost reply is requested again.
+//! A full queue refuses frames, so nothing waits for a peer. Losing a frame is allowed:
+//! anti-entropy finds the writes of a lost push, and a lost reply is requested again.
 
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 

@@ -2,7 +2,8 @@
 //!
 //! A page can be larger than what one connection carries, because entities are never split. So the
 //! receiver keeps what it got, and offers its hash on the next connection. If the sender then has a
-//! page that begins with the same bytes, it sends only the rest. The sender keeps no state for this.
+//! page that begins with the same bytes, it sends only the rest. The sender keeps no state for
+//! this.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! A switch that cuts a node off from its peers, as a pulled cable would. Only `grapevine dev` has one.
+//! A switch that cuts a node off from its peers, as a pulled cable would. Only `grapevine dev` has
+//! one.
 
 use std::io;
 

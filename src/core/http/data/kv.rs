@@ -1,7 +1,7 @@
 //! `/v1/kv`: stores raw bytes under keys.
 //!
-//! A handler only translates. For a write, it checks the form of the request, and gives a command to
-//! [`ApiRequest::write`]. The service decides what the command means.
+//! A handler only translates. For a write, it checks the form of the request, and gives a command
+//! to [`ApiRequest::write`]. The service decides what the command means.
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};

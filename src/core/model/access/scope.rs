@@ -25,7 +25,8 @@ impl Scope {
         !matches!(self, Self::All)
     }
 
-    /// Returns the ranges in which a token may use `role`, if it has that role; `None` for all data.
+    /// Returns the ranges in which a token may use `role`, if it has that role; `None` for all
+    /// data.
     #[must_use]
     pub fn limits(&self, role: Role) -> Option<impl Iterator<Item = &Limit>> {
         let (single, rights) = match self {
@@ -94,8 +95,8 @@ impl Right {
             .unwrap_or(Role::Read)
     }
 
-    /// Returns the collections of a right. A right that names none is for all collections whose keys
-    /// the application chooses, so not for contacts.
+    /// Returns the collections of a right. A right that names none is for all collections whose
+    /// keys the application chooses, so not for contacts.
     #[must_use]
     pub fn collections(named: Option<Collection>) -> Vec<Collection> {
         use Collection::{Counters, Kv, Maps, Sets, Topics};

@@ -310,9 +310,9 @@ const TOKENS: CollectionRules = CollectionRules::system("tokens", PartitionId::t
 const CHECKPOINTS: CollectionRules =
     CollectionRules::system("checkpoints", PartitionId::checkpoints());
 
-/// The entity of a lease has the [`Fence`](grapevine_crdt::raw::Fence) of its last known holder, and no
-/// other content. A fenced write checks it in its own commit, so it is in a partition that every
-/// node has.
+/// The entity of a lease has the [`Fence`](grapevine_crdt::raw::Fence) of its last known holder,
+/// and no other content. A fenced write checks it in its own commit, so it is in a partition that
+/// every node has.
 const FENCES: CollectionRules = CollectionRules {
     deletions: Deletions::RetainedForever,
     ..CollectionRules::system("fences", PartitionId::checkpoints())

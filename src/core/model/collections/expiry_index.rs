@@ -1,5 +1,5 @@
-//! The index of the key-values, maps, sets and counters that need a clean-up. Its rows are sorted by time, so
-//! the clean-up reads no others.
+//! The index of the key-values, maps, sets and counters that need a clean-up. Its rows are sorted
+//! by time, so the clean-up reads no others.
 
 use std::{collections::BTreeSet, ops::Range};
 

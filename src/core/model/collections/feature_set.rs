@@ -1,6 +1,7 @@
 //! The names of the optional features, and sets of them.
 //!
-//! The core knows the features only by name, so that nodes can tell each other which ones they have.
+//! The core knows the features only by name, so that nodes can tell each other which ones they
+//! have.
 
 use core::fmt;
 

@@ -71,8 +71,9 @@ impl UnbindRules {
     /// from the fence of `incoming`. Returns `None` if that fence may replace the value.
     ///
     /// An absent node may have bound a key that the admin never saw bound. Its fence would replace
-    /// all that was written without a lease. So the node that receives it first writes its own value
-    /// again, one epoch above it. A node with a later value does the same when that write arrives.
+    /// all that was written without a lease. So the node that receives it first writes its own
+    /// value again, one epoch above it. A node with a later value does the same when that write
+    /// arrives.
     #[must_use]
     pub fn preserve(
         &self,

@@ -21,7 +21,8 @@ use crate::{Collection, EntityId, GrantId, IndexRules, PartitionSet, register_ce
 const FORMAT: u8 = 2;
 /// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
 const KEY_BYTES: usize = 34;
-/// The approximate size of a record on disk with its log and index rows, without the counter's name.
+/// The approximate size of a record on disk with its log and index rows, without the counter's
+/// name.
 const RECORD_BYTES: usize = 400;
 
 /// The number of pools for the requests of users. Their offline edits have as many.
@@ -156,8 +157,8 @@ impl IdempotencyRecord {
         requests
     }
 
-    /// Returns true if a request with the same key at `now_ms` is a retry. The id of an offline edit
-    /// is never used for another one.
+    /// Returns true if a request with the same key at `now_ms` is a retry. The id of an offline
+    /// edit is never used for another one.
     #[must_use]
     pub fn is_valid_at(&self, now_ms: u64) -> bool {
         now_ms < self.expires_ms || self.pool.is_offline()

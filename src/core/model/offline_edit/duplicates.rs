@@ -1,8 +1,9 @@
 //! Duplicates: the writes of two nodes that have applied the same offline edit.
 //!
-//! For example, node 1 stores the note "first", and its response is lost. The client sends that edit
-//! to node 2, together with its next edit "second". Node 2 has not heard from node 1, so "second"
-//! replaces only its own "first". When the nodes merge, the "first" of node 1 is still there.
+//! For example, node 1 stores the note "first", and its response is lost. The client sends that
+//! edit to node 2, together with its next edit "second". Node 2 has not heard from node 1, so
+//! "second" replaces only its own "first". When the nodes merge, the "first" of node 1 is still
+//! there.
 //!
 //! The trace of the edit then has both dots. The rule: a write that has replaced or removed one
 //! duplicate has observed the edit, so the others are *stale*. An ordinary write cancels them. It

@@ -10,9 +10,9 @@ use crate::{Collection, PartitionId, Partitioning};
 pub const MAX_KEY_BYTES: usize = 1_024;
 
 /// Returns the partition of an entity: the first two bytes of BLAKE3(key) as a number, modulo 253.
-/// For a collection of families, the name of the family takes the place of the key. So everything that
-/// a key names is in one partition, and arrives on other nodes in order. The last three partitions
-/// belong to the system. Keys with the same hash tag share a partition.
+/// For a collection of families, the name of the family takes the place of the key. So everything
+/// that a key names is in one partition, and arrives on other nodes in order. The last three
+/// partitions belong to the system. Keys with the same hash tag share a partition.
 fn partition_of(collection: Collection, key: &str) -> PartitionId {
     let rules = collection.rules();
     let key = match rules.partitioning {

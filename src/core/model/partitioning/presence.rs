@@ -8,8 +8,8 @@
 //!    Purge
 //! ```
 //!
-//! Without a layout, every partition is present. Those of the system always are. If the first layout of
-//! a node does not name it, its partitions of user data become [`Presence::Partial`].
+//! Without a layout, every partition is present. Those of the system always are. If the first
+//! layout of a node does not name it, its partitions of user data become [`Presence::Partial`].
 
 use grapevine_crdt::raw::VersionVector;
 use serde::{Deserialize, Serialize};

@@ -63,7 +63,8 @@ impl StoredWrites {
 
     /// Returns what all of `checkpoints` held, as far as this reader can know.
     pub fn common_cut(&self, checkpoints: impl IntoIterator<Item = Checkpoint>) -> Cut {
-        // The least writes of the incarnations that differ here, and in how many checkpoints they do.
+        // The least writes of the incarnations that differ here, and in how many checkpoints they
+        // do.
         let mut differing = BTreeMap::<ReplicaId, (Writes, usize)>::new();
         let mut total = 0;
         for Checkpoint { active, others } in checkpoints {
@@ -225,7 +226,8 @@ impl Checkpoint {
 /// The writes that every valid position covers. Nodes may forget the deletions among them. A
 /// position that lacks some of these writes is too old.
 ///
-/// It is stored in parts, one for the writes of each incarnation. So a rise writes only what changes.
+/// It is stored in parts, one for the writes of each incarnation. So a rise writes only what
+/// changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Horizon {
     /// The covered writes.

@@ -2,8 +2,8 @@
 //!
 //! The mark is the entry of a reserved replica id in the version vectors of the member list and of
 //! the access tokens. It stands for no cells. A node takes over the vector of another node only
-//! together with all its data of that partition. So a node that has the mark of the founder also has
-//! the members and the tokens, whether they came over a link, in a bundle or in a backup.
+//! together with all its data of that partition. So a node that has the mark of the founder also
+//! has the members and the tokens, whether they came over a link, in a bundle or in a backup.
 
 use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
 

@@ -80,8 +80,8 @@ impl HashedVector {
         self.vector.join(&other.vector);
     }
 
-    /// Returns a copy in which these entries replace those of their replicas, which must differ from
-    /// each other. Hashes only these entries.
+    /// Returns a copy in which these entries replace those of their replicas, which must differ
+    /// from each other. Hashes only these entries.
     #[must_use]
     pub fn with(&self, entries: &[(ReplicaId, Seq)]) -> Self {
         let replaced = entries

@@ -44,7 +44,8 @@ pub struct CellRewrite {
     pub kind: RewriteKind,
 }
 
-/// The reason why cells are written again. The order of the variants is part of the stored encoding.
+/// The reason why cells are written again. The order of the variants is part of the stored
+/// encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RewriteKind {
     /// A rejoin that only drops the cells that the peer has collected, and rewrites none. The

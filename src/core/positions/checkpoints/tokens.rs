@@ -33,7 +33,8 @@ impl Checkpoints {
         self.add_current_moment(&mut last, token).await
     }
 
-    /// Waits until a session token gets a new moment. Busy sessions leave many checkpoints to prune.
+    /// Waits until a session token gets a new moment. Busy sessions leave many checkpoints to
+    /// prune.
     pub async fn wait_for_token_moment(&self) {
         self.new_token_moment.notified().await;
     }

@@ -122,8 +122,9 @@ impl Reader {
 }
 
 impl Service {
-    /// Deletes the settings of a topic, and the messages that this node has now. A large topic takes
-    /// several commits. The first one checks the preconditions. Returns the new session token.
+    /// Deletes the settings of a topic, and the messages that this node has now. A large topic
+    /// takes several commits. The first one checks the preconditions. Returns the new session
+    /// token.
     pub async fn delete_topic(
         &self,
         caller: &Caller,

@@ -2,16 +2,16 @@
 //! listeners of its key.
 //!
 //! One task receives each commit, renders once each change that has a listener, and sends it to the
-//! broadcaster of the watching clients or to the broadcaster of its topic. A broadcaster holds a bounded number
-//! of events for each listener. A listener that reads too slowly is told so and disconnected;
-//! nobody waits for it.
+//! broadcaster of the watching clients or to the broadcaster of its topic. A broadcaster holds a
+//! bounded number of events for each listener. A listener that reads too slowly is told so and
+//! disconnected; nobody waits for it.
 //!
 //! With a layout, the commits of this node are only a part. A `sharding::Follower` for each
 //! subject then reads the changes from the replicas, and the task sends only heartbeats.
 //!
 //! Invariant: a listener that subscribes first and takes a snapshot afterwards misses nothing,
-//! because every later change comes through the broadcaster. If the task cannot keep up with the store,
-//! all listeners are disconnected.
+//! because every later change comes through the broadcaster. If the task cannot keep up with the
+//! store, all listeners are disconnected.
 
 mod broadcaster;
 mod range_index;
@@ -163,8 +163,8 @@ impl Feed {
             })
     }
 
-    /// Removes the broadcaster of a follower. Returns false if it stays, because `if_unused` is true
-    /// and it has listeners.
+    /// Removes the broadcaster of a follower. Returns false if it stays, because `if_unused` is
+    /// true and it has listeners.
     pub(crate) fn remove_follower(&self, subject: &FeedSubject, if_unused: bool) -> bool {
         let mut broadcasters = lock(&self.broadcasters);
         let Some(followers) = broadcasters

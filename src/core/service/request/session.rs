@@ -181,8 +181,8 @@ impl Service {
         u64::from(token.moments().any(lacks))
     }
 
-    /// Makes the next writes through this node later than those of `session`. A client can forge the
-    /// time, so it counts only as far as the clocks of two members may differ.
+    /// Makes the next writes through this node later than those of `session`. A client can forge
+    /// the time, so it counts only as far as the clocks of two members may differ.
     pub(crate) fn observe_session(&self, caller: &Caller, session: &Session) {
         let time = session.token.as_ref().and_then(SessionToken::time);
         if let Some(time) = time.filter(|_| !caller.is_public()) {

@@ -38,8 +38,8 @@ pub(crate) struct VectorsCall {
     fingerprints: Vec<u64>,
     /// True if the replica waits until a partition differs.
     waits: bool,
-    /// True if the response names all entries. Otherwise it leaves out the settled ones, of which the
-    /// coordinator has heard before.
+    /// True if the response names all entries. Otherwise it leaves out the settled ones, of which
+    /// the coordinator has heard before.
     is_whole: bool,
 }
 

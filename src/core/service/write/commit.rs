@@ -43,8 +43,8 @@ pub struct PendingWrites<'a> {
 }
 
 impl Service {
-    /// Authorizes writes, and waits until they can run. A write that is not allowed gets an error as
-    /// its outcome, and does not stop the others.
+    /// Authorizes writes, and waits until they can run. A write that is not allowed gets an error
+    /// as its outcome, and does not stop the others.
     pub async fn begin_writes<'a>(
         &'a self,
         caller: &'a Caller,

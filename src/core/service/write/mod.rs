@@ -6,10 +6,12 @@
 //! 1. `commit` checks the rights, and hands the write to the writer thread of the store.
 //! 2. `run` runs its `command` there. So the command sees the stored data as it is, and its
 //!    preconditions hold at the moment of the write.
-//! 3. The file of the collection, such as `data::kv`, decides which cells to write, and the `reply`.
+//! 3. The file of the collection, such as `data::kv`, decides which cells to write, and the
+//!    `reply`.
 //! 4. The `writer` adds these cells to the commit.
 //!
-//! `idempotency` recognizes a retry, and `concern` waits for copies on other nodes. A feature adds commands of its own with the trait in `feature_command`.
+//! `idempotency` recognizes a retry, and `concern` waits for copies on other nodes. A feature adds
+//! commands of its own with the trait in `feature_command`.
 
 mod audit;
 mod builders;

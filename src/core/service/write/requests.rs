@@ -22,8 +22,8 @@ impl Service {
         Ok((reply, token))
     }
 
-    /// Makes writes in one commit, and refuses those that do not fit. Each sees the changes of those
-    /// before it. Returns the replies in the same order, and the new session token.
+    /// Makes writes in one commit, and refuses those that do not fit. Each sees the changes of
+    /// those before it. Returns the replies in the same order, and the new session token.
     pub async fn write_batch(
         &self,
         caller: &Caller,

@@ -113,8 +113,8 @@ impl Importer {
     /// Imports the bundle `input`, or refuses it before anything is applied. Blocks, so call it on
     /// a thread of a runtime where that is allowed.
     ///
-    /// `admit` decides by the evictions that both stores know. It is asked again for each partition,
-    /// because an eviction may arrive meanwhile.
+    /// `admit` decides by the evictions that both stores know. It is asked again for each
+    /// partition, because an eviction may arrive meanwhile.
     pub fn import(
         &self,
         mut input: impl Read + Seek,

@@ -10,8 +10,8 @@
 //! Invariants: a file is refused as a whole, before anything is applied, if it is damaged,
 //! incomplete or from another cluster, if it needs writes that are missing here, or if the
 //! caller does not admit it. The content is merged like a delta from a peer, or taken over like the
-//! state of a peer in a rejoin. Importing a bundle twice, or an older one after a newer one, changes
-//! nothing.
+//! state of a peer in a rejoin. Importing a bundle twice, or an older one after a newer one,
+//! changes nothing.
 //!
 //! This module must not know HTTP, peers, or the command line.
 

@@ -81,8 +81,8 @@ impl PartitionImport {
     }
 }
 
-/// Returns the entities that have another hash in `rows`. A hash ignores garbage, so collected cells
-/// do not come back.
+/// Returns the entities that have another hash in `rows`. A hash ignores garbage, so collected
+/// cells do not come back.
 fn differing(entities: Vec<EntityCells>, rows: &dyn Rows) -> Result<Vec<EntityCells>, StoreError> {
     let mut differing = Vec::new();
     for entity in entities {

@@ -3,13 +3,13 @@
 //! A snapshot sees two memtables. New commits go into the *active* one. The *frozen* one, below
 //! it, is being written to `data.redb`. Every row keeps its versions, each with the number of the
 //! commit that wrote it, and a reader names the last commit that it may see. So a snapshot is a
-//! pointer and a number: neither a new snapshot nor a new commit copies anything. (With a persistent
-//! map, copying the path to each changed row took half of the CPU time of a write.)
+//! pointer and a number: neither a new snapshot nor a new commit copies anything. (With a
+//! persistent map, copying the path to each changed row took half of the CPU time of a write.)
 //!
 //! Invariants: a memtable holds whole commits, and all commits between two commit numbers. The
-//! versions of a row are in the order of their commits. The rows of a commit go in before its number
-//! is published, so a reader of a published number sees all of them. A lock is held for one row,
-//! one page of a scan or the sort of one shard, never for a commit.
+//! versions of a row are in the order of their commits. The rows of a commit go in before its
+//! number is published, so a reader of a published number sees all of them. A lock is held for one
+//! row, one page of a scan or the sort of one shard, never for a commit.
 
 mod shard;
 

@@ -13,7 +13,8 @@ const NAME: &str = "reserve";
 
 /// The size of the reserve in bytes. On a small disk, it is an eighth of the disk.
 const MAX_BYTES: u64 = 32 * 1024 * 1024;
-/// A store with less data than this has a reserve of this size, while the disk has `AMPLE_BYTES` free.
+/// A store with less data than this has a reserve of this size, while the disk has `AMPLE_BYTES`
+/// free.
 const SMALL_BYTES: u64 = 1024 * 1024;
 const AMPLE_BYTES: u64 = 1024 * 1024 * 1024;
 /// The unit in which the system counts the space of a file.

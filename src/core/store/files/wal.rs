@@ -215,8 +215,8 @@ impl Wal {
         self.file.sync_data().map_err(StoreError::storage)
     }
 
-    /// Gives the space of all segments but one back to the file system, unless the file has a commit
-    /// after `mark`.
+    /// Gives the space of all segments but one back to the file system, unless the file has a
+    /// commit after `mark`.
     pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
         for (number, position) in self.record_index.iter().rev() {
             if *number <= mark.number {

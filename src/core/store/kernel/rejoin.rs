@@ -2,8 +2,9 @@
 //! of the two nodes has garbage-collected writes that the other has never received.
 //!
 //! The peer's cells were merged before, by the usual rules. If the peer's vector covers a cell but
-//! the peer does not have it, the cell was replaced or garbage-collected there, and is dropped here.
-//! That is the result of the rejoin. `unseen_edits` makes sure that all other nodes get the same.
+//! the peer does not have it, the cell was replaced or garbage-collected there, and is dropped
+//! here. That is the result of the rejoin. `unseen_edits` makes sure that all other nodes get the
+//! same.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

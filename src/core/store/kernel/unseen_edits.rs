@@ -25,7 +25,8 @@ use crate::StoreError;
 
 const SAME_TIME: TimePolicy = TimePolicy::AtLeast(Timestamp::ZERO);
 
-/// One of the two nodes of a rejoin. It stands for all nodes that collected garbage together with it.
+/// One of the two nodes of a rejoin. It stands for all nodes that collected garbage together with
+/// it.
 pub(super) struct Side<'a> {
     /// Returns true for the cells that the node had before the rejoin.
     pub(super) has_seen: &'a dyn Fn(&FieldKey, &Cell) -> bool,

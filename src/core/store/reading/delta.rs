@@ -8,8 +8,8 @@
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.
 //!
-//! Idempotency records come after all other entities. In the order of the dots, a counter would come
-//! after all its records, because it has only the dot of its last count.
+//! Idempotency records come after all other entities. In the order of the dots, a counter would
+//! come after all its records, because it has only the dot of its last count.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 

@@ -101,9 +101,9 @@ fn scan_range(
     result
 }
 
-/// Calls `visit` for each family of `collection` after the family `after`, with its partition, until
-/// it breaks. Only families whose keys all begin with `prefix` count. The families are sorted by their
-/// names with the separator at the end.
+/// Calls `visit` for each family of `collection` after the family `after`, with its partition,
+/// until it breaks. Only families whose keys all begin with `prefix` count. The families are sorted
+/// by their names with the separator at the end.
 ///
 /// Cost: one seek per partition, and one per visited family.
 pub fn list_families(

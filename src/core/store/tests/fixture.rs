@@ -151,8 +151,8 @@ pub(super) fn range(
     found
 }
 
-/// Applies one commit to rows in memory. Checks the new state, and that a replay of the commit gives
-/// the same.
+/// Applies one commit to rows in memory. Checks the new state, and that a replay of the commit
+/// gives the same.
 pub(super) fn apply_commit<T>(
     stored_rows: &mut MemoryRows,
     state: &mut State,

@@ -106,8 +106,8 @@ async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
     Ok(())
 }
 
-/// The write-ahead log keeps a commit until `data.redb` has it. So a commit without row changes must
-/// be written there too.
+/// The write-ahead log keeps a commit until `data.redb` has it. So a commit without row changes
+/// must be written there too.
 #[tokio::test]
 async fn a_commit_without_row_changes_is_written_to_data_redb() -> TestResult {
     let directory = tempdir()?;

@@ -1,7 +1,8 @@
 //! Lets an incarnation continue after a clean restart.
 //!
-//! Invariant 2 needs that at most one process writes under a replica id, and that it has all earlier
-//! writes of that id. The [`StoreFingerprint`] shows the second. The caller must prove the first.
+//! Invariant 2 needs that at most one process writes under a replica id, and that it has all
+//! earlier writes of that id. The [`StoreFingerprint`] shows the second. The caller must prove the
+//! first.
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::Root;

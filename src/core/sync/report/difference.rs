@@ -55,7 +55,8 @@ impl CompactCut {
         self.named.iter().map(|(_, entries)| entries.len()).sum()
     }
 
-    /// Reads the cut as a difference. The replicas in `complete` have no entries but the named ones.
+    /// Reads the cut as a difference. The replicas in `complete` have no entries but the named
+    /// ones.
     pub(crate) fn as_difference(&self, complete: &[ReplicaId]) -> Difference<'_> {
         let mut partitions = vec![Vec::new(); PARTITIONS];
         for (replica, entries) in &self.named {

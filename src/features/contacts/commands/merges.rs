@@ -1,5 +1,5 @@
-//! The merge of two contacts, and its undo. Each changes both contacts in one commit. With a layout,
-//! the other contact changes in a second commit.
+//! The merge of two contacts, and its undo. Each changes both contacts in one commit. With a
+//! layout, the other contact changes in a second commit.
 
 use grapevine_contacts_model::{ContactVersion, has_merged, merge_into, trash::Deletion, unmerge};
 use grapevine_model::EntityId;

@@ -32,8 +32,8 @@ impl ContactStep {
         matches!(self, Self::DeleteMerged { .. } | Self::RestoreMerged)
     }
 
-    /// Returns the cells of the step. `last` is the last change of the contact, if the step restores
-    /// it.
+    /// Returns the cells of the step. `last` is the last change of the contact, if the step
+    /// restores it.
     pub(super) fn cells(
         self,
         edit: &Edit<'_>,

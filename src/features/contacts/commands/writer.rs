@@ -1,7 +1,7 @@
 //! Makes the writes to contacts.
 //!
-//! Each write gets its author, and the present ids of its groups. When a contact is created or comes
-//! back, other entities may have to follow.
+//! Each write gets its author, and the present ids of its groups. When a contact is created or
+//! comes back, other entities may have to follow.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

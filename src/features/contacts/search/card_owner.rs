@@ -1,5 +1,5 @@
-//! Finds the contact that a card belongs to. [`card_identity`](grapevine_contacts_model::identity) has
-//! the rules.
+//! Finds the contact that a card belongs to. [`card_identity`](grapevine_contacts_model::identity)
+//! has the rules.
 
 use std::ops::ControlFlow;
 

@@ -64,8 +64,9 @@ impl RunningVoter {
                 token,
                 session,
             } => {
-                // A holder from a former ensemble may have the same token as a holder in this ensemble.
-                // Before the migration, its release would end the lease of that other holder.
+                // A holder from a former ensemble may have the same token as a holder in this
+                // ensemble. Before the migration, its release would end the lease of that other
+                // holder.
                 self.check_not_paused()?;
                 let release = Change::Release {
                     name,

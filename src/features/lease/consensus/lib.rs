@@ -7,10 +7,10 @@
 //!
 //! Terms in this crate:
 //!
-//! * An *ensemble* is one Raft cluster of voters. It is first *proposed*, and is *founded* when enough
-//!   members have accepted it.
-//! * A *token* is a fencing token, unless the text says session token. All new tokens of an ensemble
-//!   are greater than its *token floor*.
+//! * An *ensemble* is one Raft cluster of voters. It is first *proposed*, and is *founded* when
+//!   enough members have accepted it.
+//! * A *token* is a fencing token, unless the text says session token. All new tokens of an
+//!   ensemble are greater than its *token floor*.
 //! * In a *migration*, a voter of a stopped ensemble sends its leases to the current ensemble.
 //! * The *store* of a member is the id of its database. It identifies the member across restarts.
 //!

@@ -164,10 +164,12 @@ impl Participant {
         }
     }
 
-    /// Waits until `voter` has the migrations that were announced, at most `MIGRATION_WAIT` for each.
+    /// Waits until `voter` has the migrations that were announced, at most `MIGRATION_WAIT` for
+    /// each.
     ///
-    /// A new ensemble does not pause for voters that were declared lost. If such a voter returns, its
-    /// holders may still work. The wait lets it block their leases before a new holder gets one.
+    /// A new ensemble does not pause for voters that were declared lost. If such a voter returns,
+    /// its holders may still work. The wait lets it block their leases before a new holder gets
+    /// one.
     pub(super) async fn wait_for_migrations(&self, voter: &RunningVoter) {
         let expected = lock(&self.expected).clone();
         let mut changes = voter.board.changes();
@@ -193,8 +195,8 @@ impl Participant {
         }
         let participant = self.clone();
         let ensembles = ensembles.clone();
-        // Storing the ensembles can pause the leases, and the alarm explains why. A separate task does
-        // both, so the alarm is raised even if the caller is cancelled.
+        // Storing the ensembles can pause the leases, and the alarm explains why. A separate task
+        // does both, so the alarm is raised even if the caller is cancelled.
         let _panicked = tokio::spawn(async move {
             let update = participant.update(move |record| record.state.learn(&ensembles));
             if let Err(error) = update.await {
@@ -219,8 +221,8 @@ impl Participant {
         }
     }
 
-    /// Two nodes may have different current ensembles that both gave out leases. In that case, returns
-    /// the voter names of the ensemble that continues, and of the ensemble that stops.
+    /// Two nodes may have different current ensembles that both gave out leases. In that case,
+    /// returns the voter names of the ensemble that continues, and of the ensemble that stops.
     fn find_conflict(&self, ours: &Ensembles, theirs: &Ensembles) -> Option<[String; 2]> {
         let ours = ours.current()?;
         let theirs = theirs.current()?;

@@ -28,8 +28,8 @@ pub struct KeysCommand(pub Vec<(EntityId, KeyOperation)>);
 pub enum KeysReply {
     /// One result for each operation.
     Keys(Vec<KeyReply>),
-    /// The command has removed a part of a large set, and has done nothing else. It must run again in
-    /// this form, before later writes.
+    /// The command has removed a part of a large set, and has done nothing else. It must run again
+    /// in this form, before later writes.
     Unfinished(KeysCommand),
 }
 
@@ -111,8 +111,8 @@ pub enum KeyOperation {
         /// The condition for the change.
         only_if: ExpiryCondition,
     },
-    /// The key of the last member that an [unfinished](KeysReply::Unfinished) command has removed. It
-    /// is the last operation, and has no result.
+    /// The key of the last member that an [unfinished](KeysReply::Unfinished) command has removed.
+    /// It is the last operation, and has no result.
     Resume(String),
 }
 
@@ -283,8 +283,8 @@ impl KeyOperation {
         }
     }
 
-    /// An operation can change its keys in every collection in which the client sees one of them. So
-    /// the client needs the role in all of these, and in the collection of the result.
+    /// An operation can change its keys in every collection in which the client sees one of them.
+    /// So the client needs the role in all of these, and in the collection of the result.
     fn check_access(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
         let scope = caller.scope();
         let role = self.role(!scope.allows_key(Role::Read, Collection::Kv, id.key()));

@@ -1,5 +1,5 @@
-//! Writes to one key what other keys show. The target gets ordinary new writes, so it merges as if a
-//! client had written them.
+//! Writes to one key what other keys show. The target gets ordinary new writes, so it merges as if
+//! a client had written them.
 
 use bytes::Bytes;
 use grapevine_model::{

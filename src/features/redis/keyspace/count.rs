@@ -111,8 +111,8 @@ fn count_expired(
     Ok(expired)
 }
 
-/// Returns the number of keys; `None` if the access token is limited, so that only a list of its keys
-/// can tell.
+/// Returns the number of keys; `None` if the access token is limited, so that only a list of its
+/// keys can tell.
 pub(crate) async fn count_keys(
     service: &Service,
     caller: &Caller,

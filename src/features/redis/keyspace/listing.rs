@@ -6,8 +6,8 @@ use grapevine_service::{Page, PageRequest, Reader, ServiceError};
 use super::lookup::{KeyEntities, LookupScope, SnapshotData, at};
 
 /// Lists the keys in `collection` that `includes` accepts, each as its bytes. The collection is
-/// one of [`grapevine_model::KEY_COLLECTIONS`]. A key that several collections have is listed in the one that it
-/// shows.
+/// one of [`grapevine_model::KEY_COLLECTIONS`]. A key that several collections have is listed in
+/// the one that it shows.
 pub(crate) async fn key_names(
     reader: Reader,
     collection: Collection,

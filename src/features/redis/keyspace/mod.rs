@@ -1,5 +1,5 @@
-//! The key space of Redis, on top of key-values, maps, sets and counters: a key holds a value of one
-//! type, and one command may name several keys.
+//! The key space of Redis, on top of key-values, maps, sets and counters: a key holds a value of
+//! one type, and one command may name several keys.
 //!
 //! A [`KeysCommand`] takes effect as a whole, except that it shrinks large sets before it deletes
 //! them. Its operations run in order, and nothing comes between them. Those that only read also run

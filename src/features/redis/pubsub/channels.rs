@@ -84,8 +84,8 @@ impl Client {
         Ok(Reply::Several(replies))
     }
 
-    /// `PUBSUB CHANNELS [pattern]`, `PUBSUB NUMSUB [channel...]` and `PUBSUB NUMPAT`. They count the
-    /// clients of all nodes.
+    /// `PUBSUB CHANNELS [pattern]`, `PUBSUB NUMSUB [channel...]` and `PUBSUB NUMPAT`. They count
+    /// the clients of all nodes.
     pub(crate) async fn pubsub(&self, arguments: &[Bytes]) -> Result<Reply, RedisError> {
         let caller = self.caller()?;
         let count = |only| {

@@ -68,7 +68,8 @@ impl HandoverClient {
 
     async fn connect(&self, address: &str) -> Option<HubConnection> {
         let config = &self.config;
-        // While the secrets of the cluster are being changed, the hub may accept only our second one.
+        // While the secrets of the cluster are being changed, the hub may accept only our second
+        // one.
         for attempt in 0..2 {
             let connection = self.connector.connect(address).await.ok()?;
             let role = Role::Dialled { attempt };

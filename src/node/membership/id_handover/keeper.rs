@@ -65,7 +65,8 @@ impl IdKeeper {
     }
 
     pub(super) fn insert(&self, depositor: Option<ReplicaId>, permits: Vec<IdPermit>) {
-        // This does not check the clock, so the next check also drops permits that were on their way.
+        // This does not check the clock, so the next check also drops permits that were on their
+        // way.
         let mut entries = lock(&self.entries);
         let free = MAX_PERMITS.saturating_sub(entries.len());
         for permit in permits.into_iter().take(free) {
@@ -118,8 +119,8 @@ impl IdKeeper {
         let _too_slow = timeout(CONNECTION_TIMEOUT, endpoint.serve_once(link)).await;
     }
 
-    /// Returns the entries. After a jump of the clock there are none: this process may be the restored
-    /// snapshot of a machine, and its permits may be in use.
+    /// Returns the entries. After a jump of the clock there are none: this process may be the
+    /// restored snapshot of a machine, and its permits may be in use.
     fn entries(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Entry>> {
         let mut entries = lock(&self.entries);
         let mut clock_watch = lock(&self.clock_watch);

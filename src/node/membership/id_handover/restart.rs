@@ -31,7 +31,8 @@ const FILE_NAME: &str = "handover";
 const FORMAT: u8 = 2;
 
 /// The content of the file: the state that an incarnation has besides its store. The file gives no
-/// right to write, and the fingerprint of the permit covers it. So it may be lost, copied or damaged.
+/// right to write, and the fingerprint of the permit covers it. So it may be lost, copied or
+/// damaged.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SavedIncarnation {
     pub(crate) replica: ReplicaId,

@@ -20,7 +20,8 @@ use crate::driver::event_loop::EventLoop;
 /// links that replace it.
 const RELAYED_CLOSED_AFTER: Duration = Duration::from_secs(3);
 
-/// A second link is closed after this time. If the other one were dead, it would have ended by then.
+/// A second link is closed after this time. If the other one were dead, it would have ended by
+/// then.
 const DUPLICATE_CLOSED_AFTER: Duration = Duration::from_secs(15);
 
 impl EventLoop {

@@ -14,8 +14,8 @@ use crate::{
 const PUSH_FRAME_BYTES: usize = 256 * 1024;
 
 impl EventLoop {
-    /// Sends the pushes of one step. The engine forwards records one by one, but each peer gets them
-    /// together, because a burst of small frames would fill its queue.
+    /// Sends the pushes of one step. The engine forwards records one by one, but each peer gets
+    /// them together, because a burst of small frames would fill its queue.
     pub(crate) fn push(&self, pushes: &[Push], clock: Timestamp) {
         if let [(replicas, records)] = pushes {
             return self.push_records(replicas, clock, &records.iter().collect::<Vec<_>>());

@@ -114,8 +114,8 @@ impl<'a> Tree<'a> {
         writes
     }
 
-    /// Returns the value of a hidden write of this field, and the value that is visible in its place.
-    /// Both can be large, so they are built only when somebody asks for them.
+    /// Returns the value of a hidden write of this field, and the value that is visible in its
+    /// place. Both can be large, so they are built only when somebody asks for them.
     pub(super) fn values_of(&self, hidden: &HiddenWrite<'a>) -> Option<(Value, Option<Value>)> {
         let tree = hidden
             .path

@@ -1,8 +1,8 @@
 //! Changes of sets.
 //!
 //! A command removes a bounded number of members when it deletes or replaces sets. It notes the
-//! sets beyond that in its [`CommandWriter`]. It can then [shrink](make_room) them in commits of their
-//! own, and run again.
+//! sets beyond that in its [`CommandWriter`]. It can then [shrink](make_room) them in commits of
+//! their own, and run again.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Stores a new layout: for a rebalance, a replacement, or a node that leaves.
 //!
-//! Invariants: a refused change writes nothing. A partition counts as lost only if no member has it,
-//! not even an absent one. A layout is stored only on top of the one from which it was computed.
+//! Invariants: a refused change writes nothing. A partition counts as lost only if no member has
+//! it, not even an absent one. A layout is stored only on top of the one from which it was
+//! computed.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ use crate::{Caller, Service, ServiceError};
 /// the later one stays.
 const MAX_REPLACE_ATTEMPTS: usize = 4;
 
-/// Spreads the partitions over the members, or replaces one member. Returns when this node has stored
-/// the layout.
+/// Spreads the partitions over the members, or replaces one member. Returns when this node has
+/// stored the layout.
 #[must_use]
 pub fn rebalance<'a>(
     service: &'a Service,

@@ -39,8 +39,8 @@ pub(super) struct SurveyedMember {
 }
 
 impl Survey {
-    /// Asks the members until those that respond have the layout of this node. Without it, a new node
-    /// would report its empty partitions as replicas.
+    /// Asks the members until those that respond have the layout of this node. Without it, a new
+    /// node would report its empty partitions as replicas.
     pub(super) async fn take(service: &Service) -> Result<Self, ServiceError> {
         let began = Instant::now();
         let is_connecting = match service.cluster().driver() {

@@ -23,8 +23,8 @@ pub(super) enum RowSource {
         prefix: String,
         only_conflicting: bool,
     },
-    /// The names of the families of all partitions, each with its separator. The value is the number
-    /// of the partition.
+    /// The names of the families of all partitions, each with its separator. The value is the
+    /// number of the partition.
     Families {
         collection: Collection,
         prefix: String,

@@ -184,7 +184,8 @@ impl RecordPlan {
         })
     }
 
-    /// Returns the cells that correct counters. They still need the dot and the time of their write.
+    /// Returns the cells that correct counters. They still need the dot and the time of their
+    /// write.
     #[must_use]
     pub fn corrections(&mut self, rows: &dyn Rows, state: &State) -> Vec<(EntityId, FieldCell)> {
         let mut corrections = Vec::new();

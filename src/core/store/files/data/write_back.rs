@@ -3,9 +3,9 @@
 //! A flush writes tens of megabytes. If they went to the disk at once, when redb syncs the file,
 //! the write-ahead log would wait for all of them.
 //!
-//! If a transaction changes more pages than half of its cache holds, redb writes each of them twice:
-//! when it leaves the cache, and again after the commit has read it for its checksum. The second
-//! write changes nothing, so it is skipped.
+//! If a transaction changes more pages than half of its cache holds, redb writes each of them
+//! twice: when it leaves the cache, and again after the commit has read it for its checksum. The
+//! second write changes nothing, so it is skipped.
 
 use std::{
     collections::HashSet,

@@ -1,10 +1,10 @@
 //! Cards that are groups, as Apple and RFC 6350 (sections 6.1.4 and 6.6.5) write them.
 //!
-//! The contacts store their [memberships](crate::fields::membership). So the card of a group stores its
-//! name and its other properties, and of its members only those that no contact has yet. It is in
-//! the collection of contacts, but it is not shown as one. A group has a stored card only after a
-//! program has written it. Until then, its card follows from its members. A rename through the API
-//! stores only the name, and programs see such a group as before.
+//! The contacts store their [memberships](crate::fields::membership). So the card of a group stores
+//! its name and its other properties, and of its members only those that no contact has yet. It is
+//! in the collection of contacts, but it is not shown as one. A group has a stored card only after
+//! a program has written it. Until then, its card follows from its members. A rename through the
+//! API stores only the name, and programs see such a group as before.
 
 use std::collections::BTreeSet;
 

@@ -55,7 +55,8 @@ pub struct CardTag {
     pub(super) facts: Facts,
     /// The members, if the card is a group.
     pub(super) members: BTreeSet<Fact>,
-    /// A hash of the facts and members, and one of the version, if the tag was too long to list them.
+    /// A hash of the facts and members, and one of the version, if the tag was too long to list
+    /// them.
     pub(super) digests: Option<(Fact, Fact)>,
 }
 

@@ -128,7 +128,8 @@ fn guess(mut lines: Vec<Vec<u8>>) -> Vec<&'static Encoding> {
     charsets
 }
 
-/// One or two letters are too few to choose `Hélčne` over `Hélène`. Then the commonest charset wins.
+/// One or two letters are too few to choose `Hélčne` over `Hélène`. Then the commonest charset
+/// wins.
 fn prefer_western(guess: &'static Encoding, sample: &[u8]) -> &'static Encoding {
     let [western, guessed] =
         [WINDOWS_1252, guess].map(|charset| charset.decode_without_bom_handling(sample).0);

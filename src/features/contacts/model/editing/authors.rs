@@ -1,8 +1,8 @@
 //! The authors of a contact: which access token made each write. They replicate with the contact,
 //! so every node names the same author in conflicts and in its history.
 //!
-//! The attribute `access_tokens` maps dots to names. Each write replaces it, and drops the dots that
-//! no cell has any more. Concurrent writes leave several cells, and readers use all of them.
+//! The attribute `access_tokens` maps dots to names. Each write replaces it, and drops the dots
+//! that no cell has any more. Concurrent writes leave several cells, and readers use all of them.
 //!
 //! A value would keep a deleted contact visible. So a write without values records its author in a
 //! marker (see [`Cell::is_marker`]), which is garbage-collected with the deletion.

@@ -177,8 +177,8 @@ pub(crate) fn draft_attributes(
     target
 }
 
-/// Adds to `target` the visible attributes whose names begin with one of `prefixes`, unless `target`
-/// has them.
+/// Adds to `target` the visible attributes whose names begin with one of `prefixes`, unless
+/// `target` has them.
 pub(crate) fn keep(entity: &Entity, target: &mut Attributes, prefixes: &[&str]) {
     for (name, bytes) in LwwMapView::new(entity).iter() {
         if prefixes.iter().any(|prefix| name.starts_with(prefix)) && !target.contains_key(name) {

@@ -106,8 +106,8 @@ fn deletions(entity: &Entity) -> impl Iterator<Item = Dot> {
         .map(|cell| cell.dot)
 }
 
-/// Returns true if the contact is deleted, and not by an offline edit. That could be a later edit of
-/// the same client.
+/// Returns true if the contact is deleted, and not by an offline edit. That could be a later edit
+/// of the same client.
 fn is_deleted_online(entity: &Entity) -> bool {
     !entity.is_visible() && !deletions(entity).any(|dot| has_trace(entity, dot))
 }

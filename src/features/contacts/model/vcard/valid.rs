@@ -1,7 +1,7 @@
 //! Keeps a card valid although its lines come from several cards, or from a careless program.
 //!
-//! Two writers can each add a `REV`, or each choose the prefix `item1`. The contact stores all these
-//! lines, and every node repairs them in the same way when it writes the card.
+//! Two writers can each add a `REV`, or each choose the prefix `item1`. The contact stores all
+//! these lines, and every node repairs them in the same way when it writes the card.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -104,7 +104,8 @@ fn repair_base64(line: &mut String) -> Option<()> {
     Some(())
 }
 
-/// Returns the raw lines of a contact, with the names of their attributes. No prefix has two labels.
+/// Returns the raw lines of a contact, with the names of their attributes. No prefix has two
+/// labels.
 pub(super) fn with_unique_labels(
     entity: &Entity,
     contact: &ContactDraft,

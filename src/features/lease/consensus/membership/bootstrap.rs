@@ -3,17 +3,18 @@
 //! 1. The command asks all members for their [`NodeState`]. [`plan`] makes all checks on the
 //!    responses, so a command that it refuses has changed nothing.
 //! 2. The members accept the proposal ([`NodeState::accept`]). A member declines if it knows a
-//!    ensemble or a proposal that this one does not replace. If it accepts, it stops voting in others.
-//! 3. If [`Quorum::check`] holds for those that accepted, the ensemble is founded. All nodes learn it
-//!    from each other ([`NodeState::learn`]), and its voters begin.
+//!    ensemble or a proposal that this one does not replace. If it accepts, it stops voting in
+//!    others.
+//! 3. If [`Quorum::check`] holds for those that accepted, the ensemble is founded. All nodes learn
+//!    it from each other ([`NodeState::learn`]), and its voters begin.
 //! 4. Before an ensemble changes its voters, most of them store the pending change as a revision
 //!    ([`NodeState::prepare`]). So each later proposal hears of it, and has to stop both sets.
 //!
 //! Invariant: one set of members can found several ensembles, but at most one of them has a working
 //! majority. The reason is that a proposal succeeds in only two cases:
 //!
-//! * Most voters of each earlier ensemble accept it. If that ensemble was changed or replaced, at least
-//!   one of them has stored that, so the proposal cannot miss it.
+//! * Most voters of each earlier ensemble accept it. If that ensemble was changed or replaced, at
+//!   least one of them has stored that, so the proposal cannot miss it.
 //! * All members accept it. Then no member is left to vote in another ensemble.
 //!
 //! This assumes that removed members have stopped.
@@ -84,8 +85,8 @@ impl NodeState {
         if own.current_id() == Some(ensemble.id) {
             return true;
         }
-        // This node may have accepted a proposal that lost, because another ensemble of the same or a
-        // later epoch was founded. The new proposal need not replace such a failed one.
+        // This node may have accepted a proposal that lost, because another ensemble of the same or
+        // a later epoch was founded. The new proposal need not replace such a failed one.
         let has_beaten = |other: &Ensemble| other.revision > 0 && !is_later(own, other.id);
         let replaces_own = proposal.includes(own) || proposal.former().any(has_beaten);
         if !replaces_own || !proposal.includes(&self.ensembles) {
@@ -294,9 +295,9 @@ pub(crate) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
     Ok(Plan::Propose(proposal))
 }
 
-/// The current ensemble may still wait for the leases of former voters. An ensemble that replaces it would
-/// not wait for those that do not respond now. So this fails if such a voter is still a member and
-/// has not responded.
+/// The current ensemble may still wait for the leases of former voters. An ensemble that replaces
+/// it would not wait for those that do not respond now. So this fails if such a voter is still a
+/// member and has not responded.
 fn check_survivors(survey: &Survey, ensembles: &Ensembles) -> Result<(), String> {
     if ensembles
         .current_id()

@@ -55,8 +55,8 @@ impl Voter {
     }
 }
 
-/// The identity of an ensemble. A later epoch is greater. Within an epoch, the older ensemble is greater,
-/// so a newcomer does not displace the voters of a cluster.
+/// The identity of an ensemble. A later epoch is greater. Within an epoch, the older ensemble is
+/// greater, so a newcomer does not displace the voters of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct EnsembleId {
     /// Greater than the epochs of all ensembles that this one replaces.
@@ -79,8 +79,8 @@ pub(crate) struct Ensemble {
     pub(crate) above: FencingToken,
     /// The ensembles that the bootstrap of this one has stopped, or found to be lost.
     pub(crate) replaces: BTreeSet<EnsembleId>,
-    /// The voters of those ensembles that responded during the bootstrap. This ensemble waits for them to
-    /// hand over their leases.
+    /// The voters of those ensembles that responded during the bootstrap. This ensemble waits for
+    /// them to hand over their leases.
     pub(crate) survivors: BTreeMap<VoterId, EnsembleId>,
 }
 
@@ -125,7 +125,8 @@ impl Ensemble {
     }
 }
 
-/// The ensembles that a node knows, each in its newest revision. The order of merges does not matter.
+/// The ensembles that a node knows, each in its newest revision. The order of merges does not
+/// matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Ensembles(BTreeMap<EnsembleId, Ensemble>);
 
@@ -165,7 +166,8 @@ impl Ensembles {
             .filter(|ensemble| !self.is_replaced(ensemble.id))
     }
 
-    /// Returns true if the bootstrap of another ensemble has stopped this one, or found it to be lost.
+    /// Returns true if the bootstrap of another ensemble has stopped this one, or found it to be
+    /// lost.
     pub(crate) fn is_replaced(&self, id: EnsembleId) -> bool {
         self.0
             .values()
@@ -181,8 +183,8 @@ impl Ensembles {
 
     /// Returns the former ensembles for whose leases the current one must still wait.
     ///
-    /// The wait for an ensemble ends when most of its voters have handed over. For a replaced ensemble, it
-    /// also ends when all of its survivors have.
+    /// The wait for an ensemble ends when most of its voters have handed over. For a replaced
+    /// ensemble, it also ends when all of its survivors have.
     pub(crate) fn awaited(
         &self,
         has_handed_over: impl Fn(&VoterId) -> bool,

@@ -103,8 +103,9 @@ impl Leasing {
     }
 }
 
-/// Returns the members that may have founded an ensemble which `proposal` overlooks. Such a member has
-/// proposed an ensemble, and `proposal` replaces neither that ensemble nor one of a later epoch.
+/// Returns the members that may have founded an ensemble which `proposal` overlooks. Such a member
+/// has proposed an ensemble, and `proposal` replaces neither that ensemble nor one of a later
+/// epoch.
 fn unknown_proposers(
     records: &ProposalRecords,
     proposal: &Ensembles,

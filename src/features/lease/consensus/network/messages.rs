@@ -36,7 +36,8 @@ pub(crate) enum LeaseCall {
     Accept(Ensembles),
     /// Store these ensembles with their pending change, if you still vote under this id.
     Prepare(Ensembles, VoterId),
-    /// Take this seat in the current ensemble of `ensembles`, and receive its log as a Raft learner.
+    /// Take this seat in the current ensemble of `ensembles`, and receive its log as a Raft
+    /// learner.
     Join {
         ensembles: Ensembles,
         seat: Seat,

@@ -94,8 +94,8 @@ pub(crate) enum Change {
     },
     /// Makes all later tokens greater than this one.
     Raise(FencingToken),
-    /// Takes over the leases that a voter of another ensemble knows. Their holders may still work, so
-    /// each lease is blocked for its TTL. A holder of the same lease in this ensemble loses it,
+    /// Takes over the leases that a voter of another ensemble knows. Their holders may still work,
+    /// so each lease is blocked for its TTL. A holder of the same lease in this ensemble loses it,
     /// because the two holders may have equal tokens.
     TakeOver {
         voter: VoterId,

@@ -25,9 +25,9 @@ impl FencingToken {
         self.0
     }
 
-    /// Returns the token floor for a new ensemble, if `self` is the last known token of the old one.
-    /// The old ensemble may have given out more tokens, so this adds a margin. Returns `None` if too
-    /// few tokens would be left for the new ensemble.
+    /// Returns the token floor for a new ensemble, if `self` is the last known token of the old
+    /// one. The old ensemble may have given out more tokens, so this adds a margin. Returns `None`
+    /// if too few tokens would be left for the new ensemble.
     pub(crate) fn after_ensemble(self) -> Option<Self> {
         let token = self.0.saturating_add(TOKENS_PER_ENSEMBLE);
         (token <= TOKEN_LIMIT - TOKENS_PER_ENSEMBLE).then_some(Self(token))
@@ -41,15 +41,15 @@ impl fmt::Display for FencingToken {
 }
 
 /// The voters normally raise their tokens above the fence of a lease. They refuse that for a fence
-/// of this value or more, because the remaining tokens are reserved for later ensembles. Such a fence
-/// "leaves no room".
+/// of this value or more, because the remaining tokens are reserved for later ensembles. Such a
+/// fence "leaves no room".
 pub(crate) const FENCE_LIMIT: u64 = TOKEN_LIMIT - (TOKENS_PER_ENSEMBLE << 8);
 
 /// How many tokens a new ensemble leaves out: enough for 34 years with 1,000 holders a second.
 const TOKENS_PER_ENSEMBLE: u64 = 1 << 40;
 
-/// More tokens than an ensemble can give out in a millisecond. The tokens from [`FENCE_LIMIT`] on last
-/// for 80 years at this rate.
+/// More tokens than an ensemble can give out in a millisecond. The tokens from [`FENCE_LIMIT`] on
+/// last for 80 years at this rate.
 pub(crate) const MAX_TOKENS_PER_MS: i128 = 100;
 
 /// The number of extra tokens that a restore skips. It covers 15 commands with `--anew` after the

@@ -1,5 +1,5 @@
-//! The bytes of an entry's cell: [`FORMAT`], the length of the value in two bytes, the value, and its
-//! provenance. A cell in a view has only the value.
+//! The bytes of an entry's cell: [`FORMAT`], the length of the value in two bytes, the value, and
+//! its provenance. A cell in a view has only the value.
 
 use grapevine_util::codec;
 use serde::Serialize;

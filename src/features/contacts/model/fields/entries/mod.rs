@@ -7,7 +7,8 @@
 //! whole. Entries with equal content that two people added under different ids are *twins*, and are
 //! shown as one.
 //!
-//! - `parts` splits a value, `framing` stores it with its provenance, and `revision` merges two cells.
+//! - `parts` splits a value, `framing` stores it with its provenance, and `revision` merges two
+//!   cells.
 //! - `entry` combines the cells of a field, and finds twins.
 //! - `view` returns an entity with one value for each entry. The rest of the crate reads that.
 //! - `write` completes the cells of an edit that was computed from such a view.

@@ -1,9 +1,9 @@
 //! The rules of the bootstrap in every interleaving, checked with `stateright`.
 //!
 //! Operators run commands at any time. A command hears from any set of members, reaches them in any
-//! order, and may never end. Nodes learn a founded ensemble at any time, or never. Raft is not modelled:
-//! a prepared change of the voters takes effect at any time. A node can be lost at any time, in
-//! each way of [`Loss`].
+//! order, and may never end. Nodes learn a founded ensemble at any time, or never. Raft is not
+//! modelled: a prepared change of the voters takes effect at any time. A node can be lost at any
+//! time, in each way of [`Loss`].
 
 use std::ops::Range;
 
