@@ -48,7 +48,7 @@ fn set_format(data: &Path, format: u8) {
 fn a_directory_of_an_unknown_format_is_refused_and_the_error_says_what_to_do() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let start = NodeProcess::start(Start::new("one", directory.path(), &[])).terminate();
-    set_format(&start.data, 1);
+    set_format(&start.data, u8::MAX);
     let serve = [
         "serve",
         "--name=one",
@@ -60,7 +60,7 @@ fn a_directory_of_an_unknown_format_is_refused_and_the_error_says_what_to_do() {
         assert!(!output.status.success());
         let message = error_message(&output);
         let data = start.data.display().to_string();
-        for part in [&data, "another version", "restore a backup"] {
+        for part in [&data, "newer version", "restore a backup"] {
             assert!(message.contains(part), "{message}");
         }
     }

@@ -114,7 +114,7 @@ test("a refused file says what to do, and changes nothing", async (t) => {
 });
 
 test("the page knows the refusals by the words that a node uses", async () => {
-  const files = ["store/bundle/format.rs", "service/bundles.rs", "service/caller.rs"];
+  const files = ["store/bundle/format.rs", "service/admin/bundles.rs", "service/request/caller.rs"];
   const sources = await Promise.all(files.map((name) => readFile(new URL(`../../../../core/${name}`, import.meta.url), "utf8")));
   const code = sources.join("").replace(/\/\/.*/g, "");
   for (const phrase of Object.values(REFUSAL_PHRASES).flat()) assert(code.includes(phrase), phrase);
