@@ -169,6 +169,7 @@ async fn read_responses(mut link: CallLink, waiting: Arc<Waiting>) {
                 }
                 break;
             }
+            Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe if link.is_shared() => {}
             Envelope::Request(..) | Envelope::Cancel(_) | Envelope::Probe => break,
         }
     }

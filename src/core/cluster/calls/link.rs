@@ -79,19 +79,24 @@ impl CallLink {
         matches!(self.source, Source::Shared(_))
     }
 
-    /// Returns `None` if the link has ended, or has brought something else.
+    /// Returns `None` if the link has ended. An invalid message ends it, unless sync uses it too.
     pub(super) async fn receive(&mut self) -> Option<Envelope> {
-        let message = match &mut self.source {
-            Source::Own(receiver) => match receiver.receive().await.ok()??.message {
-                Message::Call { message } => message,
-                _ => return None,
-            },
-            Source::Shared(messages) => messages.recv().await?,
+        let decode = |message: Bytes| {
+            codec::decode(&message)
+                .inspect_err(|error| tracing::debug!(%error, "a call cannot be read"))
+                .ok()
         };
-        let envelope = codec::decode(&message);
-        envelope
-            .inspect_err(|error| tracing::debug!(%error, "a call cannot be read"))
-            .ok()
+        match &mut self.source {
+            Source::Own(receiver) => match receiver.receive().await.ok()??.message {
+                Message::Call { message } => decode(message),
+                _ => None,
+            },
+            Source::Shared(messages) => loop {
+                if let Some(envelope) = decode(messages.recv().await?) {
+                    return Some(envelope);
+                }
+            },
+        }
     }
 }
 

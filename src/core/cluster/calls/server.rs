@@ -154,6 +154,7 @@ async fn receive_calls(
                 });
                 calls.insert(number, task.abort_handle());
             }
+            Envelope::Response(..) | Envelope::Closing if link.is_shared() => {}
             Envelope::Response(..) | Envelope::Closing => break,
         }
     }

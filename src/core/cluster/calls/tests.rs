@@ -2,11 +2,12 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
+use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::{Call, CallConnection, CallError, CallLink, Endpoint, Handler};
+use super::{Call, CallConnection, CallError, CallLink, Endpoint, Handler, link::Envelope};
 use crate::transport::{Connection, Link, LinkConfig};
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -83,4 +84,15 @@ async fn a_link_that_is_served_once_ends_at_the_second_request() {
     assert!(matches!(second, Err(CallError::NoResponse(_))));
     let third = connection.call(&Halve(6), WITHIN).await;
     assert!(matches!(third, Err(CallError::NotRun(_))));
+}
+
+#[tokio::test]
+async fn a_shared_link_skips_an_invalid_message() {
+    let (_connection, sync_link) = connect();
+    let (mut link, inbox) = CallLink::shared(sync_link.sender.clone());
+    let valid = codec::encode(&Envelope::Cancel(7)).expect("it is small");
+    for message in [vec![0xff], valid] {
+        inbox.try_send(message.into()).expect("the queue has room");
+    }
+    assert!(matches!(link.receive().await, Some(Envelope::Cancel(7))));
 }
