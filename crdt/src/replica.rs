@@ -37,8 +37,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Returns a replica that differs from all others. `now_ms` returns the milliseconds since
-    /// 1970.
+    /// Returns a replica that differs from all others. `now_ms` returns the milliseconds
+    /// since 1970.
     ///
     /// The clock decides only between concurrent changes. A change always replaces those that it
     /// has seen, even if the clock is wrong.

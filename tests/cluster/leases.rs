@@ -1,7 +1,7 @@
 //! Leases on a network with delay and silent partitions.
 
+mod ensembles;
 mod fences;
-mod groups;
 mod network;
 mod removals;
 mod restore;

@@ -1,5 +1,5 @@
 //! Leases when holders and voters are killed, paused and copied: there is one holder at a time, a
-//! healthy one keeps its lease, and only one group of voters ever begins.
+//! healthy one keeps its lease, and only one ensemble of voters ever begins.
 
 use std::{
     fs,
@@ -228,7 +228,7 @@ async fn without_a_majority_only_leases_stop_and_the_response_names_who_is_missi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_groups_of_voters_never_begin_not_even_on_a_copy_of_a_node() {
+async fn two_ensembles_of_voters_never_begin_not_even_on_a_copy_of_a_node() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = joined(directory.path(), &NAMES).await;
     let of_nodes = clients(&nodes);

@@ -46,8 +46,8 @@ struct Event {
 
 /// A [`Stream`] of events. If a node fails, or if you read slowly, the feed continues from its
 /// position. It misses no event, but it may return one twice. Of several changes of a key that it
-/// has missed, it returns the last. It leaves a frozen node when a heartbeat is missing, within 17
-/// s.
+/// has missed, it returns the last. It leaves a frozen node when a heartbeat is missing, within
+/// 17 s.
 ///
 /// After an error, you can go on reading. [`ProblemKind::Gone`] says that the position has become
 /// too old: the feed then continues with new events, so read the data again. Only the feed of a

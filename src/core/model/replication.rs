@@ -111,7 +111,7 @@ pub enum Outcome {
     Gap,
 }
 
-/// The local writes of one group commit to one partition: the cells as written, and the range of
+/// The local writes of one commit to one partition: the cells as written, and the range of
 /// their `seq`. A push sends this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitRecord {

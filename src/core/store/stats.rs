@@ -12,7 +12,7 @@ counters! {
     pub struct StoreStats {
         /// Local writes and writes from peers that the writer has processed.
         pub steps: u64 => "grapevine_store_steps",
-        /// Commits: rows appended to the write-ahead log.
+        /// Commits appended to the write-ahead log.
         pub commits: u64 => "grapevine_store_commits",
         /// Commits that failed.
         pub failed_commits: u64 => "grapevine_store_failed_commits",

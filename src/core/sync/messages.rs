@@ -349,7 +349,7 @@ pub enum EndpointId {
     Leases,
     /// Requests of coordinators to replicas.
     Replicas,
-    /// The hand-over of replica ids, before and after a restart.
+    /// The handover of replica ids, before and after a restart.
     ReplicaIds,
     /// Requests of a leaf to its hub. They use the sync link, and no connection of their own.
     Leaves,

@@ -21,7 +21,7 @@ const CHECK_PERIOD: Duration = Duration::from_millis(50);
 const SETTLE_WITHIN: Duration = Duration::from_millis(500);
 
 /// Waits at most `within`. The error has the live members that have not passed. It can be empty if
-/// this node has not met its cluster, or if no member is left for a departure.
+/// this node has not met its cluster, or if it leaves and no other member remains.
 pub(crate) async fn wait(
     node: &NodeContext,
     view: &dyn ClusterView,

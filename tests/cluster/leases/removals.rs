@@ -1,4 +1,4 @@
-//! A lost member may have been the only witness of new voters. No group begins beside those.
+//! A lost member may have been the only witness of new voters. No ensemble begins beside those.
 
 use std::convert::Infallible;
 
@@ -77,7 +77,7 @@ async fn anew_after_the_loss_of_the_voters_needs_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_group_needs_every_member() {
+async fn the_first_ensemble_needs_every_member() {
     let sites = Sites::start(3, 0).await;
     sites.cut(&[2], &[0, 1]);
     let refused = sites.nodes[0].set_voters(&NAMES[..1], false).await;

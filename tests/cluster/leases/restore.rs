@@ -111,7 +111,7 @@ async fn tokens_rise_with_each_restore_and_with_the_age_of_the_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_backup_of_a_shard_that_does_not_vote_has_the_least_token_of_a_working_group() {
+async fn the_backup_of_a_shard_that_does_not_vote_has_the_least_token_of_a_working_ensemble() {
     let site = TestCluster::new();
     let gateway = site.start("gateway", &[]).secret().sharded(2, 1).await;
     set_voter(&gateway, 0).await.assert_success();

@@ -198,7 +198,7 @@ impl Site {
             .await
     }
 
-    /// Begins a new group, as soon as the connections to the lost voters have ended.
+    /// Begins a new ensemble, as soon as the connections to the lost voters have ended.
     pub(super) async fn begin_anew(&self, names: &[&str]) {
         until("new voters", async || {
             let set = self.set_voters(names, true).await;

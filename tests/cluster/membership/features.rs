@@ -1,7 +1,7 @@
 //! Nodes with all features and nodes without any, in one cluster.
 //!
 //! The nodes here turn their features off at run time. `.ci/nightly libraries` runs a program that
-//! was built without them. `node/trimming.rs` tests that such a node is not chosen for background
+//! was built without them. `node/workers/trimming.rs` tests that such a node is not chosen for background
 //! work.
 
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! A model check of the hand-over of a replica id (`docs/design/membership.md`).
+//! A model check of the handover of a replica id (`docs/design/membership.md`).
 //!
 //! The model follows one id. Two machines have disks on which its node can start, and two hubs can
 //! keep its permit. The search tries every order of writes, stops, starts, crashes, evictions,

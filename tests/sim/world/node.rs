@@ -1,4 +1,4 @@
-//! A simulated node: the real engine and the real kernel, a writer with group commit, and a disk
+//! A simulated node: the real engine and the real kernel, a writer that shares commits, and a disk
 //! that keeps only what was synced.
 
 use std::{

@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-const MAX_COMMIT: usize = 8;
+const MAX_COMMIT_JOBS: usize = 8;
 
 /// The state of the entities and partitions of a commit before the commit.
 pub(crate) struct PriorState {
@@ -59,7 +59,7 @@ impl World {
             return;
         }
         let wall_ms = self.wall_ms(number);
-        let size = self.rng.random_range(1..=MAX_COMMIT);
+        let size = self.rng.random_range(1..=MAX_COMMIT_JOBS);
         let node = &mut self.nodes[number];
         if !node.up || node.staged.is_some() || node.jobs.is_empty() {
             return;

@@ -190,8 +190,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         Ok(None)
     }
 
-    /// Adds `by` to an integer field at the top of a record, and returns the sum. `None` stands at
-    /// 0.
+    /// Adds `by` to an integer field at the top of a record, and returns the sum. `None` stands
+    /// at 0.
     ///
     /// The additions of all nodes add up, and each node checks only its own sum. So give the field
     /// a signed type if nodes subtract from it while they are apart.

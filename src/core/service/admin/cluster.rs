@@ -208,12 +208,12 @@ impl Service {
     }
 
     /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
-    /// have all of its data. Before that, `hand_over` gives its partitions to other members.
+    /// have all of its data. Before that, `move_partitions` gives its partitions to other members.
     pub async fn leave_cluster(
         &self,
         caller: &Caller,
         wait: Duration,
-        hand_over: impl Future<Output = Result<(), ServiceError>>,
+        move_partitions: impl Future<Output = Result<(), ServiceError>>,
     ) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
         self.require_cluster()?;
@@ -221,7 +221,7 @@ impl Service {
         let audited = caller.begin(Role::Admin, "cluster leave");
         let until = Instant::now() + wait;
         let left = async {
-            hand_over.await?;
+            move_partitions.await?;
             self.leave(until - Instant::now()).await
         };
         audited.record(left.await)

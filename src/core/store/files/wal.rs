@@ -5,7 +5,7 @@
 //! each segment again as soon as `data.redb` has all commits in it. So nearly every commit
 //! overwrites allocated blocks: one write, one sync, and no change of the file's metadata.
 //!
-//! A start looks for records at every aligned position (`wal_format`). Commit numbers only rise, so
+//! A start looks for records at every aligned position (`format`). Commit numbers only rise, so
 //! the number shows whether a record is left over from an earlier use of its segment.
 //!
 //! A commit is written only when the previous one is durable. So a crash can tear only the last

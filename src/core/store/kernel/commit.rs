@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{RowChange, Rows, State, Table, layout};
 
-/// The content of one row in the write-ahead log: everything that a commit applied.
+/// The content of one record in the write-ahead log: everything that a commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalEntry {
     /// The commit number. Numbers are contiguous in the write-ahead log.

@@ -27,7 +27,7 @@ pub enum LeaseError {
         super::MAX_LEASES
     )]
     Full,
-    /// Another ensemble has not handed over its leases yet.
+    /// Another ensemble has not migrated its leases yet.
     #[error(
         "leases are paused until the former voters {0} have handed over theirs; start them, or if \
          they are lost, remove them with `grapevine cluster forget` and set the voters with --anew"

@@ -29,7 +29,7 @@ impl Leasing {
     pub(super) async fn maintain(self) {
         tokio::join!(
             self.announce(),
-            self.hand_over(),
+            self.migrate(),
             self.watch_voter(),
             self.watch_floor()
         );
@@ -106,7 +106,7 @@ impl Leasing {
     }
 
     /// Hands the leases of stopped ensembles to the current one.
-    async fn hand_over(&self) {
+    async fn migrate(&self) {
         let mut changes = self.0.participant.changes();
         loop {
             let record = changes.borrow_and_update().clone();

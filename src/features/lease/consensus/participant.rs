@@ -153,7 +153,7 @@ impl Participant {
         *lock(&self.last_conflict)
     }
 
-    /// Notes that these former voters are about to hand over their leases.
+    /// Notes that these former voters are about to migrate their leases.
     pub(super) fn expect(&self, migrations: &BTreeMap<VoterId, EnsembleId>) {
         let mut expected = lock(&self.expected);
         for id in migrations.keys() {

@@ -6,7 +6,7 @@
 //! on a snapshot, without a write. `lookup` looks for a key in all collections, `operation` changes
 //! it, and `query` reads it. `docs/design/requests.md` has the rules.
 //!
-//! `shared_commits` commits the commands of all clients together.
+//! `SharedCommits` commits the commands of all clients together.
 
 mod command;
 mod copy;

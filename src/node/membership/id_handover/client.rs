@@ -22,7 +22,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An attempt gets this much time before the next address is tried too (as in RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
 
-/// Opens connections for the hand-over.
+/// Opens connections for the handover.
 pub(crate) struct HandoverClient {
     pub(crate) config: DriverConfig,
     pub(crate) connector: Box<dyn Connector>,
@@ -93,7 +93,7 @@ impl HandoverClient {
         if theirs.cluster != local.cluster || !theirs.is_voting_hub() {
             return None;
         }
-        // This node has no incarnation now, and the hand-over compares no clocks.
+        // This node has no incarnation now, and the handover compares no clocks.
         let ours = PeerInfo {
             version: theirs.version,
             cluster: local.cluster.clone(),

@@ -1,4 +1,4 @@
-//! The messages of the hand-over. A connection carries one request and its response.
+//! The messages of the handover. A connection carries one request and its response.
 
 use grapevine_cluster::calls::Call;
 use grapevine_crdt::raw::ReplicaId;

@@ -2,7 +2,7 @@
 //!
 //! An import merges the old cells, so the deletions that came after them win. A recovery reads what
 //! the backup *shows*, compares it with what the node shows, and writes the difference under new
-//! dots. `plan` compares, `run` reads the file and commits, and `commands::recovery` makes the
+//! dots. `plan` compares, `run` reads the file and commits, and `command` makes the
 //! cells.
 //!
 //! Invariants: a recovery writes only collections of users, deletes no key, and keeps deadlines.

@@ -60,10 +60,14 @@ pub fn leave_cluster<'a>(
     caller: &'a Caller,
     wait: Duration,
 ) -> BoxFuture<'a, Result<(), ServiceError>> {
-    Box::pin(service.leave_cluster(caller, wait, hand_over(service, Instant::now() + wait)))
+    Box::pin(service.leave_cluster(
+        caller,
+        wait,
+        move_partitions(service, Instant::now() + wait),
+    ))
 }
 
-async fn hand_over(service: &Service, until: Instant) -> Result<(), ServiceError> {
+async fn move_partitions(service: &Service, until: Instant) -> Result<(), ServiceError> {
     let store = service.store();
     let local = store.identity().store_id;
     let layout = || store.snapshot().state().layout().cloned();

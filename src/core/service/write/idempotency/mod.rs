@@ -1,6 +1,6 @@
 //! Keeps counters exact, and their idempotency records within their time and space.
 //!
-//! `commands::keyed_request` writes the [records](grapevine_model::IdempotencyRecord). In each
+//! `keyed_request` writes the [records](grapevine_model::IdempotencyRecord). In each
 //! round, every node reads their indexes (`plan`). Then it corrects the counters whose requests
 //! several replicas have counted, and deletes its old records (`keys`). A read that waits for a
 //! value computes the correction itself (`corrected`).

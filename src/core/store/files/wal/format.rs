@@ -26,7 +26,7 @@ const FORMAT: usize = MAGIC.len();
 const STORE_ID: Range<usize> = 9..25;
 const FILE_MARKER: Range<usize> = 25..41;
 
-/// The length of a record before its commit.
+/// The length of the header of a record.
 pub(crate) const RECORD_HEADER_BYTES: usize = 60;
 
 // The fields of the header of a record.

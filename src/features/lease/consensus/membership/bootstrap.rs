@@ -155,7 +155,7 @@ pub(crate) struct Survey {
     pub(crate) serving: BTreeSet<EnsembleId>,
     /// The ensembles that have a voter which knows the leases of all former ensembles.
     pub(crate) complete: BTreeSet<EnsembleId>,
-    /// The former voters that have not handed over their leases yet, each with its ensemble.
+    /// The former voters that have not migrated their leases yet, each with its ensemble.
     pub(crate) migrations: BTreeMap<VoterId, EnsembleId>,
     pub(crate) fences: Fences,
     /// The time of the survey, in milliseconds since 1970. It only matters after a restore.

@@ -80,7 +80,7 @@ pub(crate) struct Ensemble {
     /// The ensembles that the bootstrap of this one has stopped, or found to be lost.
     pub(crate) replaces: BTreeSet<EnsembleId>,
     /// The voters of those ensembles that responded during the bootstrap. This ensemble waits for
-    /// them to hand over their leases.
+    /// them to migrate their leases.
     pub(crate) survivors: BTreeMap<VoterId, EnsembleId>,
 }
 
@@ -175,7 +175,7 @@ impl Ensembles {
     }
 
     /// Returns the survivors of the current ensemble and of its rivals, including those that have
-    /// already handed over their leases.
+    /// already migrated their leases.
     pub(crate) fn survivors(&self) -> impl Iterator<Item = (&VoterId, &EnsembleId)> {
         let ensembles = self.current().into_iter().chain(self.rivals());
         ensembles.flat_map(|ensemble| &ensemble.survivors)
@@ -183,17 +183,13 @@ impl Ensembles {
 
     /// Returns the former ensembles for whose leases the current one must still wait.
     ///
-    /// The wait for an ensemble ends when most of its voters have handed over. For a replaced
+    /// The wait for an ensemble ends when most of its voters have migrated. For a replaced
     /// ensemble, it also ends when all of its survivors have.
-    pub(crate) fn awaited(
-        &self,
-        has_handed_over: impl Fn(&VoterId) -> bool,
-    ) -> BTreeSet<EnsembleId> {
-        let missing = self.survivors().filter(|(id, _)| !has_handed_over(id));
+    pub(crate) fn awaited(&self, has_migrated: impl Fn(&VoterId) -> bool) -> BTreeSet<EnsembleId> {
+        let missing = self.survivors().filter(|(id, _)| !has_migrated(id));
         let replaced = missing.filter_map(|(_, ensemble)| self.get(*ensemble));
         let ensembles = self.rivals().chain(replaced);
-        let awaited =
-            ensembles.filter(|ensemble| !ensemble.has_majority(|id, _| has_handed_over(id)));
+        let awaited = ensembles.filter(|ensemble| !ensemble.has_majority(|id, _| has_migrated(id)));
         awaited.map(|ensemble| ensemble.id).collect()
     }
 

@@ -58,7 +58,7 @@ pub struct VoterStatus {
 pub struct RivalStatus {
     /// The sorted names of its voters.
     pub voters: Vec<String>,
-    /// True if it is known to have stopped, and to have handed over its leases.
+    /// True if it is known to have stopped, and to have migrated its leases.
     pub has_stopped: bool,
 }
 

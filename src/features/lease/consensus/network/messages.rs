@@ -122,7 +122,7 @@ pub(crate) struct Report {
     pub(crate) leader: Option<VoterId>,
     /// The former ensembles for whose leases this voter still waits.
     pub(crate) awaited: BTreeSet<EnsembleId>,
-    /// The former voter ids of this node whose leases it has not handed over yet, with their
+    /// The former voter ids of this node whose leases it has not migrated yet, with their
     /// ensembles.
     pub(crate) migrations: BTreeMap<VoterId, EnsembleId>,
 }

@@ -140,7 +140,7 @@ pub(crate) struct Leases {
     by_name: BTreeMap<String, Lease>,
     /// The session token of the last release of each lease, for the latest [`MAX_LEASES`] of them.
     released: BTreeMap<String, (FencingToken, String)>,
-    /// The voters of other ensembles that have handed over their leases.
+    /// The voters of other ensembles that have migrated their leases.
     taken_over: BTreeSet<VoterId>,
 }
 
@@ -175,12 +175,12 @@ impl Leases {
         self.released.get(name).map(|(_, session)| session.as_str())
     }
 
-    /// Returns true if this voter of another ensemble has handed over its leases.
+    /// Returns true if this voter of another ensemble has migrated its leases.
     pub(crate) fn has_taken_over(&self, voter: &VoterId) -> bool {
         self.taken_over.contains(voter)
     }
 
-    /// Returns the voters of other ensembles that have handed over their leases.
+    /// Returns the voters of other ensembles that have migrated their leases.
     pub(crate) const fn taken_over(&self) -> &BTreeSet<VoterId> {
         &self.taken_over
     }

@@ -497,7 +497,7 @@ fn the_model_finds_two_ensembles_if_a_bootstrap_can_overlook_a_change_of_the_vot
 }
 
 #[test]
-fn anew_is_refused_while_a_member_that_still_has_to_hand_over_its_leases_is_away() {
+fn anew_is_refused_while_a_member_that_still_has_to_migrate_its_leases_is_away() {
     let mut world = World::new(MEMBERS);
     assert!(world.run(0, (&[0], false)) && world.run(1, (&[1], true)));
     let mut survey = world.survey(0b110);

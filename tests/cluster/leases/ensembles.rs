@@ -1,4 +1,4 @@
-//! One group of voters gives out the leases, whatever operators do.
+//! One ensemble of voters gives out the leases, whatever operators do.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::support::{
 
 const CONFLICT: &str = "grapevine_lease_group_conflict 1";
 
-/// Waits until `node` follows the group that `leading` shows, and that works.
+/// Waits until `node` follows the ensemble that `leading` shows, and that works.
 async fn follows(node: &Site, leading: &Site) {
     until("the same working group", async || {
         let own = node.voters().await;
@@ -80,7 +80,7 @@ async fn an_interrupted_command_says_so_and_succeeds_when_it_is_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_groups_that_meet_one_stops_and_contested_leases_wait_for_their_holders() {
+async fn of_two_ensembles_that_meet_one_stops_and_contested_leases_wait_for_their_holders() {
     let sites = Sites::apart(2).await;
     let nodes = &sites.nodes;
     for (node, name) in nodes.iter().zip(NAMES) {
@@ -159,7 +159,7 @@ async fn tokens_continue_above_fences_and_the_least_token_and_stay_below_two_to_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_least_token_of_a_working_group_holds_for_the_group_that_replaces_it() {
+async fn the_least_token_of_a_working_ensemble_holds_for_the_ensemble_that_replaces_it() {
     let sites = Sites::start(3, 1).await;
     let [lost, one, other] = &sites.nodes[..] else {
         panic!("there are three nodes");
@@ -174,7 +174,7 @@ async fn the_least_token_of_a_working_group_holds_for_the_group_that_replaces_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_group_begins_beside_voters_whose_change_was_interrupted() {
+async fn no_ensemble_begins_beside_voters_whose_change_was_interrupted() {
     let sites = Sites::start(3, 3).await;
     let order = sites.leader_first().await;
     let leader = &sites.nodes[order[0]];
@@ -202,7 +202,7 @@ async fn no_group_begins_beside_voters_whose_change_was_interrupted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_groups_that_meet_in_turn_become_one_that_knows_all_their_leases() {
+async fn three_ensembles_that_meet_in_turn_become_one_that_knows_all_their_leases() {
     let sites = Sites::apart(3).await;
     let nodes = &sites.nodes;
     for (node, name) in nodes.iter().zip(NAMES) {
@@ -219,7 +219,7 @@ async fn three_groups_that_meet_in_turn_become_one_that_knows_all_their_leases()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_does_not_wait_for_voters_that_its_rival_has_replaced() {
+async fn an_ensemble_does_not_wait_for_voters_that_its_rival_has_replaced() {
     let sites = Sites::apart(4).await;
     let [winner, gone, lost, rival] = &sites.nodes[..] else {
         panic!("there are four nodes");
