@@ -158,4 +158,14 @@ impl Cell {
             Value::Tombstone | Value::Dots(_) => None,
         }
     }
+
+    /// Returns the writes that the cell has seen, those that it removes, and its own.
+    pub fn named_dots(&self) -> impl Iterator<Item = Dot> {
+        let removed = match &self.value {
+            Value::Dots(dots) => Some(dots),
+            Value::Bytes(_) | Value::Tombstone | Value::Part(_) => None,
+        };
+        let removed = removed.into_iter().flat_map(CausalContext::iter);
+        self.seen.iter().chain(removed).chain([self.dot])
+    }
 }

@@ -158,6 +158,11 @@ impl Entity {
         self.fields.get(key).map(|(_, field)| field)
     }
 
+    /// Returns the cells of the field `key`, the winner first.
+    pub fn cells_of(&self, key: &FieldKey) -> impl Iterator<Item = &Cell> + use<'_> {
+        self.field(key).into_iter().flat_map(Field::cells)
+    }
+
     /// Returns the fields, sorted by key.
     #[inline]
     pub fn fields(&self) -> impl Iterator<Item = (&FieldKey, &Field)> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::raw::{CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Value, VersionVector};
+use crate::raw::{Cell, Dot, Entity, FieldCell, FieldKey, Value, VersionVector};
 
 impl Entity {
     /// Garbage-collects the cells that every member has received and nobody needs, and returns
@@ -83,14 +83,5 @@ impl Entity {
 /// Returns true if every member has received the write of `cell` and all writes that the cell
 /// names.
 fn is_stable(cell: &Cell, stable: &VersionVector) -> bool {
-    let named: Option<&CausalContext> = match &cell.value {
-        Value::Dots(dots) => Some(dots),
-        Value::Bytes(_) | Value::Tombstone | Value::Part(_) => None,
-    };
-    stable.covers(cell.dot)
-        && cell
-            .seen
-            .iter()
-            .chain(named.into_iter().flat_map(CausalContext::iter))
-            .all(|dot| stable.covers(dot))
+    cell.named_dots().all(|dot| stable.covers(dot))
 }

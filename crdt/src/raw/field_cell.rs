@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::raw::{Cell, FieldKey, Malformed, Seq, Value};
+use crate::raw::{CausalContext, Cell, Dot, FieldKey, Malformed, Rank, Seq, Value};
 
 /// One cell with the field it belongs to: the unit of a delta.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -14,6 +14,30 @@ pub struct FieldCell {
 }
 
 impl FieldCell {
+    /// Returns the cell of the write `dot` in `field`. It replaces the cells in `seen`.
+    #[must_use]
+    pub fn new(field: FieldKey, rank: Rank, dot: Dot, seen: CausalContext, value: Value) -> Self {
+        let cell = Cell {
+            rank,
+            dot,
+            seen,
+            value,
+        };
+        Self { field, cell }
+    }
+
+    /// Returns the cell of a removal or a clearing of `dots`.
+    pub(crate) fn from_dots(field: FieldKey, dot: Dot, dots: CausalContext) -> Self {
+        let rank = Rank::new(dot.seq.get());
+        Self::new(
+            field,
+            rank,
+            dot,
+            CausalContext::default(),
+            Value::Dots(dots),
+        )
+    }
+
     /// Checks that an honest writer can have made the cell. A cell that fails came from outside,
     /// and must be refused: it could merge differently on different replicas.
     ///

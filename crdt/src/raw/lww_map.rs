@@ -83,15 +83,8 @@ impl<'a> LwwMapView<'a> {
     /// earlier removal. A second removal would replace the earlier one, and cover less.
     #[must_use]
     pub fn remove(self, dot: Dot) -> Vec<FieldCell> {
-        vec![FieldCell {
-            field: FieldKey::Removal(dot.replica),
-            cell: Cell {
-                rank: Rank::new(dot.seq.get()),
-                dot,
-                seen: CausalContext::default(),
-                value: Value::Dots(self.entity.removal()),
-            },
-        }]
+        let field = FieldKey::Removal(dot.replica);
+        vec![FieldCell::from_dots(field, dot, self.entity.removal())]
     }
 
     /// Returns the cells that prevent everything that `collected` covers from coming back. They
@@ -124,15 +117,7 @@ impl<'a> LwwMapView<'a> {
         for cleared in self.entity.clearings() {
             dots.merge(cleared);
         }
-        FieldCell {
-            field: FieldKey::Clearing(dot.replica),
-            cell: Cell {
-                rank: Rank::new(dot.seq.get()),
-                dot,
-                seen: CausalContext::default(),
-                value: Value::Dots(dots),
-            },
-        }
+        FieldCell::from_dots(FieldKey::Clearing(dot.replica), dot, dots)
     }
 
     fn field(self, name: &str) -> Option<&'a Field> {
@@ -142,15 +127,7 @@ impl<'a> LwwMapView<'a> {
     fn edit(self, name: &str, value: Value, dot: Dot, time: Timestamp) -> FieldCell {
         let field = FieldKey::Attribute(name.to_owned());
         let seen = self.entity.seen(&field);
-        FieldCell {
-            field,
-            cell: Cell {
-                rank: Rank::at(time),
-                dot,
-                seen,
-                value,
-            },
-        }
+        FieldCell::new(field, Rank::at(time), dot, seen, value)
     }
 }
 

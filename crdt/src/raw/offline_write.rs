@@ -13,7 +13,7 @@
 //! on its time to the millisecond.
 
 use crate::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, MergeRule, Rank, Timestamp, Value,
+    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, MergeRule, Rank, Timestamp, Value,
 };
 
 /// The greatest difference between the times that two replicas give to one edit. It covers clock
@@ -77,9 +77,8 @@ impl<'a> OfflineWrite<'a> {
     /// Returns the rank of an edit of `field`.
     #[must_use]
     pub fn rank(&self, field: &FieldKey) -> Rank {
-        let seen = self.entity.field(field).into_iter();
-        let seen = seen.flat_map(Field::cells);
-        let greatest = seen
+        let stored = self.entity.cells_of(field);
+        let greatest = stored
             .filter(|cell| self.seen.covers(cell.dot))
             .map(|cell| cell.rank)
             .fold(self.frontier, Rank::max);
@@ -139,10 +138,10 @@ impl<'a> OfflineWrite<'a> {
     /// edited every field since, and the entity stays visible.
     #[must_use]
     pub fn remove(&self, dot: Dot) -> Option<FieldCell> {
-        let cells = self.entity.cells().filter(|(key, cell)| {
-            let is_value = matches!(key, FieldKey::Attribute(_) | FieldKey::Register(_));
-            is_value && self.seen.covers(cell.dot)
-        });
+        let cells = self
+            .entity
+            .cells()
+            .filter(|(key, cell)| key.is_content() && self.seen.covers(cell.dot));
         let mut dots: CausalContext = cells.map(|(_, cell)| cell.dot).collect();
         if dots.is_empty() {
             dots.clone_from(self.seen);
@@ -151,15 +150,7 @@ impl<'a> OfflineWrite<'a> {
         // The new removal replaces the earlier one of this replica, so it must cover everything
         // that the earlier one covered.
         dots.merge(&self.entity.removed());
-        (!is_none).then(|| FieldCell {
-            field: FieldKey::Removal(dot.replica),
-            cell: Cell {
-                rank: Rank::new(dot.seq.get()),
-                dot,
-                seen: CausalContext::default(),
-                value: Value::Dots(dots),
-            },
-        })
+        (!is_none).then(|| FieldCell::from_dots(FieldKey::Removal(dot.replica), dot, dots))
     }
 
     /// Returns true if the entity has a removal and the writer had seen every removal of it.
@@ -183,8 +174,7 @@ impl<'a> OfflineWrite<'a> {
     fn cell(&self, field: FieldKey, rank: Rank, value: Value, dot: Dot) -> FieldCell {
         let mut seen = CausalContext::default();
         if matches!(field, FieldKey::Attribute(_)) {
-            let stored = self.entity.field(&field).into_iter();
-            for cell in stored.flat_map(Field::cells) {
+            for cell in self.entity.cells_of(&field) {
                 if self.seen.covers(cell.dot) {
                     seen.merge(&cell.seen);
                     seen.insert(cell.dot);
@@ -194,15 +184,7 @@ impl<'a> OfflineWrite<'a> {
                 seen.insert(removal);
             }
         }
-        FieldCell {
-            field,
-            cell: Cell {
-                rank,
-                dot,
-                seen,
-                value,
-            },
-        }
+        FieldCell::new(field, rank, dot, seen, value)
     }
 
     fn removals(&self) -> impl Iterator<Item = Dot> + use<'a> {

@@ -38,9 +38,7 @@ pub use collections::index_rules::IndexRules;
 pub use collections::key_counts::{KEY_COLLECTIONS, KeyCounts};
 pub use collections::recovery_filter::{RecoveryFilter, UnknownCollection};
 pub use collections::schema::{Hooks, Schema};
-pub use data::attributes::{
-    Attributes, DELETION_PREFIX, Difference, difference, merged, visible_attributes,
-};
+pub use data::attributes::{Attributes, DELETION_PREFIX, Difference, difference, merged};
 pub use data::conflict;
 pub use data::counter;
 pub use data::counter::Direction;

@@ -359,15 +359,8 @@ pub fn restore_hidden(entity: &Entity, cells: &mut Vec<FieldCell>, dot: Dot) {
             continue;
         }
         let winner = field.winner();
-        cells.push(FieldCell {
-            field: key.clone(),
-            cell: Cell {
-                rank: winner.rank,
-                dot,
-                seen,
-                value: winner.value.clone(),
-            },
-        });
+        let value = winner.value.clone();
+        cells.push(FieldCell::new(key.clone(), winner.rank, dot, seen, value));
     }
 }
 
@@ -388,9 +381,7 @@ pub fn remove(
     }
     let removed = after.removed();
     let unseen = after.cells().filter_map(|(key, cell)| {
-        let FieldKey::Attribute(name) = key else {
-            return None;
-        };
+        let name = key.attribute()?;
         (!removed.covers(cell.dot) && !name.starts_with(DELETION_PREFIX)).then_some((name, cell))
     });
     let newest = unseen.max_by_key(|(_, cell)| (cell.rank, cell.dot));

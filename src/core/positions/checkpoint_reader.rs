@@ -5,7 +5,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use grapevine_model::{
@@ -13,6 +13,7 @@ use grapevine_model::{
     StoredWrites,
 };
 use grapevine_store::{Rows, State, StoreError, read_entity};
+use grapevine_util::mutex::lock;
 
 use crate::checkpoint_rows::{retains_deletions, stored_ids};
 
@@ -67,7 +68,7 @@ fn has_writes(state: &State, cut: &Cut, partitions: impl Iterator<Item = Partiti
 impl CheckpointReader {
     /// Returns the writes of `state` with their hashes.
     pub fn writes(&self, state: &State) -> MutexGuard<'_, StoredWrites> {
-        let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writes = lock(&self.writes);
         writes.update(&state.cut());
         writes
     }
@@ -81,7 +82,7 @@ impl CheckpointReader {
         origin: Origin,
         id: &EntityId,
     ) -> Result<Option<(Arc<Cut>, bool)>, StoreError> {
-        let cuts = || self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
+        let cuts = || lock(&self.cuts);
         if let Some(cached) = cuts().iter().find(|cached| cached.id == *id) {
             return Ok(Some((Arc::clone(&cached.cut), true)));
         }
@@ -161,7 +162,7 @@ impl CheckpointReader {
         moment: Moment,
     ) -> Result<bool, StoreError> {
         // Any later checkpoint covers the moment, so many sessions can share the newest one.
-        let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cuts = lock(&self.cuts);
         let later = cuts.iter_mut().find(|cached| {
             cached.moment.origin == moment.origin && cached.moment.commit >= moment.commit
         });

@@ -10,7 +10,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use grapevine_cluster::{ShardMap, driver::Driver};
 use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{Cut, PartitionId, PartitionSet, PartitionState};
 use grapevine_store::State;
+use grapevine_util::mutex::lock;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 
@@ -95,14 +96,14 @@ impl KnownCut {
 
     /// Returns the state of the user partitions, with its number.
     pub fn state(&self) -> (State, u64) {
-        let inner = self.inner();
+        let inner = lock(&self.inner);
         (inner.state.clone(), inner.number)
     }
 
     /// Adds an earlier cut of this incarnation: that of its store from before the layout, or the
     /// known cut from before a restart. New moments sort after its `number`.
     pub fn seed(&self, cut: &Cut, number: u64) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         for partition in PartitionId::user_partitions() {
             inner.join(partition, cut.vector(partition));
         }
@@ -111,7 +112,7 @@ impl KnownCut {
 
     /// Adds writes that some replica has.
     pub fn join(&self, partition: PartitionId, vector: &VersionVector) {
-        if self.inner().join(partition, vector) {
+        if lock(&self.inner).join(partition, vector) {
             self.announce(partition);
         }
     }
@@ -129,7 +130,7 @@ impl KnownCut {
         partition: PartitionId,
         dots: impl IntoIterator<Item = Dot>,
     ) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         let Some(entry) = inner.entries.get_mut(partition.index()) else {
             return;
         };
@@ -149,7 +150,7 @@ impl KnownCut {
 
     /// Returns the states that replicas reported last, for `partitions` in ascending order.
     pub fn reported(&self, partitions: PartitionSet) -> Vec<Arc<PartitionState>> {
-        let inner = self.inner();
+        let inner = lock(&self.inner);
         let reported = |id: PartitionId| Arc::clone(&inner.entries[id.index()].reported);
         partitions.iter().map(reported).collect()
     }
@@ -164,7 +165,7 @@ impl KnownCut {
         report: Arc<PartitionState>,
         required: &VersionVector,
     ) -> bool {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         let known = Arc::clone(inner.state.partition(partition));
         let entry = &mut inner.entries[partition.index()];
         if !report.vector.includes(required) {
@@ -213,7 +214,7 @@ impl KnownCut {
     /// Resets the timer of [`LOWER_AFTER`] for `partitions`. Call it when none of their replicas
     /// can be reached.
     pub fn reset_lag(&self, partitions: PartitionSet) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         for partition in partitions.iter() {
             inner.entries[partition.index()].lagging_since = None;
         }
@@ -222,7 +223,7 @@ impl KnownCut {
     /// Lowers the vectors of `partitions` to those that their replicas reported. The caller must
     /// end the incarnation first, because each moment of an incarnation includes its earlier ones.
     pub(crate) fn lower(&self, partitions: PartitionSet) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         for partition in partitions.iter() {
             let entry = &mut inner.entries[partition.index()];
             entry.lagging_since = None;
@@ -235,7 +236,7 @@ impl KnownCut {
 
     /// Returns the replica that has the known vector of a partition, as far as this node knows.
     pub fn source(&self, partition: PartitionId) -> Option<Uuid> {
-        self.inner().entries.get(partition.index())?.source
+        lock(&self.inner).entries.get(partition.index())?.source
     }
 
     /// Returns the partitions that no replica has reported since the start.
@@ -268,7 +269,7 @@ impl KnownCut {
     }
 
     fn count_followers(&self, partitions: PartitionSet, delta: isize) {
-        let mut inner = self.inner();
+        let mut inner = lock(&self.inner);
         let mut has_changed = false;
         for partition in partitions.iter() {
             let followers = &mut inner.entries[partition.index()].followers;
@@ -282,14 +283,10 @@ impl KnownCut {
     }
 
     fn select(&self, includes: impl Fn(&PartitionEntry) -> bool) -> PartitionSet {
-        let inner = self.inner();
+        let inner = lock(&self.inner);
         let entries = PartitionId::user_partitions().zip(&inner.entries);
         let selected = entries.filter(|(_, entry)| includes(entry));
         selected.map(|(id, _)| id).collect()
-    }
-
-    fn inner(&self) -> MutexGuard<'_, KnownState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,7 +8,7 @@ use grapevine_util::codec;
 use crate::StoreError;
 
 pub(super) const ENTITY_FORMAT: u8 = 1;
-pub(super) const HASH_BYTES: usize = 16;
+const HASH_BYTES: usize = 16;
 
 pub(super) fn encode_entity(hash: u128, entity: &Entity) -> Result<Bytes, StoreError> {
     let mut bytes = Vec::with_capacity(256);

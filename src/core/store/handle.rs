@@ -134,7 +134,7 @@ impl Store {
             clock: clock.clone(),
             opener,
             files_id: wal.store_id(),
-            storage: Storage::Open(OpenStorage::new(wal, flusher)),
+            storage: Storage::Open(OpenStorage { wal, flusher }),
             incarnation: Incarnation::new(identity.store_id),
             store_id: identity.store_id,
             has_space: true,

@@ -14,10 +14,7 @@ use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
 pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash};
-use crate::{
-    StoreError, Table,
-    entity_row::{ENTITY_FORMAT, HASH_BYTES},
-};
+use crate::{StoreError, Table, entity_row::ENTITY_FORMAT};
 
 const LOG_FORMAT: u8 = 1;
 const INDEX_FORMAT: u8 = 1;
@@ -259,21 +256,10 @@ pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
         table: Table::Entities.name(),
         source,
     };
-    let (format, rest) = bytes
-        .split_first()
-        .ok_or_else(|| row(codec::CodecError::Empty))?;
-    if *format != ENTITY_FORMAT {
-        return Err(row(codec::CodecError::Format {
-            found: *format,
-            expected: ENTITY_FORMAT,
-        }));
-    }
-    let (hash, rest) = rest
-        .split_first_chunk::<HASH_BYTES>()
-        .ok_or_else(|| row(codec::CodecError::Empty))?;
+    let (hash, entity) = codec::decode_versioned(ENTITY_FORMAT, bytes).map_err(row)?;
     Ok(StoredEntity {
-        hash: u128::from_be_bytes(*hash),
-        entity: codec::decode(rest).map_err(row)?,
+        hash: u128::from_be_bytes(hash),
+        entity,
         row_bytes: bytes.len(),
         copied_bytes: 0,
     })

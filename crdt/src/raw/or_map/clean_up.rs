@@ -7,7 +7,7 @@ use super::{
     keys::{content, mask_key},
     part::Content,
 };
-use crate::raw::{Cell, Dot, Field, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
+use crate::raw::{Cell, Dot, FieldCell, FieldKey, Origin, Timestamp, Value, VersionVector};
 
 impl OrMapView<'_> {
     /// Returns the times from which there is something to clean up (milliseconds since 1970), each
@@ -90,7 +90,7 @@ impl OrMapView<'_> {
         time: Timestamp,
     ) -> Vec<FieldCell> {
         let is_stable = |key: &FieldKey| {
-            let mut cells = self.entity.field(key).into_iter().flat_map(Field::cells);
+            let mut cells = self.entity.cells_of(key);
             cells.all(|cell| stable.covers(cell.dot))
         };
         let mut write = self.write(dot, time, before_ms);

@@ -20,7 +20,7 @@ use super::{
     lifetimes::Lifetimes,
     part::Content,
 };
-use crate::raw::{Cell, Dot, Entity, Field, FieldCell, FieldKey, Timestamp, Value, VersionVector};
+use crate::raw::{Cell, Dot, Entity, FieldCell, FieldKey, Timestamp, Value, VersionVector};
 
 const VACATED: &str = "vacated";
 const UNUSED: &str = "unused";
@@ -38,20 +38,10 @@ impl GenerationId {
     /// Returns the generation of a cell; `None` if the cell has no value.
     #[must_use]
     pub const fn from_cell(cell: &Cell) -> Option<Self> {
-        match content(cell) {
-            Some(Content::Value(generation, _)) => Some(generation.id),
-            Some(
-                Content::Slot(_)
-                | Content::Lifetimes(_)
-                | Content::Cancellation(_)
-                | Content::Corrections(_)
-                | Content::TaggedValue(_)
-                | Content::EditSlot(_)
-                | Content::Creation(_)
-                | Content::Mask(_),
-            )
-            | None => None,
-        }
+        let Some(Content::Value(generation, _)) = content(cell) else {
+            return None;
+        };
+        Some(generation.id)
     }
 
     /// Returns a value that belongs to this generation. [`SharedLifetimes`] has its deadline.
@@ -80,7 +70,7 @@ impl SharedLifetimes {
     #[must_use]
     pub fn new(entity: Entity) -> Self {
         let mut lifetimes = Lifetimes::default();
-        for cell in cells(&entity, &lifetimes_key()) {
+        for cell in entity.cells_of(&lifetimes_key()) {
             if let Some(Content::Lifetimes(more)) = content(cell) {
                 lifetimes.merge(more);
             }
@@ -226,14 +216,11 @@ impl SharedLifetimes {
     }
 
     fn has(&self, key: &FieldKey) -> bool {
-        cells(&self.entity, key).any(|cell| cell.value != Value::Tombstone)
+        let mut cells = self.entity.cells_of(key);
+        cells.any(|cell| cell.value != Value::Tombstone)
     }
 }
 
 fn flag(name: &str) -> FieldKey {
     FieldKey::Attribute(name.to_owned())
-}
-
-fn cells<'a>(entity: &'a Entity, key: &FieldKey) -> impl Iterator<Item = &'a Cell> + use<'a> {
-    entity.field(key).into_iter().flat_map(Field::cells)
 }

@@ -108,11 +108,8 @@ impl<'a> OrMapWrite<'a> {
 
     /// Returns the generation that a client had read, unless the client has deleted the map since.
     fn generation_read(&self, observation: &Observation) -> Option<Generation> {
-        let markers = self.map.entity.field(&cleared_key());
-        let has_cleared = markers
-            .into_iter()
-            .flat_map(Field::cells)
-            .any(|marker| observation.is_own(marker.dot));
+        let mut markers = self.map.entity.cells_of(&cleared_key());
+        let has_cleared = markers.any(|marker| observation.is_own(marker.dot));
         observation.generation.filter(|_| !has_cleared)
     }
 
@@ -365,12 +362,7 @@ impl<'a> OrMapWrite<'a> {
     }
 
     pub(crate) fn replace_slot(&mut self, key: &FieldKey, slot: Slot) {
-        let mut cells = self
-            .map
-            .entity
-            .field(key)
-            .into_iter()
-            .flat_map(Field::cells);
+        let mut cells = self.map.entity.cells_of(key);
         let content = if cells.any(|cell| content(cell).is_some_and(Content::is_edit)) {
             Content::EditSlot(Box::new(slot))
         } else {
@@ -394,12 +386,7 @@ impl<'a> OrMapWrite<'a> {
     }
 
     pub(super) fn push(&mut self, field: FieldKey, rank: Rank, seen: CausalContext, value: Value) {
-        let cell = Cell {
-            rank,
-            dot: self.dot,
-            seen,
-            value,
-        };
-        self.cells.push(FieldCell { field, cell });
+        let cell = FieldCell::new(field, rank, self.dot, seen, value);
+        self.cells.push(cell);
     }
 }

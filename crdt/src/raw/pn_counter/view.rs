@@ -1,7 +1,7 @@
 //! Reads a counter.
 
 use crate::raw::{
-    Entity, Field, FieldKey, OrMapView, Origin,
+    Entity, FieldKey, OrMapView, Origin,
     or_map::{Content, Correction, Corrections, Generation, Slot, content},
 };
 
@@ -110,20 +110,12 @@ impl<'a> PnCounterView<'a> {
 
     /// Returns the corrections that apply. Of concurrent ones, these are the most settled.
     pub(super) fn corrections(&self) -> Option<&'a Corrections> {
-        let field = self.map.entity.field(&corrections_key());
-        let all = field.into_iter().flat_map(Field::cells);
-        let all = all.filter_map(|cell| match content(cell)? {
-            Content::Corrections(corrections) => {
-                Some((corrections.settled_until, cell.rank, &**corrections))
-            }
-            Content::Value(..)
-            | Content::Slot(_)
-            | Content::Lifetimes(_)
-            | Content::Cancellation(_)
-            | Content::TaggedValue(_)
-            | Content::EditSlot(_)
-            | Content::Creation(_)
-            | Content::Mask(_) => None,
+        let cells = self.map.entity.cells_of(&corrections_key());
+        let all = cells.filter_map(|cell| {
+            let Content::Corrections(corrections) = content(cell)? else {
+                return None;
+            };
+            Some((corrections.settled_until, cell.rank, &**corrections))
         });
         all.max().map(|(.., corrections)| corrections)
     }

@@ -119,9 +119,7 @@ impl Grant {
     /// Creates the grant of `bearer` from `draft`, at the time `created_ms` (milliseconds since
     /// 1970-01-01T00:00:00Z).
     pub fn new(bearer: &Bearer, draft: GrantDraft, created_ms: u64) -> Result<Self, InvalidGrant> {
-        let name = draft.name;
-        let role = draft.role;
-        let scope = draft.scope;
+        let GrantDraft { name, scope, .. } = &draft;
         if name.chars().count() > MAX_GRANT_NAME_CHARS || name.chars().any(char::is_control) {
             return Err(InvalidGrant::Name);
         }
@@ -132,18 +130,12 @@ impl Grant {
         if limits().any(|limit| limit.prefix.len() > MAX_KEY_BYTES) {
             return Err(InvalidGrant::Prefix);
         }
-        if role == Role::Admin && scope.is_limited() {
+        if draft.role == Role::Admin && scope.is_limited() {
             return Err(InvalidGrant::LimitedAdmin);
         }
         Ok(Self {
-            id: bearer.id(),
-            name,
-            role,
-            scope,
-            created_ms,
-            expires_ms: draft.expires_ms,
             hash: bearer.hash(),
-            confirmation: None,
+            ..Self::transient(bearer.id(), draft, created_ms)
         })
     }
 

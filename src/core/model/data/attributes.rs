@@ -29,15 +29,6 @@ pub struct Difference {
     pub deleted: Vec<FieldCell>,
 }
 
-/// Returns the attributes that `entity` shows.
-#[must_use]
-pub fn visible_attributes(entity: &Entity) -> Attributes {
-    let visible = LwwMapView::new(entity).iter();
-    visible
-        .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
-        .collect()
-}
-
 /// Returns `entity` after `cells` are merged.
 #[must_use]
 pub fn merged(entity: &Entity, cells: &[FieldCell]) -> Entity {

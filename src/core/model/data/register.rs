@@ -1,7 +1,7 @@
 //! Registers of the system and of key-values: one field that shows its latest write.
 
 use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
+    CausalContext, Dot, Entity, FieldCell, FieldKey, Rank, Timestamp, Value,
 };
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
@@ -51,24 +51,10 @@ impl Register {
 /// Returns the cell of the write `dot` at `time` that sets the register `field` to `value`.
 #[must_use]
 pub fn register_cell(field: FieldKey, value: Value, dot: Dot, time: Timestamp) -> FieldCell {
-    FieldCell {
-        field,
-        cell: Cell {
-            rank: Rank::at(time),
-            dot,
-            seen: CausalContext::default(),
-            value,
-        },
-    }
+    FieldCell::new(field, Rank::at(time), dot, CausalContext::default(), value)
 }
 
 /// Returns a cell of the write `dot` that has no value, and only replaces the cells in `seen`.
 pub(crate) fn marker(field: FieldKey, dot: Dot, seen: CausalContext) -> FieldCell {
-    let cell = Cell {
-        rank: Rank::default(),
-        dot,
-        seen,
-        value: Value::Tombstone,
-    };
-    FieldCell { field, cell }
+    FieldCell::new(field, Rank::default(), dot, seen, Value::Tombstone)
 }

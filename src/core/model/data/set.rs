@@ -16,7 +16,7 @@ mod offline;
 mod state;
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, Field, FieldCell, FieldKey, GenerationId, LwwMapView, Rank, Timestamp,
+    Cell, Dot, Entity, FieldCell, FieldKey, GenerationId, LwwMapView, Rank, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -147,8 +147,7 @@ impl Member {
             Some(text.as_bytes().to_vec())
         } else {
             rest.strip_prefix(HASH)?;
-            let stored = entity.field(&FieldKey::Attribute(MEMBER.to_owned()));
-            let mut cells = stored.into_iter().flat_map(Field::cells);
+            let mut cells = entity.cells_of(&FieldKey::Attribute(MEMBER.to_owned()));
             cells.find_map(|cell| cell.bytes()).map(<[u8]>::to_vec)
         };
         Some(Self {
@@ -191,13 +190,9 @@ pub fn add(
     time: Timestamp,
 ) -> Vec<FieldCell> {
     let field = FieldKey::Attribute(MEMBER.to_owned());
-    let cell = Cell {
-        rank: Rank::at(time),
-        dot,
-        seen: entity.seen(&field),
-        value: GenerationId::new(dot, time).value(stored(set, member)),
-    };
-    vec![FieldCell { field, cell }]
+    let seen = entity.seen(&field);
+    let value = GenerationId::new(dot, time).value(stored(set, member));
+    vec![FieldCell::new(field, Rank::at(time), dot, seen, value)]
 }
 
 /// Moves the addition among the `cells` of a write into `generation`.

@@ -12,11 +12,7 @@
 //! earlier write of the same replica. So a conflict is kept if trimming it would also trim a cell
 //! that must stay.
 
-use std::collections::BTreeMap;
-
-use grapevine_crdt::raw::{
-    CausalContext, Cell, Dot, Entity, Field, FieldCell, ReplicaId, Seq, Timestamp,
-};
+use grapevine_crdt::raw::{CausalContext, Cell, Dot, Entity, Field, FieldCell, Timestamp};
 
 use crate::{data::register::marker, offline_edit::Duplicates};
 
@@ -44,49 +40,21 @@ fn trimmed(field: &Field, duplicates: &Duplicates<'_>, now: Timestamp) -> Option
     let is_old = |cell: &Cell| {
         now.unix_ms().saturating_sub(cell.rank.time().unix_ms()) > MAX_CONFLICT_AGE_MS
     };
-    let mut retained = EarliestWrites::default();
-    retained.insert(field.winner().dot);
+    let mut retained = vec![field.winner().dot];
     let mut excess = Vec::new();
-    let mut markers = Vec::new();
     let mut live: usize = 0;
-    for cell in field.conflicts() {
-        if cell.is_marker() {
-            markers.push(cell);
-        } else if duplicates.is_same_edit(cell.dot, field.winner().dot) {
+    for cell in field.conflicts().iter().filter(|cell| !cell.is_marker()) {
+        if duplicates.is_same_edit(cell.dot, field.winner().dot) {
             // Trimming it would make the winner a stale duplicate.
-            retained.insert(cell.dot);
+            retained.push(cell.dot);
         } else if live < MAX_CONFLICTS_PER_FIELD && !is_old(cell) {
             live += 1;
-            retained.insert(cell.dot);
+            retained.push(cell.dot);
         } else {
             excess.push(cell);
         }
     }
-    excess.retain(|cell| !retained.is_covered_by(cell.dot));
-    if excess.is_empty() {
-        return None;
-    }
-    markers.retain(|cell| !retained.is_covered_by(cell.dot));
-    let mut seen = CausalContext::default();
-    for cell in excess.into_iter().chain(markers) {
-        seen.merge(&cell.seen);
-        seen.insert(cell.dot);
-    }
-    Some(seen)
-}
-
-/// The earliest write of each replica that is kept.
-#[derive(Debug, Default)]
-struct EarliestWrites(BTreeMap<ReplicaId, Seq>);
-
-impl EarliestWrites {
-    fn insert(&mut self, dot: Dot) {
-        let seq = self.0.entry(dot.replica).or_insert(dot.seq);
-        *seq = dot.seq.min(*seq);
-    }
-
-    /// Whether a causal context that contains `dot` also covers a cell that is kept.
-    fn is_covered_by(&self, dot: Dot) -> bool {
-        self.0.get(&dot.replica).is_some_and(|seq| *seq <= dot.seq)
-    }
+    let seen = field.seen_except(retained);
+    let trims_any = excess.iter().any(|cell| seen.covers(cell.dot));
+    trims_any.then_some(seen)
 }

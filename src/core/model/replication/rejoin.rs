@@ -61,15 +61,3 @@ pub enum RewriteKind {
         now: Timestamp,
     },
 }
-
-impl Rejoin {
-    /// Creates an operation that only rewrites cells, without a peer's state. A clock repair uses
-    /// it.
-    #[must_use]
-    pub fn from_rewrite(rewrite: CellRewrite) -> Self {
-        Self {
-            rewrite: Some(rewrite),
-            ..Self::default()
-        }
-    }
-}

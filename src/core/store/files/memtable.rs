@@ -215,6 +215,13 @@ fn shard_of(key: &[u8]) -> usize {
     key.first().copied().map_or(0, usize::from)
 }
 
+fn shard_at(bound: &Bound<Bytes>) -> Option<usize> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => Some(shard_of(key)),
+        Bound::Unbounded => None,
+    }
+}
+
 /// An ordered scan of a memtable that copies its rows page by page.
 #[derive(Debug)]
 pub(crate) struct RangeScan<'a> {
@@ -232,8 +239,8 @@ pub(crate) struct RangeScan<'a> {
 impl RangeScan<'_> {
     /// Copies the next page, from the first shard that still has rows for the scan.
     fn read_page(&mut self) {
-        let first = first_shard(&self.from);
-        let last = last_shard(&self.to);
+        let first = shard_at(&self.from).unwrap_or(0);
+        let last = shard_at(&self.to).unwrap_or(PARTITIONS - 1);
         for step in 0..=last.saturating_sub(first) {
             let number = match self.order {
                 Order::Ascending => first + step,
@@ -269,19 +276,5 @@ impl Iterator for RangeScan<'_> {
             self.read_page();
         }
         self.page.pop_front()
-    }
-}
-
-fn first_shard(bound: &Bound<Bytes>) -> usize {
-    match bound {
-        Bound::Included(key) | Bound::Excluded(key) => shard_of(key),
-        Bound::Unbounded => 0,
-    }
-}
-
-fn last_shard(bound: &Bound<Bytes>) -> usize {
-    match bound {
-        Bound::Included(key) | Bound::Excluded(key) => shard_of(key),
-        Bound::Unbounded => PARTITIONS - 1,
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Law: garbage collection does not change the digest.
 
-use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, Value, VersionVector};
+use grapevine_crdt::raw::{Entity, FieldCell, VersionVector};
 use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
 
 use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};
@@ -70,12 +70,7 @@ impl WriteBatch<'_> {
 /// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the
 /// entity must be able to exclude every write that the deleted cell had replaced or hidden.
 fn add(frontier: &mut Frontier, id: &EntityId, FieldCell { field, cell }: &FieldCell) {
-    let named = match &cell.value {
-        Value::Dots(dots) => Some(dots),
-        Value::Bytes(_) | Value::Tombstone | Value::Part(_) => None,
-    };
-    let named = named.into_iter().flat_map(CausalContext::iter);
-    for dot in cell.seen.iter().chain(named).chain([cell.dot]) {
+    for dot in cell.named_dots() {
         frontier.vector.advance(dot.replica, dot.seq);
     }
     if field.is_timed() && id.collection().raises_frontier_time() {

@@ -76,13 +76,8 @@ impl WriteBatch<'_> {
         id: &EntityId,
         now: Timestamp,
     ) -> Result<Option<V>, StoreError> {
-        let [from, end] = layout::history_range(id.partition(), id);
-        let mut last = None;
-        self.scan(Table::History.range(&from, &end), &mut |key, _| {
-            last = Some(key.to_vec());
-            ControlFlow::Continue(())
-        })?;
-        let row = last.map(|key| self.get(Table::History, &key));
+        let last = self.versions(id.partition(), id)?.pop();
+        let row = last.map(|(key, _)| self.get(Table::History, &key));
         let Some(row) = row.transpose()?.flatten() else {
             return Ok(None);
         };

@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::raw::{
-    Cell, Dot, Entity, Fence, Field, FieldCell, FieldKey, ReplicaId, Seq, VersionVector,
-};
+use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, ReplicaId, Seq, VersionVector};
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
 
 use super::{
@@ -154,8 +152,9 @@ impl WriteBatch<'_> {
     /// is counted, and the greater cell wins, so that all nodes still agree.
     fn merge_cell(&mut self, entity: &mut Entity, incoming: &FieldCell) -> bool {
         let FieldCell { field, cell } = incoming;
-        let clash =
-            cells_of(entity, field).find(|stored| stored.dot == cell.dot && *stored != cell);
+        let clash = entity
+            .cells_of(field)
+            .find(|stored| stored.dot == cell.dot && *stored != cell);
         let Some(stored) = clash else {
             return entity.merge_cell(incoming.clone());
         };
@@ -167,7 +166,7 @@ impl WriteBatch<'_> {
         candidate.retain(|key, stored| key != field || stored.dot != cell.dot);
         candidate.merge_cell(incoming.clone());
         // The greater cell can be a clearing that covers its own dot. Then neither cell would stay.
-        let is_stored = cells_of(&candidate, field).any(|stored| stored == cell);
+        let is_stored = candidate.cells_of(field).any(|stored| stored == cell);
         if is_stored {
             *entity = candidate;
         }
@@ -229,10 +228,6 @@ impl WriteBatch<'_> {
     }
 }
 
-fn cells_of<'a>(entity: &'a Entity, field: &FieldKey) -> impl Iterator<Item = &'a Cell> {
-    entity.field(field).into_iter().flat_map(Field::cells)
-}
-
 /// Returns the dots that a merge of `cells` can add to a large entity, or remove from it.
 ///
 /// Each dot has a row in [`Table::Log`], the index from dots to entities. With this list, the merge
@@ -251,7 +246,7 @@ fn affected_dots<'c>(
         if matches!(field, FieldKey::Clearing(_)) {
             return None;
         }
-        dots.extend(cells_of(entity, field).chain([cell]).map(|cell| cell.dot));
+        dots.extend(entity.cells_of(field).chain([cell]).map(|cell| cell.dot));
     }
     Some(dots.into_iter().collect())
 }

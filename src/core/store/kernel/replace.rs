@@ -114,14 +114,15 @@ impl WriteBatch<'_> {
         }
         let conflicts = has_conflicts(entity);
         if conflicts != old.has_conflicts {
-            self.put(Table::Conflicts, key.clone(), index_value(conflicts));
+            let row = conflicts.then(layout::index_value);
+            self.put(Table::Conflicts, key.clone(), row);
         }
         let found_by = self.schema.index_rows(id, entity);
         for row in old.found_by.difference(&found_by) {
             self.put(Table::Search, row.to_vec(), None);
         }
         for row in found_by.difference(&old.found_by) {
-            self.put(Table::Search, row.to_vec(), index_value(true));
+            self.put(Table::Search, row.to_vec(), Some(layout::index_value()));
         }
         let (hash, row_bytes, row) = if entity.is_large() {
             let large = LargeEntity::new(id, entity, old.copied_bytes, old.change.as_ref())?;
@@ -208,8 +209,4 @@ impl WriteBatch<'_> {
         })?;
         ids.into_iter().collect()
     }
-}
-
-fn index_value(exists: bool) -> Option<Bytes> {
-    exists.then(layout::index_value)
 }

@@ -78,13 +78,9 @@ pub(super) fn rewrite(
         };
         allocator.latest = allocator.latest.max(time);
         entity.retain(|key, stored| *key != field || stored.dot != cell.dot);
-        let cell = Cell {
-            rank: Rank::at(time),
-            dot: allocator.next_dot()?,
-            seen,
-            value: entity.rewritten_value(&field, &cell),
-        };
-        entity.merge_cell(FieldCell { field, cell });
+        let dot = allocator.next_dot()?;
+        let value = entity.rewritten_value(&field, &cell);
+        entity.merge_cell(FieldCell::new(field, Rank::at(time), dot, seen, value));
     }
     Ok(())
 }

@@ -32,9 +32,9 @@ pub struct WriteBatch<'a> {
     /// The origin of the current operation.
     pub(super) origin: CellOrigin,
     /// The number of received cells that differ from a stored cell with the same dot.
-    pub(super) clashes: u64,
+    pub(crate) clashes: u64,
     /// The number of cells that garbage collection deleted.
-    pub(super) collected: GcStats,
+    pub(crate) collected: GcStats,
     /// The limits of the history of entities.
     pub(super) history: HistoryLimits,
     /// The clock before the first operation.
@@ -89,14 +89,6 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
-    /// Says whether the disk has space for new data. If not, operations that add data of users are
-    /// refused. The default is true.
-    #[must_use]
-    pub(crate) fn with_space(mut self, has_space: bool) -> Self {
-        self.has_space = has_space;
-        self
-    }
-
     /// Turns on the history of entities, with `limits`. The default is no history.
     #[must_use]
     pub(crate) fn with_history(mut self, limits: HistoryLimits) -> Self {
@@ -122,19 +114,6 @@ impl<'a> WriteBatch<'a> {
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
-    }
-
-    /// Returns the number of received cells that differ from a stored cell with the same dot. Any
-    /// number above 0 is an alarm.
-    #[must_use]
-    pub(crate) const fn clashes(&self) -> u64 {
-        self.clashes
-    }
-
-    /// Returns the number of cells that garbage collection deleted.
-    #[must_use]
-    pub(crate) const fn collected(&self) -> GcStats {
-        self.collected
     }
 
     /// Returns the state after the operations so far.

@@ -2,11 +2,12 @@
 //! when it begins to wait, and other threads read the note.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use grapevine_model::Condition;
+use grapevine_util::mutex::lock;
 
 /// A disk counts as stalled when the writer has waited for it so long.
 const STALLED_AFTER: Duration = Duration::from_millis(2_500);
@@ -27,17 +28,17 @@ impl DiskHealth {
     /// Runs `operation`, in which the writer waits for the disk.
     pub(crate) fn time<T>(&self, operation: impl FnOnce() -> T) -> T {
         let began = Instant::now();
-        self.observations().waiting_since = Some(began);
+        lock(&self.0).waiting_since = Some(began);
         let result = operation();
         if began.elapsed() >= STALLED_AFTER {
             self.record(Condition::DiskStalled);
         }
-        self.observations().waiting_since = None;
+        lock(&self.0).waiting_since = None;
         result
     }
 
     pub(crate) fn record(&self, fault: Condition) {
-        self.observations().last_fault = Some((Instant::now(), fault));
+        lock(&self.0).last_fault = Some((Instant::now(), fault));
     }
 
     /// Returns the current or recent fault.
@@ -45,15 +46,11 @@ impl DiskHealth {
         let Observations {
             waiting_since,
             last_fault,
-        } = *self.observations();
+        } = *lock(&self.0);
         if waiting_since.is_some_and(|since| since.elapsed() >= STALLED_AFTER) {
             return Some(Condition::DiskStalled);
         }
         let (time, fault) = last_fault?;
         (time.elapsed() < REPORTED_FOR).then_some(fault)
-    }
-
-    fn observations(&self) -> MutexGuard<'_, Observations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -257,10 +257,11 @@ pub fn repair_clock(
             time,
             kind: RewriteKind::ClockRepair(earliest, latest),
         };
-        let op = Op::from_claim(
-            partition,
-            Claim::Rejoin(Box::new(Rejoin::from_rewrite(rewrite))),
-        );
+        let rejoin = Rejoin {
+            rewrite: Some(rewrite),
+            ..Rejoin::default()
+        };
+        let op = Op::from_claim(partition, Claim::Rejoin(Box::new(rejoin)));
         write_batch.apply(op, Timestamp::ZERO)?;
         if write_batch.is_empty() {
             continue;

@@ -2,14 +2,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Instant,
 };
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, mutex::lock};
 
 use crate::ClockWatch;
 
@@ -37,7 +37,7 @@ impl WatchedClock {
     /// Returns the time of day in milliseconds since 1970-01-01T00:00:00Z, and whether it has
     /// jumped since the last call.
     pub(crate) fn unix_ms(&self) -> (u64, bool) {
-        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watch = lock(&self.watch);
         let unix_ms = self.clock.unix_ms();
         watch.sample(unix_ms, self.monotonic_ms());
         (unix_ms, watch.take_leap())
@@ -45,7 +45,7 @@ impl WatchedClock {
 
     /// Compares both clocks.
     pub(crate) fn sample(&self) {
-        let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watch = lock(&self.watch);
         watch.sample(self.clock.unix_ms(), self.monotonic_ms());
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use grapevine_crdt::raw::Entity;
-use grapevine_model::{Attributes, Hooks, IndexRules, Schema, visible_attributes};
+use grapevine_crdt::raw::{Entity, LwwMapView};
+use grapevine_model::{Attributes, Hooks, IndexRules, Schema};
 use grapevine_util::codec::{self, CodecError};
 
 pub(crate) const SCHEMA: &Schema = &Schema {
@@ -52,4 +52,11 @@ fn replaced(before: &Entity, after: &Entity) -> Result<Option<Vec<u8>>, CodecErr
     let earlier: Attributes = visible_attributes(before);
     let is_version = !before.is_empty() && earlier != visible_attributes(after);
     is_version.then(|| codec::encode(&earlier)).transpose()
+}
+
+fn visible_attributes(entity: &Entity) -> Attributes {
+    LwwMapView::new(entity)
+        .iter()
+        .map(|(name, bytes)| (name.to_owned(), bytes.to_vec()))
+        .collect()
 }

@@ -285,7 +285,7 @@ impl Writer {
         self.publication.replace(live);
         let flusher = Flusher::start(self.publication.clone(), data, base, self.opener.rebuild())
             .map_err(|error| (error, None))?;
-        Ok(OpenStorage::new(wal, flusher))
+        Ok(OpenStorage { wal, flusher })
     }
 }
 

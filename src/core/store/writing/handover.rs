@@ -63,10 +63,6 @@ impl QueuedWrite for ResumeIncarnation {
         self.is_resumed = incarnation.resume(self.replica);
     }
 
-    fn is_local(&self) -> bool {
-        false
-    }
-
     fn complete(self: Box<Self>, commit_result: CommitResult<'_>) {
         let _gone = self.reply.send(self.is_resumed && commit_result.is_ok());
     }

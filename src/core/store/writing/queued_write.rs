@@ -105,53 +105,33 @@ pub(crate) trait QueuedWrite: Send {
     fn decide(&mut self, write_batch: &mut WriteBatch<'_>, incarnation: &mut Incarnation, now: u64);
 
     /// Returns true if this node makes the write, and false if it comes from a peer.
-    fn is_local(&self) -> bool;
+    fn is_local(&self) -> bool {
+        false
+    }
 
-    /// Sends the result to the caller.
-    fn complete(self: Box<Self>, commit_result: CommitResult<'_>);
+    /// Sends the result to the caller, if one waits.
+    fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
 }
 
 /// Ends the current incarnation, because another process has written under its replica id.
 pub(crate) struct EndIncarnation;
 
 impl QueuedWrite for EndIncarnation {
-    fn decide(
-        &mut self,
-        _write_batch: &mut WriteBatch<'_>,
-        incarnation: &mut Incarnation,
-        _now: u64,
-    ) {
+    fn decide(&mut self, _batch: &mut WriteBatch<'_>, incarnation: &mut Incarnation, _now: u64) {
         let _too_soon = incarnation.give_up();
     }
-
-    fn is_local(&self) -> bool {
-        false
-    }
-
-    fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
 }
 
 /// Replaces the incarnation with this id by a new one, unless it has ended already.
 pub(crate) struct RenewIncarnation(pub(crate) ReplicaId);
 
 impl QueuedWrite for RenewIncarnation {
-    fn decide(
-        &mut self,
-        _write_batch: &mut WriteBatch<'_>,
-        incarnation: &mut Incarnation,
-        _now: u64,
-    ) {
+    fn decide(&mut self, _batch: &mut WriteBatch<'_>, incarnation: &mut Incarnation, _now: u64) {
         if incarnation.replica() == Some(self.0) {
             incarnation.end_at_next_write();
             incarnation.begin();
         }
     }
-
-    fn is_local(&self) -> bool {
-        false
-    }
-
-    fn complete(self: Box<Self>, _commit_result: CommitResult<'_>) {}
 }
 
 /// An operation of a peer.
@@ -283,10 +263,6 @@ impl QueuedWrite for PeerOperation {
         if !had_layout && let Err(error) = adopt_first_layout(write_batch, incarnation.store_id) {
             self.decided = Err(error);
         }
-    }
-
-    fn is_local(&self) -> bool {
-        false
     }
 
     fn complete(self: Box<Self>, commit_result: CommitResult<'_>) {

@@ -85,14 +85,8 @@ pub(crate) enum Storage {
 
 /// The write-ahead log, and the flusher, which owns `data.redb`.
 pub(crate) struct OpenStorage {
-    pub(super) wal: Wal,
-    pub(super) flusher: Flusher,
-}
-
-impl OpenStorage {
-    pub(crate) const fn new(wal: Wal, flusher: Flusher) -> Self {
-        Self { wal, flusher }
-    }
+    pub(crate) wal: Wal,
+    pub(crate) flusher: Flusher,
 }
 
 /// The writes that share one commit.
@@ -133,8 +127,8 @@ impl Writer {
         let snapshot = self.publication.snapshot();
         let options = &self.opener.options;
         let mut batch = WriteBatch::new(&*snapshot, snapshot.state().clone(), options.schema)
-            .with_history(options.history)
-            .with_space(self.has_space);
+            .with_history(options.history);
+        batch.has_space = self.has_space;
 
         let decided = self.fill_batch(&mut batch, iter::once(first).chain(queue));
         if batch.is_empty() {
@@ -169,7 +163,7 @@ impl Writer {
             }
         }
         self.publication.stats().steps += decided.writes.len() as u64;
-        let clashes = batch.clashes();
+        let clashes = batch.clashes;
         if clashes > 0 {
             self.publication.stats().clashes += clashes;
             tracing::error!(
@@ -203,7 +197,7 @@ impl Writer {
             return Err(StoreError::Closed);
         };
         let (previous, last_flushed) = self.publication.progress();
-        let gc_stats = batch.collected();
+        let gc_stats = batch.collected;
         let (commit, changes) = batch.finish(previous.number + 1);
 
         let start = Instant::now();

@@ -69,7 +69,7 @@ impl OfflineOperation for Operation {
         let entity = context.entity;
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
-        traced(offline, trace(edit), dot, || {
+        traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             if matches!(self, Self::Remove)
                 && edit.observation(context.own).is_empty()
                 && OrMapView::new(entity).exists(now_ms)
@@ -99,10 +99,6 @@ impl OfflineOperation for Operation {
             }
         })
     }
-}
-
-fn trace(edit: &OfflineEdit) -> FieldKey {
-    FieldKey::Attribute(edit.trace())
 }
 
 impl Operation {

@@ -1,7 +1,7 @@
 //! Additions and removals that clients made offline.
 
 use grapevine_crdt::raw::{
-    Cell, Field, FieldCell, FieldKey, GenerationId, OfflineWrite, Rank, Value as CellValue,
+    FieldCell, FieldKey, GenerationId, OfflineWrite, Rank, Value as CellValue,
 };
 use serde_json::{Map, Value};
 use uuid::Uuid;
@@ -52,10 +52,8 @@ impl OfflineOperation for Operation {
         traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             let observation = edit.observation(context.own);
             let stored = context.entity.field(&field);
-            let additions = stored
-                .into_iter()
-                .flat_map(Field::cells)
-                .filter(|cell| cell.bytes().is_some());
+            let cells = context.entity.cells_of(&field);
+            let additions = cells.filter(|cell| cell.bytes().is_some());
             let unobserved = additions
                 .map(|cell| cell.dot)
                 .filter(|dot| !observation.covers(*dot));
@@ -81,16 +79,8 @@ impl OfflineOperation for Operation {
                 }
                 Self::Remove => (Rank::default(), CellValue::Tombstone),
             };
-            let cell = Cell {
-                rank,
-                dot,
-                seen,
-                value,
-            };
-            (
-                vec![FieldCell { field, cell }],
-                EditOutcome::Applied(Vec::new()),
-            )
+            let cell = FieldCell::new(field, rank, dot, seen, value);
+            (vec![cell], EditOutcome::Applied(Vec::new()))
         })
     }
 }

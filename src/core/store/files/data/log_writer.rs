@@ -61,7 +61,7 @@ impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
         if changes.is_empty() {
             return Ok(());
         }
-        let old = Chunk::read(&self.chunks, &self.chunk_key).map_err(StoreError::storage)?;
+        let old = Chunk::read(&self.chunks, &self.chunk_key)?;
         let mut chunk = old.unwrap_or_default();
         if changes.iter().all(|(_, value)| value.is_none()) {
             if old.is_none() {
@@ -86,11 +86,9 @@ impl<'a, 't, 'txn> LogWriter<'a, 't, 'txn> {
             }
         }
         if old.is_some() {
-            let removed = self.chunks.remove(self.chunk_key.as_slice());
-            removed.map_err(StoreError::storage)?;
+            self.chunks.remove(self.chunk_key.as_slice())?;
         }
-        self.rewrite(chunk.marked, &changes)
-            .map_err(StoreError::storage)
+        Ok(self.rewrite(chunk.marked, &changes)?)
     }
 
     /// Writes the changes into the packs, and deletes the marked rows.

@@ -14,11 +14,12 @@ use std::{
     ops::Bound,
     path::Path,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use grapevine_util::mutex::lock;
 use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
 
 use super::{disk_reads::DiskReads, prewarm::Prewarm};
@@ -61,15 +62,11 @@ impl WriteBack {
 
     /// Returns true if this transaction has already written the same bytes there.
     fn is_repetition(&self, offset: u64, data: &[u8]) -> bool {
-        if self.written().insert(offset) {
+        if lock(&self.written).insert(offset) {
             return false;
         }
         let mut stored = [0; PAGE_BYTES];
         self.file.read(offset, &mut stored).is_ok() && stored == data
-    }
-
-    fn written(&self) -> MutexGuard<'_, HashSet<u64>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn sync(&self) -> Result<(), Error> {
@@ -93,7 +90,7 @@ impl StorageBackend for WriteBack {
     }
 
     fn sync_data(&self) -> Result<(), Error> {
-        *self.written() = HashSet::new();
+        *lock(&self.written) = HashSet::new();
         self.sync()
     }
 

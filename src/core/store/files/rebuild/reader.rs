@@ -12,7 +12,7 @@ use crate::{
     files::data::{
         checked_table::{Cursor, ReadOnlyTable},
         definition,
-        log_deletions::{Chunk, LOG_DELETIONS},
+        log_deletions::{LOG_DELETIONS, MarkReader},
         long_values::{self, LONG_VALUES},
         packs::{PackIndex, Value, checked_row},
     },
@@ -48,7 +48,7 @@ impl SourceTable {
         value: &Value,
         pack: &[u8],
     ) -> Result<Option<Vec<u8>>, StorageError> {
-        if self.table == Table::Log && self.is_deleted(key)? {
+        if self.table == Table::Log && MarkReader::default().is_marked(&self.log_deletions, key)? {
             return Ok(None);
         }
         let stored = if value.is_long() {
@@ -59,14 +59,6 @@ impl SourceTable {
         Ok(Some(
             checked_row(self.table, key, Cow::Owned(stored))?.into_owned(),
         ))
-    }
-
-    fn is_deleted(&self, key: &[u8]) -> Result<bool, StorageError> {
-        let Some((row, chunk_key)) = key.split_last() else {
-            return Ok(false);
-        };
-        let chunk = Chunk::read(&self.log_deletions, chunk_key)?;
-        Ok(chunk.is_some_and(|chunk| chunk.marked.contains(*row)))
     }
 }
 

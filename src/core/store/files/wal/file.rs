@@ -8,10 +8,11 @@
 use std::{
     fs::File,
     io::Error,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
+use grapevine_util::mutex::lock;
 use redb::{StorageBackend, backends::FileBackend};
 
 /// A read or write of at most this size creates no large unit in the cache.
@@ -47,10 +48,6 @@ impl WalFile {
             }),
         })
     }
-
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl StorageBackend for WalFile {
@@ -59,7 +56,7 @@ impl StorageBackend for WalFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), Error> {
-        self.usage().may_have_large_folios = true;
+        lock(&self.usage).may_have_large_folios = true;
         self.backend.read(offset, out)
     }
 
@@ -69,12 +66,12 @@ impl StorageBackend for WalFile {
 
     fn sync_data(&self) -> Result<(), Error> {
         self.backend.sync_data()?;
-        self.usage().synced_at = Instant::now();
+        lock(&self.usage).synced_at = Instant::now();
         Ok(())
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), Error> {
-        let mut usage = self.usage();
+        let mut usage = lock(&self.usage);
         if data.len() > SMALL_BYTES {
             usage.may_have_large_folios = true;
         } else if usage.may_have_large_folios && usage.synced_at.elapsed() >= ISOLATED_AFTER {
