@@ -233,7 +233,9 @@ impl AccessTokenArgs {
             Action::Confirm { ids } => {
                 let client = self.nodes.client()?;
                 for id in ids {
-                    let token = confirm(&client, &id).await?;
+                    // Confirms exactly the rights that the operator has seen.
+                    let token = show_rights(&client, &id).await?;
+                    let token = client.tokens().confirm(&id, &token.into()).await?;
                     output.emit(&token, |token| {
                         format!("{}  {}  {}", token.id, printable(&token.name), token.role)
                     })?;
@@ -263,12 +265,6 @@ async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let expiry = token.expires_at.as_deref().unwrap_or("never");
     eprintln!("token {id} \"{name}\": role {role}, for {data}, expires {expiry}");
     Ok(token)
-}
-
-/// Confirms a token with exactly the rights that the operator has seen.
-async fn confirm(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
-    let token = show_rights(client, id).await?;
-    Ok(client.tokens().confirm(id, &token.into()).await?)
 }
 
 /// Returns the keys to which a token is limited, such as `kv,maps/ann/*; kv/news (read)`.

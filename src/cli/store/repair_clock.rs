@@ -48,10 +48,9 @@ impl RepairClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        let data = &self.store.data;
         let schema = schema(BUILT_FEATURES);
-        let repair =
-            store::repair_clock(data, earliest, latest, now, schema).map_err(cannot_open)?;
+        let repair = store::repair_clock(&self.store.data, earliest, latest, now, schema)
+            .map_err(cannot_open)?;
         println!(
             "{} repaired; the stored clock was {} ms and is now {} ms",
             counted(repair.entities, "entity", "entities"),

@@ -9,10 +9,9 @@ use std::{
 };
 
 use grapevine_model::GrantId;
+use grapevine_util::mutex::lock;
 
 use crate::{Principal, RequestSource};
-
-const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// Returns the least time between two wake-ups of so many `clients` that wait for changes: a
 /// millisecond for every 32 of them. If each commit woke thousands, they would take the cores from
@@ -52,15 +51,14 @@ impl FairSemaphore {
     /// Takes a permit, unless the client has its share already.
     #[must_use]
     pub fn try_acquire(&self, principal: &Principal, source: &RequestSource) -> Option<FairPermit> {
-        self.try_acquire_for(match principal {
-            Principal::By(grant) => Client::Token(grant.id()),
-            Principal::User(user) => Client::Token(user.grant().id()),
-            Principal::Open | Principal::Owner => Client::Address(source.client.ip()),
+        self.try_acquire_for(match principal.grant() {
+            Some(grant) => Client::Token(grant.id()),
+            None => Client::Address(source.client.ip()),
         })
     }
 
     fn try_acquire_for(&self, client: Client) -> Option<FairPermit> {
-        let mut permits = self.permits.lock().expect(NOT_POISONED);
+        let mut permits = lock(&self.permits);
         let own = permits.get(&client).copied().unwrap_or(0);
         let free = self.limit - permits.values().sum::<usize>();
         (own < free).then(|| {
@@ -74,13 +72,13 @@ impl FairPermit {
     /// Returns the number of other permits that the same client has.
     #[must_use]
     pub fn siblings(&self) -> u32 {
-        let own = self.0.permits.lock().expect(NOT_POISONED)[&self.1];
+        let own = lock(&self.0.permits)[&self.1];
         u32::try_from(own - 1).unwrap_or(u32::MAX)
     }
 
     /// Waits for a moment if many permits are taken: see [`pause_for`].
     pub async fn pause(&self) {
-        let pause = pause_for(self.0.permits.lock().expect(NOT_POISONED).values().sum());
+        let pause = pause_for(lock(&self.0.permits).values().sum());
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
@@ -89,7 +87,7 @@ impl FairPermit {
 
 impl Drop for FairPermit {
     fn drop(&mut self) {
-        let mut permits = self.0.permits.lock().expect(NOT_POISONED);
+        let mut permits = lock(&self.0.permits);
         if let Some(own @ 2..) = permits.remove(&self.1) {
             permits.insert(self.1, own - 1);
         }

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use grapevine_api::{InvalidField, WriteConcern};
-use grapevine_model::InvalidTopic;
+use grapevine_model::{InvalidKey, InvalidTopic, set::InvalidSet};
 use grapevine_service::ServiceError;
 use serde_json::{Map, Value, json};
 
@@ -260,7 +260,7 @@ macro_rules! problem_from {
     )+};
 }
 
-problem_from!(InvalidField, InvalidTopic);
+problem_from!(InvalidField, InvalidKey, InvalidSet, InvalidTopic);
 
 #[cfg(test)]
 mod tests {

@@ -261,6 +261,12 @@ impl From<InvalidField> for ServiceError {
     }
 }
 
+impl From<InvalidKey> for ServiceError {
+    fn from(error: InvalidKey) -> Self {
+        Self::key("key", error)
+    }
+}
+
 impl From<InvalidValue> for ServiceError {
     fn from(error: InvalidValue) -> Self {
         match error {

@@ -4,9 +4,7 @@
 /// `[a-c]` and `[^a]` for one of a set. A backslash takes away the meaning of the next character.
 ///
 /// The time is at most the product of both lengths.
-pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let mut pattern = pattern;
-    let mut text = text;
+pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // Where to go on when the rest does not match: after the last `*`, one character later.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {

@@ -59,7 +59,7 @@ pub(crate) async fn ready(Extension(state): Extension<Arc<HttpState>>) -> ApiRes
     let checks = [("draining", draining)];
     respond(
         ["ready", "not ready"],
-        checks.into_iter().chain(state.readiness()?),
+        checks.into_iter().chain(state.readiness()),
     )
 }
 

@@ -17,19 +17,14 @@ use grapevine_model::{
     set::SetKey,
 };
 use grapevine_service::{
-    Command, CounterCommand, KvCommand, Lifetime, MapCommand, Preconditions, Reply, ServiceError,
-    SetCommand, Write,
+    Command, CounterCommand, IDEMPOTENCY_KEY, KvCommand, Lifetime, MapCommand, Preconditions,
+    Reply, ServiceError, SetCommand, Write,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
 use crate::{
-    data::{
-        counters::counter_id,
-        kv::{amount, kv_id},
-        maps::map_id,
-        sets,
-    },
+    data::{kv::amount, sets},
     openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
@@ -124,7 +119,7 @@ fn batch_key(key: &str, writes: &[WriteBody]) -> Result<IdempotencyKey, ServiceE
                 "writes[{index}] ({collection} {op}) would be made again by a retry; send it \
                  without an idempotency key. Nothing was written"
             );
-            return Err(ServiceError::invalid(idempotency::FIELD, detail));
+            return Err(ServiceError::invalid(IDEMPOTENCY_KEY, detail));
         }
     }
     let writes = serde_json::to_string(writes).map_err(ServiceError::internal)?;
@@ -244,7 +239,8 @@ fn key_value(
         "delete" => KvCommand::Delete,
         _ => return Err(unknown("kv", op)),
     };
-    Ok((kv_id(required("key", body.key.take())?)?, command.into()))
+    let key = required("key", body.key.take())?;
+    Ok((EntityId::new(Collection::Kv, key)?, command.into()))
 }
 
 fn map(
@@ -268,7 +264,8 @@ fn map(
         "delete" => MapCommand::Delete,
         _ => return Err(unknown("maps", op)),
     };
-    Ok((map_id(required("key", body.key.take())?)?, command.into()))
+    let key = required("key", body.key.take())?;
+    Ok((EntityId::new(Collection::Maps, key)?, command.into()))
 }
 
 fn counter(
@@ -288,10 +285,8 @@ fn counter(
         "delete" => CounterCommand::Delete,
         _ => return Err(unknown("counters", op)),
     };
-    Ok((
-        counter_id(required("key", body.key.take())?)?,
-        command.into(),
-    ))
+    let key = required("key", body.key.take())?;
+    Ok((EntityId::new(Collection::Counters, key)?, command.into()))
 }
 
 fn set(

@@ -1,13 +1,12 @@
 //! `/v1/conflicts` and `/v1/maps/{key}/conflicts`: lists and settles conflicts.
 
 use grapevine_api::{Conflict, ConflictCounts, Nothing, Page};
-use grapevine_model::{EntityId, conflict::Settlement};
+use grapevine_model::{Collection, EntityId, conflict::Settlement};
 use grapevine_service::{MapCommand, PageRequest};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    data::maps::map_id,
     live::watch::read_filter,
     openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, ok_json, page},
@@ -110,7 +109,7 @@ pub async fn list_of_item(id: EntityId, request: ApiRequest<PageQuery>) -> ApiRe
     )
 )]
 pub(crate) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
-    list_of_item(map_id(key)?, request).await
+    list_of_item(EntityId::new(Collection::Maps, key)?, request).await
 }
 
 /// Set a field of a map to the conflicting value
@@ -171,7 +170,7 @@ async fn settle(
     conflict: String,
     settlement: Settlement,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
     let command = MapCommand::Settle(conflict, settlement);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use grapevine_api::{AddBody, Counter, Nothing, Page};
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::{CounterCommand, ServiceError};
+use grapevine_service::CounterCommand;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -73,7 +73,7 @@ pub(crate) struct CounterQuery {
     )
 )]
 pub(crate) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQuery>) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let query = &request.query;
     let least = query.at_least.as_deref().map(str::parse).transpose();
     let least =
@@ -119,7 +119,7 @@ pub(crate) async fn increment(
     Path(name): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     let ttl = request.query.ttl()?;
     let initial_ttl = request.query.initial_ttl()?;
@@ -148,7 +148,7 @@ pub(crate) async fn patch(
     Path(name): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     let command = CounterCommand::Expire(request.lifetime()?);
     let Nothing {} = request.json_or_default().await?;
@@ -165,7 +165,7 @@ pub(crate) async fn patch(
     responses((status = 200, description = "The counter after the reset", body = Counter))
 )]
 pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
     request
@@ -182,7 +182,7 @@ pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> 
     responses((status = 204, description = "The counter is removed"))
 )]
 pub(crate) async fn delete(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     request
         .write(id, CounterCommand::Delete, preconditions)
@@ -199,15 +199,9 @@ pub(crate) async fn delete(Path(name): Path<String>, request: ApiRequest) -> Api
     responses((status = 204, description = "The counter is like one that was never used"))
 )]
 pub(crate) async fn purge(Path(name): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     request
         .write(id, CounterCommand::Purge, preconditions)
         .await
-}
-
-/// Returns the id of the counter `name`.
-pub(crate) fn counter_id(name: String) -> Result<EntityId, ServiceError> {
-    let id = EntityId::new(Collection::Counters, name);
-    id.map_err(|error| ServiceError::key("key", error))
 }

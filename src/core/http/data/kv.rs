@@ -66,12 +66,12 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     page_request.prefix.clone_from(&query.prefix);
     let with_values = flag("values", query.values.as_deref())?;
     let reader = request.read().await?;
-    let entries = reader
-        .values(page_request, move |key, value| {
-            to_json(&list_entry(key, value, with_values))
-        })
-        .await?;
-    page(kind, entries)
+    let entries = reader.list(Collection::Kv, page_request, move |reader, id, entity| {
+        let value = KeyValue::read(entity, reader.now_ms);
+        let entry = value.map(|value| list_entry(id.key(), &value, with_values));
+        entry.as_ref().map(to_json).transpose()
+    });
+    page(kind, entries.await?)
 }
 
 fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
@@ -107,19 +107,19 @@ fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
     )
 )]
 pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = kv_id(key)?;
+    let id = EntityId::new(Collection::Kv, key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
-    reader.value(&id, |value| {
-        let value = value.ok_or_else(|| Problem::not_found("there is no value for this key"))?;
-        tagged_response(&preconditions, &value_tag(&value), || {
-            let content_type = HeaderValue::try_from(value.content_type)
-                .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
-            let mut response = content(StatusCode::OK, content_type, value.bytes.to_vec().into());
-            set_expiry(response.headers_mut(), value.expires_ms);
-            response
-        })
-    })?
+    let entity = reader.entity(&id)?;
+    let value = KeyValue::read(&entity, reader.now_ms)
+        .ok_or_else(|| Problem::not_found("there is no value for this key"))?;
+    tagged_response(&preconditions, &value_tag(&value), || {
+        let content_type = HeaderValue::try_from(value.content_type)
+            .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
+        let mut response = content(StatusCode::OK, content_type, value.bytes.to_vec().into());
+        set_expiry(response.headers_mut(), value.expires_ms);
+        response
+    })
 }
 
 /// Store a value under a key
@@ -144,7 +144,7 @@ pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = kv_id(key)?;
+    let id = EntityId::new(Collection::Kv, key)?;
     // A `PUT` without a lifetime removes the old one.
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
@@ -170,7 +170,7 @@ pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = kv_id(key)?;
+    let id = EntityId::new(Collection::Kv, key)?;
     let command = KvCommand::Expire(request.lifetime()?);
     let preconditions = request.preconditions()?;
     let Nothing {} = request.json_or_default().await?;
@@ -184,7 +184,7 @@ pub(crate) async fn patch(
     responses((status = 204, description = "The key does not exist any more"))
 )]
 pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = kv_id(key)?;
+    let id = EntityId::new(Collection::Kv, key)?;
     let preconditions = request.preconditions()?;
     request.write(id, KvCommand::Delete, preconditions).await
 }
@@ -217,7 +217,7 @@ pub(crate) async fn increment(
     else {
         return Err(wrong_method());
     };
-    let id = kv_id(key.to_owned())?;
+    let id = EntityId::new(Collection::Kv, key)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;
     let command = KvCommand::Add(amount(by)?, request.lifetime()?);
@@ -248,11 +248,6 @@ pub(crate) fn amount(by: i128) -> Result<i64, ServiceError> {
         let detail = format!("by must be from {} to {}", i64::MIN, i64::MAX);
         ServiceError::invalid("by", detail)
     })
-}
-
-/// Returns the id of the key-value `key`.
-pub(crate) fn kv_id(key: String) -> Result<EntityId, ServiceError> {
-    EntityId::new(Collection::Kv, key).map_err(|error| ServiceError::key("key", error))
 }
 
 fn content_type(headers: &HeaderMap) -> Result<&str, ServiceError> {

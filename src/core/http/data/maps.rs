@@ -2,7 +2,7 @@
 
 use grapevine_api::{AddBody, FieldNumber, MapEntry, Page};
 use grapevine_model::{Collection, EntityId};
-use grapevine_service::{MapCommand, ServiceError, no_field};
+use grapevine_service::{MapCommand, no_field};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -45,7 +45,7 @@ pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     )
 )]
 pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
     let (fields, expires_ms) = reader.map(&id, |map| Ok((map.to_json(), map.expires_ms)))?;
@@ -74,7 +74,7 @@ pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
@@ -106,7 +106,7 @@ pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?;
     let preconditions = request.preconditions()?;
     let patch = request
@@ -138,7 +138,7 @@ pub(crate) async fn put_fields(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let fields = object(request.any_json().await?)?;
     let command = MapCommand::PutFields(fields, request.lifetime()?);
@@ -152,7 +152,7 @@ pub(crate) async fn put_fields(
     responses((status = 204, description = "The map is removed"))
 )]
 pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
 }
@@ -170,7 +170,7 @@ pub(crate) async fn get_field(
     Path((key, field)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
     let value = reader.map(&id, |map| map.get(&field).ok_or_else(no_field))?;
@@ -191,7 +191,7 @@ pub(crate) async fn put_field(
     Path((key, field)): Path<(String, String)>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let value = request.any_json().await?;
     let command = MapCommand::PutField(field, value, request.lifetime()?);
@@ -208,7 +208,7 @@ pub(crate) async fn delete_field(
     Path((key, field)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     request
         .write(id, MapCommand::DeleteField(field), preconditions)
@@ -236,17 +236,11 @@ pub(crate) async fn increment(
     Path((key, field)): Path<(String, String)>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let id = map_id(key)?;
+    let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let AddBody { by } = request.json_or_default().await?;
     let command = MapCommand::Add(field, amount(by)?, request.lifetime()?);
     request.write(id, command, preconditions).await
-}
-
-/// Returns the id of the map `key`.
-pub(crate) fn map_id(key: String) -> Result<EntityId, ServiceError> {
-    let id = EntityId::new(Collection::Maps, key);
-    id.map_err(|error| ServiceError::key("key", error))
 }
 
 pub(crate) fn object(body: Value) -> Result<Map<String, Value>, Problem> {

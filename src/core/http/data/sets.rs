@@ -51,7 +51,7 @@ pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     )
 )]
 pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&key.id()).await?;
     let (set, tag) = reader.set(&key)?;
@@ -70,7 +70,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     responses((status = 204, description = "The members are removed"))
 )]
 pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiResult {
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let preconditions = request.preconditions()?;
     let token = request
         .state
@@ -92,7 +92,7 @@ pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
 )]
 pub(crate) async fn members(Path(key): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Sets);
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let page_request = request.query.page(kind)?;
     let reader = request.read_near(&key.id()).await?;
     let after = page_request.after;
@@ -117,7 +117,7 @@ pub(crate) async fn member(
     Path((key, member)): Path<(String, String)>,
     request: ApiRequest,
 ) -> ApiResult {
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let preconditions = request.preconditions()?;
     let reader = request
         .read_entity(&key.member_id(member.as_bytes()))
@@ -144,7 +144,7 @@ pub(crate) async fn put(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
     let MembersBody { members } = request.json().await?;
@@ -173,7 +173,7 @@ pub(crate) async fn patch(
     Path(key): Path<String>,
     mut request: ApiRequest<LifetimeQuery>,
 ) -> ApiResult {
-    let key = SetKey::new(key).map_err(ServiceError::from)?;
+    let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
     let patch = request.json_or_default().await?;

@@ -6,11 +6,10 @@
 
 use grapevine_api::{Page, Tally, TallyBody};
 use grapevine_crdt::raw::MAX_WRITER_BYTES;
-use grapevine_model::{EntityId, counter};
+use grapevine_model::{Collection, EntityId, counter};
 use grapevine_service::CounterCommand;
 
 use crate::{
-    data::counters::counter_id,
     middleware::compression::compressible,
     openapi::describe::{ConditionalHeaders, CounterPath, SessionTokenHeader, WriterPath},
     problem::Problem,
@@ -27,7 +26,7 @@ use crate::{
     ))
 )]
 pub(crate) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery>) -> ApiResult {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     let page_request = request.query.page(ListKind::Tallies)?;
     let reader = request.read_entity(&id).await?;
     let mut items = reader.tallies(&id)?;
@@ -88,7 +87,7 @@ pub(crate) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequ
 }
 
 fn read_path((name, writer): (String, String)) -> Result<(EntityId, String), Problem> {
-    let id = counter_id(name)?;
+    let id = EntityId::new(Collection::Counters, name)?;
     if counter::is_writer(&writer) {
         return Ok((id, writer));
     }

@@ -216,16 +216,19 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return,
                     // The library would answer by itself, but keep any number of answers that the
                     // client does not read.
-                    Some(Ok(Message::Ping(bytes))) => if !send(&mut socket, Message::Pong(bytes)).await {
-                        return;
-                    },
+                    Some(Ok(Message::Ping(bytes))) => {
+                        if socket.send(Message::Pong(bytes)).await.is_err() {
+                            return;
+                        }
+                    }
                     Some(Ok(_)) => {}
                 },
             }
         };
         let is_last = matches!(event, Event::Overflow | Event::End);
         for message in messages(&event) {
-            if !send(&mut socket, message).await {
+            // This fails if the client has left, or was disconnected because it stopped reading.
+            if socket.send(message).await.is_err() {
                 return;
             }
         }
@@ -233,12 +236,6 @@ async fn send_events(mut socket: WebSocket, mut listener: Listener) {
             return;
         }
     }
-}
-
-/// Sends a message. Returns false if the client has left, or was disconnected because it stopped
-/// reading.
-async fn send(socket: &mut WebSocket, message: Message) -> bool {
-    socket.send(message).await.is_ok()
 }
 
 /// Returns the WebSocket messages of an event: a change as its JSON, a position as

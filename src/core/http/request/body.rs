@@ -141,8 +141,7 @@ pub(crate) fn parse<T: DeserializeOwned>(
     };
     let value = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
         if error.inner().is_data() {
-            let error = InvalidField::from(error);
-            Problem::invalid(&error.field, error.to_string())
+            InvalidField::from(error).into()
         } else {
             not_json(error.inner())
         }

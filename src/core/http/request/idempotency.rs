@@ -9,14 +9,13 @@ use axum::{
 };
 use grapevine_api::{ApiDuration, Ttl};
 use grapevine_model::{Collection, IdempotencyKey};
+use grapevine_service::IDEMPOTENCY_KEY;
 use uuid::Uuid;
 
 use super::header_lookup;
 use crate::problem::Problem;
 
 const HEADER: HeaderName = HeaderName::from_static("idempotency-key");
-/// The name of the header in problems.
-pub(crate) const FIELD: &str = "Idempotency-Key";
 /// The maximum number of characters in a key.
 const MAX_IDEMPOTENCY_KEY_CHARS: usize = 255;
 
@@ -33,8 +32,11 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let is_valid = |key: &str| (1..=MAX_IDEMPOTENCY_KEY_CHARS).contains(&key.len());
     let key = header_lookup::single(headers, &HEADER).ok();
     let key = key.filter(|key| key.is_none_or(is_valid)).ok_or_else(|| {
-        let detail = format!("send the header `{FIELD}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} visible ASCII characters");
-        Problem::malformed(FIELD, detail)
+        let detail = format!(
+            "send the header `{IDEMPOTENCY_KEY}` once, with 1 to {MAX_IDEMPOTENCY_KEY_CHARS} \
+             visible ASCII characters"
+        );
+        Problem::malformed(IDEMPOTENCY_KEY, detail)
     })?;
     // No header contains a line break.
     Ok(key.map(|key| key.replace(INDEX_SEPARATOR, "\n")))

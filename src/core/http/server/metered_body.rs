@@ -9,7 +9,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, ready},
@@ -21,6 +21,7 @@ use axum::{
     body::{Bytes, HttpBody},
 };
 use grapevine_server::{AcquireFuture, ArrivalDeadline, Reservation};
+use grapevine_util::mutex::lock;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
 
@@ -35,7 +36,7 @@ pub(crate) struct BodyLimits {
 impl BodyLimits {
     /// The deadline of the request, which the body moves.
     pub(crate) fn deadline(&self) -> MutexGuard<'_, Instant> {
-        self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.deadline)
     }
 
     /// Makes the body fail the next time it is polled.

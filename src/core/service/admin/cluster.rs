@@ -113,11 +113,7 @@ impl Service {
     ) -> Result<Convergence, ServiceError> {
         caller.check_sees_cluster()?;
         let until = Instant::now() + wait;
-        let is_leaf = self
-            .cluster
-            .driver()
-            .is_some_and(|driver| driver.local().metered);
-        let absence_period = if is_leaf {
+        let absence_period = if self.is_leaf() {
             LEAF_ABSENCE_PERIOD
         } else {
             ABSENCE_PERIOD
@@ -207,28 +203,8 @@ impl Service {
         }))
     }
 
-    /// Makes this node leave its cluster. First waits, at most for `wait`, until the live members
-    /// have all of its data. Before that, `move_partitions` gives its partitions to other members.
-    pub async fn leave_cluster(
-        &self,
-        caller: &Caller,
-        wait: Duration,
-        move_partitions: impl Future<Output = Result<(), ServiceError>>,
-    ) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
-        self.require_cluster()?;
-        self.check_clock()?;
-        let audited = caller.begin(Role::Admin, "cluster leave");
-        let until = Instant::now() + wait;
-        let left = async {
-            move_partitions.await?;
-            self.leave(until - Instant::now()).await
-        };
-        audited.record(left.await)
-    }
-
-    async fn leave(&self, wait: Duration) -> Result<(), ServiceError> {
-        let until = Instant::now() + wait;
+    /// Leaves the cluster, if the live members have all data of this node before `until`.
+    pub(crate) async fn leave(&self, until: Instant) -> Result<(), ServiceError> {
         self.wait_for_hints(until).await?;
         // If another request already makes this node leave, `cluster.leave` returns an error that
         // says so.
@@ -321,7 +297,8 @@ impl Service {
     }
 
     /// Checks whether this node should get requests. This needs no access token.
-    pub fn readiness(&self) -> Result<[HealthCheck; 8], ServiceError> {
+    #[must_use]
+    pub fn readiness(&self) -> [HealthCheck; 8] {
         let probe = EntityId::new(Collection::Members, PROBE_KEY).expect("the key is short");
         let read = self.store.snapshot().entity(&probe);
         // A leaving node refuses writes, and its data gets old.
@@ -333,7 +310,7 @@ impl Service {
             .store
             .disk_fault()
             .map(|condition| format!("the condition of this node is {}", condition.name()));
-        Ok([
+        [
             ("leaving", is_leaving.then(|| leaving.to_owned())),
             ("reads", read.err().map(|error| error.to_string())),
             ("writes", self.store.write_fault().or(disk)),
@@ -342,7 +319,7 @@ impl Service {
             ("partitions", self.cluster.missing_partitions()),
             ("link", self.router.link_fault()),
             ("clock", clock),
-        ])
+        ]
     }
 
     fn node_status(&self) -> NodeStatus {

@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use grapevine_crdt::raw::Dot;
 use grapevine_model::{EntityId, KeyRanges};
+use grapevine_util::mutex::lock;
 
 /// The maximum size in bytes of all waiting events.
 const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
@@ -22,7 +23,6 @@ const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
 const MAX_WAITING_EVENTS: usize = 65_536;
 /// The memory that changes may take for each listener.
 const MAX_SMALL_BYTES: usize = 64 * 1_024;
-const NOT_POISONED: &str = "no holder of the lock panics";
 
 /// The next event for a listener.
 #[derive(Clone, Debug)]
@@ -141,7 +141,7 @@ pub(crate) struct WaitingEvent {
 impl WaitingEvent {
     /// Returns the event, or [`Event::Overflow`] if it waited too long.
     pub(crate) fn event(&self) -> Event {
-        self.slot.lock().expect(NOT_POISONED).event.clone()
+        lock(&self.slot).event.clone()
     }
 }
 
@@ -196,8 +196,7 @@ impl WaitingEvents {
                 if bytes <= max_bytes && self.events.len() <= MAX_WAITING_EVENTS {
                     break;
                 }
-                *event.slot.lock().expect(NOT_POISONED) =
-                    MeteredEvent::new(Event::Overflow, &self.all);
+                *lock(&event.slot) = MeteredEvent::new(Event::Overflow, &self.all);
             }
             self.events.pop_front();
         }

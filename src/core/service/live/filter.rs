@@ -17,8 +17,7 @@ impl Filter {
     /// Refuses a collection that the access token of `caller` does not allow, or whose feature this
     /// node lacks.
     pub(crate) fn check(&self, caller: &Caller, features: &Features) -> Result<(), ServiceError> {
-        let collection = self.collection;
-        collection.map_or(Ok(()), |collection| {
+        self.collection.map_or(Ok(()), |collection| {
             caller.check_collection(collection)?;
             features.require(collection)
         })

@@ -276,15 +276,12 @@ impl ViewSource {
 
     /// Returns the data now.
     pub fn view(&self) -> Result<DataView, ServiceError> {
-        Ok(self.whole_view()?.skip_damaged(self.skips_damaged))
-    }
-
-    fn whole_view(&self) -> Result<DataView, ServiceError> {
-        let Some(service) = self.service.upgrade() else {
-            return DataView::from_complete(self.store.snapshot());
+        let view = match self.service.upgrade() {
+            Some(service) => service.choose_view(|service| {
+                ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs))
+            })?,
+            None => DataView::from_complete(self.store.snapshot())?,
         };
-        service.choose_view(|service| {
-            ClusterRows::new(service, self.runtime.clone(), Arc::clone(&self.needs))
-        })
+        Ok(view.skip_damaged(self.skips_damaged))
     }
 }

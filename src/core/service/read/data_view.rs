@@ -84,8 +84,8 @@ impl DataView {
         match self {
             Self::Cluster(cluster) if !cluster.is_speculating() => {
                 let mut result = None;
-                let is_complete =
-                    cluster.read_ahead_blocking(rows, &mut || result = Some(read()))?;
+                let read: &mut dyn FnMut() = &mut || result = Some(read());
+                let is_complete = cluster.block_on(cluster.read_ahead(rows, read))?;
                 Ok(result.filter(|_| is_complete))
             }
             Self::Cluster(_) | Self::Local(_) => Ok(None),

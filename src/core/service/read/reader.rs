@@ -2,7 +2,7 @@
 
 use grapevine_api::{Counter, Tally};
 use grapevine_crdt::raw::{Entity, PnCounterView};
-use grapevine_model::{Collection, EntityId, kv::KeyValue};
+use grapevine_model::{Collection, EntityId};
 use grapevine_store::break_if;
 
 use crate::{
@@ -73,38 +73,11 @@ impl Reader {
         .await
     }
 
-    /// Reads a key-value. `use_value` gets the value, or `None` if there is none.
-    pub fn value<T>(
-        &self,
-        id: &EntityId,
-        use_value: impl FnOnce(Option<KeyValue<'_>>) -> T,
-    ) -> Result<T, ServiceError> {
-        let entity = self.entity(id)?;
-        Ok(use_value(KeyValue::read(&entity, self.now_ms)))
-    }
-
-    /// Lists key-values.
-    pub async fn values(
-        self,
-        request: PageRequest,
-        render: impl Fn(&str, &KeyValue<'_>) -> Result<Vec<u8>, ServiceError> + Send + 'static,
-    ) -> Result<Page, ServiceError> {
-        self.list(Collection::Kv, request, move |reader, id, entity| {
-            let value = KeyValue::read(entity, reader.now_ms);
-            value.map(|value| render(id.key(), &value)).transpose()
-        })
-        .await
-    }
-
     /// Returns a counter. One that was never changed stands at 0.
     pub fn counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
         let entity = self.entity(id)?;
         let counter = PnCounterView::new(&entity, self.now_ms);
-        Ok(Counter {
-            key: id.key().to_owned(),
-            value: counter.value(),
-            expires_at: counter.expires_ms().map(to_api::time),
-        })
+        Ok(to_api::counter(id.key(), &counter))
     }
 
     /// Returns a counter of this node without the duplicates that its records show. With

@@ -184,7 +184,7 @@ impl Follower {
             return Ok(());
         };
         // Another replica may become the source.
-        self.coordinator().refresh(changed).await;
+        Coordinator::new(&self.service).refresh(changed).await;
         Err(failure.unwrap_or_else(|| router.no_replica(unread)))
     }
 
@@ -255,7 +255,7 @@ impl Follower {
             (seen != *known).then(|| MessagesCall::new(topic, seen, known.clone(), None));
         while let Some(call) = next {
             let items;
-            (items, next) = self.coordinator().read_messages(call).await?;
+            (items, next) = Coordinator::new(&self.service).read_messages(call).await?;
             let is_last = next.is_none() && !items.is_empty();
             self.send(items, is_last.then(|| self.position_text(view)).flatten());
         }
@@ -279,10 +279,6 @@ impl Follower {
         self.position.0 = view.number;
         self.listeners.send_position(view.number, position);
         true
-    }
-
-    fn coordinator(&self) -> Coordinator<'_> {
-        Coordinator::new(&self.service)
     }
 
     fn position_text(&self, view: &CutView) -> Option<String> {

@@ -294,7 +294,10 @@ impl Forwarding<'_> {
                 outcome => {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
-                        part.write.note_forwarded(reply);
+                        // Later edits of the same request must know what the replica has written.
+                        if let Command::Offline(command) = &part.write.command {
+                            command.note_written(reply);
+                        }
                         // Later requests go to this replica until a preferred one has the write.
                         for (partition, dot) in receipts.iter().flat_map(WriteReceipt::dots) {
                             self.service

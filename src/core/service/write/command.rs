@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{FeatureCommand, HintedChange};
 use crate::{
     Caller, CounterCommand, KvCommand, Lifetime, MapCommand, Metadata, OfflineCommand,
-    Preconditions, RecoverCommand, Reply, ServiceError, SetCommand, TopicCommand,
-    audit::AuditEntry, fencing::checks,
+    Preconditions, RecoverCommand, ServiceError, SetCommand, TopicCommand, audit::AuditEntry,
+    fencing::checks,
 };
 
 /// A change that a client asks for.
@@ -156,13 +156,6 @@ impl Write {
                 .feature()
                 .and_then(FeatureCommand::hint)
                 .ok_or("its result depends on the stored data"),
-        }
-    }
-
-    /// Notes what a replica has written for this write, for later edits of the same request.
-    pub(crate) fn note_forwarded(&self, reply: &Reply) {
-        if let Command::Offline(command) = &self.command {
-            command.note_written(reply);
         }
     }
 

@@ -138,18 +138,16 @@ pub(crate) fn hlen(_: &Client, arguments: &[Bytes]) -> PlanResult {
     read(&arguments[1], KeyQuery::FieldCount, first)
 }
 
-fn fields(arguments: &[Bytes], render: Render) -> PlanResult {
-    read(&arguments[1], KeyQuery::Fields, render)
-}
-
 pub(crate) fn hgetall(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    fields(arguments, first)
+    read(&arguments[1], KeyQuery::Fields, first)
 }
 
 pub(crate) fn hkeys(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    fields(arguments, field_names)
+    read(&arguments[1], KeyQuery::Fields, field_names)
 }
 
 pub(crate) fn hvals(_: &Client, arguments: &[Bytes]) -> PlanResult {
-    fields(arguments, |replies| each_field(replies, |_, value| [value]))
+    read(&arguments[1], KeyQuery::Fields, |replies| {
+        each_field(replies, |_, value| [value])
+    })
 }

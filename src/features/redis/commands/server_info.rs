@@ -68,7 +68,7 @@ pub(crate) fn check_database(index: &[u8]) -> Result<(), RedisError> {
 }
 
 pub(crate) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
-    let now_ms = client.now_ms();
+    let now_ms = client.service.now_ms();
     let seconds = now_ms / 1_000;
     let micros = now_ms % 1_000 * 1_000;
     Ok(Reply::Array(vec![

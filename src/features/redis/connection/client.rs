@@ -95,11 +95,6 @@ impl Client {
         }
     }
 
-    /// Returns the time in milliseconds since 1970.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.service.now_ms()
-    }
-
     /// Returns what the client may send now.
     pub(crate) fn limits(&self) -> CommandLimits {
         match self.caller {

@@ -110,8 +110,7 @@ fn deletion(collection: Collection, item: &[u8]) -> Result<Write, ServiceError> 
         let members = parts.map(<[u8]>::to_vec).collect();
         return Ok(Write::new(set.id(), SetCommand::Remove(set, members)));
     }
-    let id = EntityId::new(collection, String::from_utf8_lossy(item));
-    let id = id.map_err(|error| ServiceError::key("key", error))?;
+    let id = EntityId::new(collection, String::from_utf8_lossy(item))?;
     Ok(match collection {
         Collection::Maps => Write::new(id, MapCommand::Delete),
         _ => Write::new(id, KvCommand::Delete),

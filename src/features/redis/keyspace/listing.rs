@@ -20,8 +20,7 @@ pub(crate) async fn key_names(
     if collection == Collection::Sets {
         let owned = reader.clone();
         let sets = reader.sets(request, move |set| {
-            let id = EntityId::new(Collection::Kv, set.key.as_str());
-            let id = id.map_err(|error| ServiceError::key("key", error))?;
+            let id = EntityId::new(Collection::Kv, set.key.as_str())?;
             let is_visible =
                 includes(&set.key) && visible_collection(&owned, &id)? == Some(collection);
             let name = if is_visible { set.key.as_bytes() } else { &[] };
@@ -45,8 +44,7 @@ pub(crate) async fn key_names(
 /// Returns true if a key has no other type than that of a set.
 pub(crate) async fn can_be_set(reader: &Reader, set: &SetKey) -> Result<bool, ServiceError> {
     reader.caller.check(&set.id())?;
-    let id = EntityId::new(Collection::Kv, set.text());
-    let id = id.map_err(|error| ServiceError::key("key", error))?;
+    let id = EntityId::new(Collection::Kv, set.text())?;
     let collection = reader.view.resolve(|| visible_collection(reader, &id));
     Ok(collection
         .await?

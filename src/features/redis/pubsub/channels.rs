@@ -40,9 +40,7 @@ pub(crate) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
         &client.name
     };
     let write = service.publish(channel(name)?, author.to_owned(), &arguments[2])?;
-    let receivers = service
-        .subscribers
-        .receivers(name, |pattern| matches(pattern, name));
+    let receivers = service.subscribers.receivers(name);
     Ok(Plan::from_write(write, Reply::count(receivers)))
 }
 

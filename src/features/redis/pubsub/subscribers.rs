@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError};
 
+use crate::glob::matches;
+
 /// The subscribers of a member that does not respond in this time are left out.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -50,9 +52,9 @@ impl Subscribers {
         SubscriberGuard(self.clone(), subject)
     }
 
-    /// Returns the number of subscriptions that get a message in `channel`. `matches` gets each
-    /// pattern. Patterns beyond a limit of work do not count.
-    pub(crate) fn receivers(&self, channel: &Bytes, matches: impl Fn(&[u8]) -> bool) -> u64 {
+    /// Returns the number of subscriptions that get a message in `channel`. Patterns beyond a limit
+    /// of work do not count.
+    pub(crate) fn receivers(&self, channel: &Bytes) -> u64 {
         let counts = lock(&self.0);
         let patterns = counts.range(Subject::Pattern(Bytes::new())..);
         let mut steps_left = MAX_MATCH_STEPS;
@@ -62,7 +64,7 @@ impl Subscribers {
             let after_star = pattern.iter().skip_while(|byte| **byte != b'*').count();
             let left = steps_left.checked_sub(pattern.len() + after_star * channel.len());
             steps_left = left.unwrap_or(steps_left);
-            left.is_some() && matches(pattern)
+            left.is_some() && matches(pattern, channel)
         });
         let direct = counts.get(&Subject::Channel(channel.clone()));
         patterns.map(|(_, count)| count).chain(direct).sum()

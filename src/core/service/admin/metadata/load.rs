@@ -19,8 +19,7 @@ impl Service {
     ) -> Result<String, ServiceError> {
         caller.require(Role::Admin)?;
         caller.require_everything()?;
-        let id = EntityId::new(collection(&item.collection)?, item.key);
-        let id = id.map_err(|error| ServiceError::key("key", error))?;
+        let id = EntityId::new(collection(&item.collection)?, item.key)?;
         if id.collection() != Collection::Fences {
             let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
             return Ok(self.write(caller, session, write).await?.1);

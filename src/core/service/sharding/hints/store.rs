@@ -59,7 +59,7 @@ impl Hints {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.totals.borrow().range.is_none()
     }
 

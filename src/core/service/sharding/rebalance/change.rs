@@ -60,11 +60,18 @@ pub fn leave_cluster<'a>(
     caller: &'a Caller,
     wait: Duration,
 ) -> BoxFuture<'a, Result<(), ServiceError>> {
-    Box::pin(service.leave_cluster(
-        caller,
-        wait,
-        move_partitions(service, Instant::now() + wait),
-    ))
+    Box::pin(async move {
+        caller.require(Role::Admin)?;
+        service.require_cluster()?;
+        service.check_clock()?;
+        let audited = caller.begin(Role::Admin, "cluster leave");
+        let until = Instant::now() + wait;
+        let left = async {
+            move_partitions(service, until).await?;
+            service.leave(until).await
+        };
+        audited.record(left.await)
+    })
 }
 
 async fn move_partitions(service: &Service, until: Instant) -> Result<(), ServiceError> {

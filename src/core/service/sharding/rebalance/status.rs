@@ -29,7 +29,7 @@ pub fn cluster_layout<'a>(
 ) -> BoxFuture<'a, Result<ClusterLayout, ServiceError>> {
     Box::pin(async move {
         let mut members = listed_members(service, caller).await?;
-        let map = service.shard_maps().borrow().clone();
+        let map = service.router.map();
         let warnings = zone_warnings(&members);
         let mut layout = if let Some(map) = &map {
             let removed = map.layout.members.iter().filter(|member| {
@@ -63,11 +63,8 @@ pub async fn locate(
     key: &str,
 ) -> Result<KeyLocation, ServiceError> {
     let members = listed_members(service, caller).await?;
-    let id = EntityId::new(Collection::Kv, key);
-    let partition = id
-        .map_err(|error| ServiceError::malformed("key", error.to_string()))?
-        .partition();
-    let map = service.shard_maps().borrow().clone();
+    let partition = EntityId::new(Collection::Kv, key)?.partition();
+    let map = service.router.map();
     let replicas = if let Some(map) = map {
         let is_owner = |member: &LayoutMember| map.layout.is_owner(member.store, partition);
         let has_copy = |member: &LayoutMember| {

@@ -190,17 +190,8 @@ impl ClusterRows {
         Ok(false)
     }
 
-    /// Like [`Self::read_ahead`], on the thread of a long read.
-    pub(crate) fn read_ahead_blocking(
-        &self,
-        first: usize,
-        read: &mut dyn FnMut(),
-    ) -> Result<bool, ServiceError> {
-        self.block_on(self.read_ahead(first, read))
-    }
-
     /// Waits for `future` on the thread of a long read.
-    fn block_on<T>(
+    pub(crate) fn block_on<T>(
         &self,
         future: impl Future<Output = Result<T, ServiceError>>,
     ) -> Result<T, ServiceError> {

@@ -121,7 +121,7 @@ impl Service {
         connected.keys().copied().find(|store| *store != our_store)
     }
 
-    pub(super) fn is_leaf(&self) -> bool {
+    pub(crate) fn is_leaf(&self) -> bool {
         self.cluster
             .driver()
             .is_some_and(|driver| driver.local().metered)

@@ -227,7 +227,7 @@ impl Service {
     pub async fn is_replicated(&self, within: Duration) -> bool {
         let mut others = self.cluster.known_members().await;
         others.retain(|member| member.alive && Some(member.replica) != self.store.replica());
-        if others.is_empty() || self.cluster.unmet().is_some() || self.hints.summary(0).count > 0 {
+        if others.is_empty() || self.cluster.unmet().is_some() || !self.hints.is_empty() {
             return false;
         }
         // A metered member cannot be asked, but it reports.
