@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 use grapevine_client::{Client, ClientOptions};
 use grapevine_cluster::{
     MemberList,
-    transport::{Connection, Connector, MemoryNetwork},
+    transport::{Connection, Connector},
 };
 use grapevine_crdt::raw::Fence;
 use grapevine_lease::Leasing;
@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Kind, TestCluster, TestNode, all_equal},
+    nodes::{Kind, MemoryNetwork, TestCluster, TestNode, all_equal},
     wait::{eventually, until},
 };
 

@@ -12,14 +12,13 @@ use std::{
 use grapevine_cluster::{
     Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
-    transport::MemoryNetwork,
 };
 use grapevine_contacts::SCHEMA;
 use grapevine_model::FeatureSet;
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::SystemClock;
 
-use crate::support::nodes::{TestCluster, put, put_many};
+use crate::support::nodes::{MemoryNetwork, TestCluster, put, put_many};
 
 const VALUE: [u8; 100] = [7; 100];
 

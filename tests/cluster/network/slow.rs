@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use grapevine_cluster::{
     driver::DriverConfig,
-    transport::{Connection, Connector, LinkConfig, MemoryNetwork},
+    transport::{Connection, Connector, LinkConfig},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split},
@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::support::{
-    nodes::{Kind, TestCluster, TestNode, all_equal, get, put, put_many},
+    nodes::{Kind, MemoryNetwork, TestCluster, TestNode, all_equal, get, put, put_many},
     wait::eventually,
 };
 

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::transport::{
-    Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES,
-    MemoryNetwork, Role, TcpConnector, Traffic, admit,
+    Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES, Role,
+    TcpConnector, Traffic, admit,
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
 use grapevine_secret::{Keyring, Secret, Secrets};
@@ -15,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::wait::DEADLINE;
+use crate::support::{nodes::MemoryNetwork, wait::DEADLINE};
 
 async fn tcp() -> (Connection, Connection) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");

@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{MemberList, transport::MemoryNetwork};
+use grapevine_cluster::MemberList;
 use grapevine_config::NodeConfig;
 
 use super::{
     builder::{self, Kind, NodeBuilder, Shared},
+    memory::MemoryNetwork,
     node::{TestNode, all_equal},
 };
 

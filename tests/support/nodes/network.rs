@@ -6,9 +6,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use grapevine_cluster::transport::{Connection, Connector, MemoryNetwork};
+use grapevine_cluster::transport::{Connection, Connector};
 use tokio::io::{copy_bidirectional, duplex, join, split};
 use tokio_util::sync::CancellationToken;
+
+use super::memory::MemoryNetwork;
 
 /// Two names in order.
 type Pair = (String, String);

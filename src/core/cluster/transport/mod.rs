@@ -1,9 +1,9 @@
 //! The transport: carries ordered frames of bounded size in both directions over any byte stream.
 //!
 //! A [`Connector`] and a [`Listener`] return [`Connection`]s, which are two byte streams: over TCP
-//! for nodes ([`TcpConnector`], tokio's listener), in memory for tests ([`MemoryNetwork`]). The
-//! layers above are the same for both. [`Link::open`] returns a [`LinkSender`] and a
-//! [`LinkReceiver`]. The sender has three bounded lanes (`outbox`): for control messages, for
+//! for nodes ([`TcpConnector`], tokio's listener), in memory for tests. The layers above are the
+//! same for both. [`Link::open`] returns a [`LinkSender`] and a [`LinkReceiver`].
+//! The sender has three bounded lanes (`outbox`): for control messages, for
 //! pushes and for pages. A task (`writer`) sends them in turns, in compressed chunks (`chunk`,
 //! `compression`), and only as fast as the peer receives them (`window`). The `receiver` returns
 //! one [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
@@ -32,7 +32,6 @@ mod config;
 mod frame;
 mod link;
 mod link_state;
-mod memory;
 mod outbox;
 mod partial;
 mod preface;
@@ -50,7 +49,6 @@ pub use chunk::MAX_CHUNK_BYTES;
 pub use config::LinkConfig;
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
 pub use link::{Link, LinkSender};
-pub use memory::{MemoryListener, MemoryNetwork};
 pub use partial::{MAX_PARTIAL_BYTES, PartialPage};
 pub use preface::PREFACE_BYTES;
 pub use receiver::{LinkReceiver, Received};

@@ -6,10 +6,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use grapevine_cluster::transport::{Connection, Connector, Listener};
+use grapevine_util::mutex::lock;
 use tokio::{io::DuplexStream, sync::mpsc};
-
-use super::{Connection, Connector, Listener};
-use crate::mutex::lock;
 
 /// How many bytes each direction holds before the writer has to wait.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -21,13 +20,13 @@ type Listeners = BTreeMap<String, mpsc::Sender<Connection>>;
 
 /// A network in memory. As a [`Connector`], it reaches all its listeners.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryNetwork {
+pub(crate) struct MemoryNetwork {
     listening: Arc<Mutex<Listeners>>,
 }
 
 /// Listens inside a [`MemoryNetwork`] until it is dropped.
 #[derive(Debug)]
-pub struct MemoryListener {
+pub(crate) struct MemoryListener {
     network: MemoryNetwork,
     address: String,
     incoming: mpsc::Receiver<Connection>,
@@ -35,7 +34,7 @@ pub struct MemoryListener {
 
 impl MemoryNetwork {
     /// Listens at `address`: any text that no other listener uses.
-    pub fn listen(&self, address: impl Into<String>) -> io::Result<MemoryListener> {
+    pub(crate) fn listen(&self, address: impl Into<String>) -> io::Result<MemoryListener> {
         let address = address.into();
         let mut listening = lock(&self.listening);
         if listening.contains_key(&address) {
