@@ -33,6 +33,12 @@ impl ClusterState {
         self.shards.owned_by(self.config.store)
     }
 
+    /// Returns the members, and then the nodes to which links lead. A node can appear twice.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = ReplicaId> + '_ {
+        let reachable = self.reports.topology().reachable();
+        self.members.iter().chain(reachable)
+    }
+
     /// Returns the status of a node that has our layout.
     pub(crate) fn matching_status(&self, replica: ReplicaId) -> Option<ShardStatus> {
         let ours = self.shards.layout_id()?;

@@ -10,7 +10,7 @@ use super::{
     Barrier, BarrierStatus, Divergence, EngineConfig, GcProgress, Now, PeerStatus, View,
     apply_queue::ApplyQueue,
     cluster_state::ClusterState,
-    gc::{cycle::Gc, stability::StabilityTracker},
+    gc::cycle::Gc,
     membership::bundles,
     reports::{leaves::LeafReports, peer_status, relay_state::Urgency, reporter::Reporter},
     shards::moves::Moves,
@@ -28,7 +28,6 @@ pub struct Engine {
     pub(super) reporter: Reporter,
     pub(super) leaves: LeafReports,
     pub(super) gc: Gc,
-    pub(super) stability: StabilityTracker,
     pub(super) moves: Moves,
     pub(super) queue: ApplyQueue,
     pub(super) request_ids: RequestIds,
@@ -75,31 +74,27 @@ impl Engine {
 
     /// Advances `barrier` by the newest reports.
     pub fn check_barrier(&self, barrier: &mut Barrier, view: &dyn View, now: Now) -> BarrierStatus {
-        barrier.check(
-            &self.cluster,
-            self.transfers.repairs.divergences(),
-            view,
-            now,
-        )
+        let divergences = &self.transfers.repairs.divergences;
+        barrier.check(&self.cluster, divergences, view, now)
     }
 
     /// Returns the complete partitions that differ from a peer's copy although both have the same
     /// writes.
     #[must_use]
     pub fn divergences(&self, now: Now) -> Vec<Divergence> {
-        self.transfers.repairs.divergences().list(now)
+        self.transfers.repairs.divergences.list(now)
     }
 
     /// Returns the progress of garbage collection, and the members that block it.
     #[must_use]
     pub fn gc_status(&self, view: &dyn View, now: Now) -> GcProgress {
-        self.stability.progress(view, now)
+        self.gc.stability.progress(view, now)
     }
 
     /// Returns the causally stable writes of each partition, if they have changed since the last
     /// call.
     pub fn take_stable(&mut self) -> Option<BTreeMap<PartitionId, VersionVector>> {
-        self.stability.take_stable()
+        self.gc.stability.take_stable()
     }
 
     /// Returns the status of this node; `None` without a layout.

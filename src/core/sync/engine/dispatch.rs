@@ -10,7 +10,7 @@ use super::{
     membership::readmission,
     reports::relay_state::{RelayState, Urgency},
     step::Step,
-    transfer::{probes, push, transfers::Transfers},
+    transfer::{probes, push},
 };
 use crate::PeerInfo;
 
@@ -70,14 +70,9 @@ impl Engine {
             Event::Reports(reports) => self.import_reports(step, reports),
             Event::MemberList(list) => self.on_member_list(step, list),
             Event::HorizonAdvanced => self.gc.rescan(),
-            Event::Collected(partition, succeeded) => self.gc.on_collected(
-                step,
-                cluster,
-                transfers,
-                &mut self.stability,
-                partition,
-                succeeded,
-            ),
+            Event::Collected(partition, succeeded) => self
+                .gc
+                .on_collected(step, cluster, transfers, partition, succeeded),
             Event::Compared(repair, ids) => {
                 transfers
                     .repairs
@@ -96,13 +91,9 @@ impl Engine {
         }
         transfers.interrupt_stalled(step, cluster);
         self.reporter.tick(step, cluster, transfers);
-        self.leaves.send(
-            step,
-            cluster,
-            transfers,
-            &mut self.reporter,
-            &self.stability,
-        );
+        let stability = &self.gc.stability;
+        self.leaves
+            .send(step, cluster, transfers, &mut self.reporter, stability);
         self.reporter.maintain(step, cluster);
         self.reconciler.check_peers(step, cluster, transfers);
         transfers
@@ -110,8 +101,7 @@ impl Engine {
             .restore_damaged(step, cluster, &transfers.rejoins);
         transfers.start(step, cluster);
         probes::recheck(step, cluster, transfers.rejoins.source());
-        self.gc
-            .collect(step, cluster, transfers, &mut self.stability);
+        self.gc.collect(step, cluster, transfers);
         self.reconciler.probe_random(step, cluster, rng);
         for peer in cluster.peers.iter_up() {
             peer.is_pushing = false;
@@ -192,11 +182,9 @@ impl Engine {
     fn on_applied(&mut self, step: &mut Step<'_>, ticket: Ticket, outcome: Outcome) {
         let cluster = &mut self.cluster;
         let transfers = &mut self.transfers;
-        let Transfers {
-            pulls,
-            rejoins,
-            repairs,
-        } = transfers;
+        let pulls = &mut transfers.pulls;
+        let rejoins = &mut transfers.rejoins;
+        let repairs = &mut transfers.repairs;
         let open = step.queue.complete(ticket);
         let has_gained = outcome == Outcome::Applied;
         if has_gained && !matches!(open, Some((_, Purpose::Push(_)))) {
@@ -242,11 +230,9 @@ impl Engine {
     fn on_apply_failed(&mut self, step: &mut Step<'_>, ticket: Ticket) {
         let cluster = &mut self.cluster;
         let transfers = &mut self.transfers;
-        let Transfers {
-            pulls,
-            rejoins,
-            repairs,
-        } = transfers;
+        let pulls = &mut transfers.pulls;
+        let rejoins = &mut transfers.rejoins;
+        let repairs = &mut transfers.repairs;
         let Some((partition, purpose)) = step.queue.fail(ticket, step.now, step.view) else {
             return transfers.start(step, cluster);
         };

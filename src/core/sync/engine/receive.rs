@@ -178,7 +178,9 @@ impl Engine {
         self.cluster.reports.forget_other_hubs(sender);
         self.accept_reports(step, sender, vec![report]);
         if is_new {
-            self.stability.receive(step, &self.cluster, sender, stable);
+            self.gc
+                .stability
+                .receive(step, &self.cluster, sender, stable);
         }
         Ok(())
     }

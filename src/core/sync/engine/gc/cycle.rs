@@ -25,6 +25,7 @@ const REPORTS_PER_PERIOD: usize = 50;
 /// The progress of the current cycle.
 #[derive(Debug, Default)]
 pub(crate) struct Gc {
+    pub(crate) stability: StabilityTracker,
     /// The partition that is being collected.
     in_flight: Option<PartitionId>,
     /// The partitions at the beginning of the current cycle, which may still wait for the member
@@ -58,7 +59,6 @@ impl Gc {
         step: &mut Step<'_>,
         cluster: &mut ClusterState,
         transfers: &mut Transfers,
-        stability: &mut StabilityTracker,
     ) {
         let now_ms = step.now.monotonic_ms;
         if cluster.members.has_had_contact() && !self.has_had_contact {
@@ -92,7 +92,7 @@ impl Gc {
         if self.next == 0 {
             let periods = (cluster.reports.iter().len() / REPORTS_PER_PERIOD).max(1);
             self.due_ms = now_ms + cluster.config.collect_period_ms * periods as u64;
-            stability.remember(&snapshot, now_ms);
+            self.stability.remember(&snapshot, now_ms);
             cluster
                 .reports
                 .maintain(step, &mut cluster.peers, &cluster.members);
@@ -109,15 +109,15 @@ impl Gc {
             let state = step.view.partition(partition);
             let has_garbage = state.garbage > 0 || state.remembered > 0;
             let is_stable =
-                state.vector.is_empty() || stability.is_stable(partition, &state.vector);
+                state.vector.is_empty() || self.stability.is_stable(partition, &state.vector);
             if (is_stable && !has_garbage) || !collects(cluster, &state, partition) {
                 continue;
             }
             let at_start = &snapshot[usize::from(number)];
-            if !stability.follows_hub(cluster) {
+            if !self.stability.follows_hub(cluster) {
                 comparisons += cluster.members.count();
             }
-            let Some(stable) = stability.collectable(
+            let Some(stable) = self.stability.collectable(
                 cluster,
                 step.view,
                 partition,
@@ -144,8 +144,8 @@ impl Gc {
             return;
         }
         self.next = 0;
-        stability.end_cycle(cluster, now_ms);
-        stability.publish(cluster, &snapshot);
+        self.stability.end_cycle(cluster, now_ms);
+        self.stability.publish(cluster, &snapshot);
     }
 
     /// Handles the end of a [`EngineCommand::Collect`]. If it failed, the next cycle
@@ -155,7 +155,6 @@ impl Gc {
         step: &mut Step<'_>,
         cluster: &mut ClusterState,
         transfers: &mut Transfers,
-        stability: &mut StabilityTracker,
         partition: PartitionId,
         succeeded: bool,
     ) {
@@ -166,7 +165,7 @@ impl Gc {
             } else if let Some((_, steps)) = self.done.get_mut(&partition) {
                 *steps = step.view.partition(partition).steps;
             }
-            self.collect(step, cluster, transfers, stability);
+            self.collect(step, cluster, transfers);
         }
     }
 }

@@ -41,8 +41,7 @@ pub(crate) fn find(
     {
         return None;
     }
-    let mut others: BTreeSet<_> = cluster.members.iter().collect();
-    others.extend(cluster.reports.topology().reachable());
+    let mut others: BTreeSet<_> = cluster.nodes().collect();
     others.retain(|member| *member != puller && Some(*member) != step.view.replica());
     let mut stable = ours.vector.clone();
     for member in others {

@@ -134,8 +134,7 @@ impl StabilityTracker {
         let mut stable = at_start.vector.clone();
         let mut clear = true;
         // Reachable nodes that are not on the member list yet count too.
-        let reachable = cluster.reports.topology().reachable();
-        let others: BTreeSet<ReplicaId> = cluster.members.iter().chain(reachable).collect();
+        let others: BTreeSet<ReplicaId> = cluster.nodes().collect();
         for member in &others {
             if Some(*member) == view.replica() {
                 continue;

@@ -81,18 +81,11 @@ pub(crate) fn skip_unshared(step: &mut Step<'_>, cluster: &mut ClusterState) {
         return;
     }
     let is_source = |node: &ReplicaId| {
-        let store = cluster
-            .reports
-            .stored(*node)
-            .map(|stored| stored.report.store);
+        let store = cluster.reports.get(*node).map(|report| report.store);
         Some(*node) != step.view.replica()
             && !store.is_some_and(|store| cluster.evictions.is_evicted(store))
     };
-    let others = cluster
-        .members
-        .iter()
-        .chain(cluster.reports.topology().reachable());
-    let elsewhere = replicas::stored_by(cluster, others.filter(is_source));
+    let elsewhere = replicas::stored_by(cluster, cluster.nodes().filter(is_source));
     let awaited = cluster
         .shards
         .inventory()

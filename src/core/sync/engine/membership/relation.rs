@@ -36,10 +36,7 @@ fn goes_first(cluster: &ClusterState) -> bool {
         return false;
     }
     cluster.reports.topology().reachable().all(|replica| {
-        let reported = cluster
-            .reports
-            .stored(replica)
-            .map(|stored| stored.report.store);
+        let reported = cluster.reports.get(replica).map(|report| report.store);
         let store = reported.or_else(|| cluster.peers.get(replica).map(|peer| peer.store));
         store.is_some_and(|store| {
             cluster.evictions.is_evicted(store)

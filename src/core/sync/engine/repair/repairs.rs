@@ -38,36 +38,12 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     running: Option<RepairSession>,
-    divergences: Divergences,
+    pub(crate) divergences: Divergences,
     /// The attempts to fetch the damaged entities of a partition from a peer.
     restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
 }
 
 impl Repairs {
-    pub(crate) const fn divergences(&self) -> &Divergences {
-        &self.divergences
-    }
-
-    /// Records whether a partition with the same writes as the peer's copy also has the same
-    /// digest.
-    pub(crate) fn record_digests(
-        &mut self,
-        step: &mut Step<'_>,
-        peer: ReplicaId,
-        partition: PartitionId,
-        are_equal: bool,
-    ) {
-        if are_equal {
-            self.divergences.agree(peer, partition);
-        } else {
-            self.divergences.differ(step, peer, partition);
-        }
-    }
-
-    pub(crate) fn forget_divergences(&mut self, peer: ReplicaId) {
-        self.divergences.forget_peer(peer);
-    }
-
     /// Begins to repair a partition that differs from the peer's copy, if one is due and no repair
     /// is running. Otherwise a later probe finds the same difference again.
     pub(crate) fn begin_if_due(
@@ -217,14 +193,12 @@ impl Repairs {
             return Ok(());
         }
         repair.phase = RepairPhase::Commit;
-        let id = repair.id;
-        let partition = repair.partition;
         let op = Op {
-            partition,
+            partition: repair.partition,
             entities,
             claim: repair.claim.clone(),
         };
-        step.apply(Purpose::Repair(id), op, announced);
+        step.apply(Purpose::Repair(repair.id), op, announced);
         Ok(())
     }
 
@@ -304,11 +278,8 @@ fn restorable(
 ) -> Vec<EntityId> {
     let is_evicted = relation::with_peer(cluster, peer) == Relation::PeerRejoins;
     let ours = step.view.partition(partition);
-    let Some(theirs) = cluster
-        .peers
-        .vector(peer, partition)
-        .map(KnownVector::vector)
-    else {
+    let theirs = cluster.peers.vector(peer, partition);
+    let Some(theirs) = theirs.map(KnownVector::vector) else {
         return Vec::new();
     };
     // Such peers could bring back what was deleted and garbage-collected here.

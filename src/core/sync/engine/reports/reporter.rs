@@ -345,11 +345,7 @@ impl Reporter {
                 None => report,
             }
         } else {
-            let members = cluster
-                .members
-                .iter()
-                .chain(cluster.reports.topology().reachable());
-            let members: BTreeSet<ReplicaId> = members.chain([us]).collect();
+            let members: BTreeSet<ReplicaId> = cluster.nodes().chain([us]).collect();
             let serial = self.next_serial(step.now);
             let report = Report::new((us, cluster.config.store), serial, step.view, &members);
             links.truncate(MAX_REPORTED);
@@ -382,12 +378,8 @@ impl Reporter {
         };
         let ids = (us, cluster.config.store);
         let serial = self.next_serial(step.now);
-        with_status(
-            step,
-            cluster,
-            transfers,
-            Report::with_cut(ids, serial, step.view, kind, cut),
-        )
+        let report = Report::with_cut(ids, serial, step.view, kind, cut);
+        with_status(step, cluster, transfers, report)
     }
 }
 
@@ -426,7 +418,7 @@ const fn flood_pause_ms(cluster: &ClusterState) -> u64 {
 /// Returns the least time between two reports on changes; 0 in a cluster without leaves.
 pub(super) fn fleet_pause_ms(cluster: &ClusterState) -> u64 {
     let leaves = if cluster.config.metered {
-        cluster.members.iter().count()
+        cluster.members.count()
     } else {
         let stored = cluster.reports.iter();
         stored

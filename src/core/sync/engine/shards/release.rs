@@ -141,10 +141,10 @@ impl Releases {
         owners: &Owners,
     ) {
         let now_ms = step.now.monotonic_ms;
-        let Some(began_ms) = self.running.get(&partition).map(|release| release.began_ms) else {
+        let Some(release) = self.running.get_mut(&partition) else {
             return;
         };
-        if now_ms >= began_ms.saturating_add(CONFIRMED_WITHIN_MS) {
+        if now_ms >= release.began_ms.saturating_add(CONFIRMED_WITHIN_MS) {
             return self.postpone(step, cluster, partition);
         }
         if step.queue.has_cells(partition)
@@ -153,9 +153,7 @@ impl Releases {
         {
             return;
         }
-        let (Some(stored), Some(release)) =
-            (cluster.shards.layout(), self.running.get_mut(&partition))
-        else {
+        let Some(stored) = cluster.shards.layout() else {
             return;
         };
         let state = step.view.partition(partition);

@@ -92,10 +92,12 @@ pub(crate) fn on_summaries(
                 continue;
             }
             if !ours.open && !theirs.open {
-                let are_equal = ours.digest == theirs.digest;
-                transfers
-                    .repairs
-                    .record_digests(step, sender, partition, are_equal);
+                let divergences = &mut transfers.repairs.divergences;
+                if ours.digest == theirs.digest {
+                    divergences.agree(sender, partition);
+                } else {
+                    divergences.differ(step, sender, partition);
+                }
                 continue;
             }
         }
@@ -170,7 +172,7 @@ pub(super) fn record_root(
     let agrees = peer.record_root(root, step.view, scope);
     if agrees {
         cluster.members.record_contact();
-        transfers.repairs.forget_divergences(sender);
+        transfers.repairs.divergences.forget_peer(sender);
         readmission::on_agreement(step, cluster, sender);
     }
     agrees

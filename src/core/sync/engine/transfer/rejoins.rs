@@ -22,9 +22,7 @@
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{
-    Claim, Frontier, Op, PartitionId, PartitionSet, RejoinCause, StatePage, Table,
-};
+use grapevine_model::{Claim, Frontier, Op, PartitionId, PartitionSet, RejoinCause, StatePage};
 
 use super::{probes, rejoin::RejoinSession, scope, vector_encoding};
 use crate::{
@@ -143,8 +141,8 @@ impl Rejoins {
         }
     }
 
-    fn request_page(&mut self, step: &mut Step<'_>, cluster: &ClusterState) {
-        let Some(mut rejoin) = self.running.take() else {
+    pub(super) fn request_page(&mut self, step: &mut Step<'_>, cluster: &ClusterState) {
+        let Some(rejoin) = &mut self.running else {
             return;
         };
         let ours = step.view.partition(rejoin.partition);
@@ -162,7 +160,6 @@ impl Rejoins {
             hints: rejoin.encoding.hints(&ours, rejoin.vector.is_some()),
         };
         step.send(rejoin.peer, message);
-        self.running = Some(rejoin);
     }
 
     /// Handles a page of a peer's state. Returns true if the rejoin can advance.
@@ -175,11 +172,7 @@ impl Rejoins {
         announced: Timestamp,
         compact: CompactState,
     ) -> Result<bool, Violation> {
-        let Some(rejoin) = self
-            .running
-            .as_mut()
-            .filter(|session| session.awaits(sender, page_id))
-        else {
+        let Some(rejoin) = self.awaited(sender, page_id) else {
             return Ok(false);
         };
         let partition = rejoin.partition;
@@ -210,30 +203,14 @@ impl Rejoins {
         }
         if !cells.is_empty() {
             rejoin.pending_applies += 1;
-            let id = rejoin.id;
             let op = Op {
                 partition,
                 entities: cells,
                 claim: Claim::Nothing,
             };
-            step.apply(Purpose::StatePage(id), op, announced);
+            step.apply(Purpose::StatePage(rejoin.id), op, announced);
         }
         Ok(true)
-    }
-
-    /// Repeats a request whose vector the peer could not decode. `table` describes the peer's
-    /// vector.
-    pub(super) fn on_unknown_vector(
-        &mut self,
-        step: &mut Step<'_>,
-        cluster: &ClusterState,
-        table: Table,
-    ) -> Result<(), Violation> {
-        if let Some(rejoin) = &mut self.running {
-            rejoin.encoding.misunderstood(rejoin.partition, table)?;
-            self.request_page(step, cluster);
-        }
-        Ok(())
     }
 
     /// Records that a page of a peer's state is durable. Returns true if the rejoin can advance.
@@ -376,10 +353,9 @@ impl Rejoins {
         })
     }
 
-    pub(super) fn awaits(&self, peer: ReplicaId, page_id: PageId) -> bool {
-        self.running
-            .as_ref()
-            .is_some_and(|rejoin| rejoin.awaits(peer, page_id))
+    pub(super) fn awaited(&mut self, peer: ReplicaId, id: PageId) -> Option<&mut RejoinSession> {
+        let rejoin = self.running.as_mut();
+        rejoin.filter(|rejoin| rejoin.awaits(peer, id))
     }
 
     pub(super) fn awaits_horizon(&self) -> bool {

@@ -102,8 +102,10 @@ impl Transfers {
         if table.check().is_err() {
             return Err(Violation::CompactVector(partition));
         }
-        if self.rejoins.awaits(sender, page_id) {
-            self.rejoins.on_unknown_vector(step, cluster, table)
+        if let Some(rejoin) = self.rejoins.awaited(sender, page_id) {
+            rejoin.encoding.misunderstood(partition, table)?;
+            self.rejoins.request_page(step, cluster);
+            Ok(())
         } else {
             self.pulls
                 .on_unknown_vector(step, cluster, sender, page_id, unclaimed, table)
@@ -135,7 +137,7 @@ impl Transfers {
         self.pulls.interrupt(|pull| pull.peer == peer);
         self.rejoins.interrupt(step, peer);
         self.repairs.abandon(peer);
-        self.repairs.forget_divergences(peer);
+        self.repairs.divergences.forget_peer(peer);
     }
 
     /// Interrupts the transfers whose request or page was lost. The next probe resumes them.

@@ -148,16 +148,13 @@ pub(super) fn likely_to_differ(
     likely.extend(view.replica());
     likely.push(peer);
     // A metered link does not pay for each member once it has shown where the difference is.
+    let theirs = cluster.peers.vector(peer, partition);
     let is_metered = cluster.peers.get(peer).is_some_and(|peer| peer.is_metered);
-    if !is_metered || cluster.peers.vector(peer, partition).is_none() {
+    if !is_metered || theirs.is_none() {
         likely.extend(cluster.peers.all_up().into_iter().take(MAX_NAMED));
         likely.extend(cluster.members.iter().take(MAX_NAMED));
     }
-    if let Some(report) = cluster
-        .peers
-        .vector(peer, partition)
-        .map(KnownVector::vector)
-    {
+    if let Some(report) = theirs.map(KnownVector::vector) {
         let above = ours.vector.raised_above(report);
         let differing = above.chain(report.raised_above(&ours.vector));
         let differing: Vec<_> = differing.take(MAX_NAMED + 1).collect();
