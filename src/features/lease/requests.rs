@@ -197,9 +197,8 @@ impl Leases {
             let result = self.leasing.release(name, token, release_session).await;
             result.map_err(|error| self.lease_error(error))
         };
-        let result = Box::pin(result).await;
-        audit.end(&result);
-        result.map(|()| session_token.to_text())
+        audit.record(Box::pin(result).await)?;
+        Ok(session_token.to_text())
     }
 
     /// Returns a lease, if somebody holds it.
@@ -295,9 +294,8 @@ impl Leases {
             .set_voters(&body.voters, body.anew, min_token)
             .await;
         let result = result.map_err(|error| self.lease_error(error));
-        audit.end(&result);
         Ok(Voters {
-            leases_without_room: result?,
+            leases_without_room: audit.record(result)?,
             ..self.voters(caller).await?
         })
     }

@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     ops::ControlFlow,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -17,7 +17,7 @@ use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId};
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
-use grapevine_util::codec;
+use grapevine_util::{codec, mutex::lock};
 use uuid::Uuid;
 
 use crate::workers::worker::{Worker, blocking};
@@ -88,7 +88,7 @@ impl PeerAudit {
     }
 
     fn compare(&self) -> Result<(), StoreError> {
-        let mut inventories = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inventories = lock(&self.last);
         let snapshot = self.store.snapshot();
         for last in inventories
             .iter_mut()
@@ -109,7 +109,7 @@ impl Worker for PeerAudit {
 
     async fn wait_for_work(&self) {
         let has_changed = |snapshot: &Snapshot| {
-            let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+            let last = lock(&self.last);
             last.iter().any(|inventory| inventory.is_stale(snapshot))
         };
         // A busy node wakes this worker once in a period, and not for each commit.

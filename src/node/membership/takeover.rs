@@ -8,7 +8,7 @@
 //! partitions do not count, because a rebalance must not make all nodes unready at once.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use grapevine_api::{RebalanceBody, Replacement};
 use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_service::{Service, rebalance};
-use grapevine_util::backoff::Backoff;
+use grapevine_util::{backoff::Backoff, mutex::lock};
 use tokio::time::{Instant, sleep};
 
 /// The pause after a refused takeover doubles from the first value to the second.
@@ -71,7 +71,7 @@ impl Takeover {
                 let result = rebalance::rebalance(&service, &service.admit_owner(), &body).await;
                 if let Err(error) = result {
                     tracing::warn!(%error, "cannot take over the partitions of the replaced member yet");
-                    self.progress().refusal = Some(error.to_string());
+                    lock(&self.progress).refusal = Some(error.to_string());
                     sleep(backoff.next_delay()).await;
                 }
             } else if maps.changed().await.is_err() {
@@ -82,7 +82,7 @@ impl Takeover {
 
     /// Notes the progress. Returns the name of this node if it has to take over now.
     fn follow(&self, map: &ShardMap) -> Option<String> {
-        let mut progress = self.progress();
+        let mut progress = lock(&self.progress);
         let is_owner = !map.layout.partitions_of(map.local).is_empty();
         progress.was_complete = is_owner && (progress.was_complete || missing(map).is_empty());
         let predecessor = map.predecessor().filter(|_| self.can_own)?;
@@ -99,7 +99,7 @@ impl Takeover {
 
     /// Returns why this node is not ready.
     pub(crate) fn missing_partitions(&self, map: &ShardMap) -> Option<String> {
-        let progress = self.progress();
+        let progress = lock(&self.progress);
         if self.can_own && map.predecessor().is_some() {
             let reason = "this node replaces a member, and has not taken over its partitions yet";
             return Some(match &progress.refusal {
@@ -123,10 +123,6 @@ impl Takeover {
             "no live member has the partitions {sourceless:?}; start a node with their data, \
              restore a backup, or give them up with `grapevine cluster rebalance --accept-loss`"
         ))
-    }
-
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

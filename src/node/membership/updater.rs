@@ -212,7 +212,7 @@ impl Membership {
 
     /// Logs the warnings about copies of a data directory, and returns them.
     fn warn_of_copies(&mut self, known: &KnownMembers) -> Vec<String> {
-        let is_sharded = self.node.store.snapshot().state().layout().is_some();
+        let is_sharded = self.node.member_list.has_layout();
         let warnings = self
             .shared_ids
             .update(&known.member_list, is_sharded, Instant::now());

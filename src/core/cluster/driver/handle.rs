@@ -160,13 +160,7 @@ impl Driver {
     /// Chooses the links to `hubs`, which include this node. Call it regularly, and before
     /// [`Self::set_addresses`] gets their addresses. Without it, the driver dials every address.
     pub async fn set_hubs(&self, hubs: BTreeMap<ReplicaId, Hub>) {
-        let (sender, done) = oneshot::channel();
-        self.submit(move |event_loop| {
-            event_loop.follow_overlay(hubs);
-            let _gave_up = sender.send(());
-        })
-        .await;
-        let _stopped = done.await;
+        self.request(|driver| driver.follow_overlay(hubs)).await;
     }
 
     /// Returns the reachable hubs with their stores, if the cluster is too large for a full mesh.
@@ -205,8 +199,7 @@ impl Driver {
 
     /// Advances `barrier` by the newest reports. Returns `None` once the driver has stopped.
     pub async fn check_barrier(&self, mut barrier: Barrier) -> Option<(Barrier, BarrierStatus)> {
-        let (sender, response) = oneshot::channel();
-        self.submit(move |driver| {
+        self.request(move |driver| {
             let view = StoreView::new(&driver.shared);
             let status = driver
                 .engine
@@ -214,10 +207,9 @@ impl Driver {
             for peer in &status.probes {
                 driver.step(Event::Probe(*peer));
             }
-            drop(sender.send((barrier, status)));
+            Some((barrier, status))
         })
-        .await;
-        response.await.ok()
+        .await
     }
 
     /// Returns the connection for the calls of this leaf to its hub, and the replica id under which
@@ -474,7 +466,10 @@ impl Driver {
     }
 
     /// Asks the event loop. Returns the default once it has stopped.
-    async fn request<T: Default + Send + 'static>(&self, request: fn(&mut EventLoop) -> T) -> T {
+    async fn request<T: Default + Send + 'static>(
+        &self,
+        request: impl FnOnce(&mut EventLoop) -> T + Send + 'static,
+    ) -> T {
         let (sender, response) = oneshot::channel();
         self.submit(move |driver| drop(sender.send(request(driver))))
             .await;

@@ -33,7 +33,6 @@ mod leader;
 mod leasing;
 mod maintenance;
 mod membership;
-mod mutex;
 mod network;
 mod participant;
 mod raft;

@@ -18,6 +18,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use grapevine_util::mutex::lock;
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -33,7 +34,6 @@ use crate::{
         bootstrap::{NodeState, Seat},
         ensemble::{EnsembleId, Ensembles, VoterId},
     },
-    mutex::lock,
     network::messages::{Migration, Report},
 };
 

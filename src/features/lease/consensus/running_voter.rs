@@ -14,7 +14,7 @@ use std::{
 };
 
 use grapevine_cluster::calls::CallClient;
-use grapevine_util::{clock::WallClock, codec};
+use grapevine_util::{clock::WallClock, codec, mutex::lock};
 use openraft::{
     Config, Instant as _, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy,
     async_runtime::WatchReceiver as _, raft::AppendError,
@@ -34,7 +34,6 @@ use crate::{
         bootstrap::Seat,
         ensemble::{Ensemble, EnsembleId, Ensembles, Voter, VoterId, Voters},
     },
-    mutex::lock,
     network::messages::{CommandError, RaftCall, RaftResponse, Response},
     state::{board::Board, leases::Leases, wait_queue::WaitQueues},
 };

@@ -197,7 +197,7 @@ impl IdHandover {
         let hubs: BTreeMap<_, _> = list
             .members
             .into_values()
-            .filter(|member| !member.metered && !member.ephemeral && member.store_id != store_id)
+            .filter(|member| member.is_voting_hub() && member.store_id != store_id)
             .map(|hub| (hub.store_id, hub.peer))
             .collect();
         if hubs.is_empty() {

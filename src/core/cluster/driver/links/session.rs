@@ -129,8 +129,7 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
         })));
     }
     let peer = theirs.replica;
-    let store = theirs.store;
-    let name = theirs.name.clone();
+    let name = &theirs.name;
     let number = NEXT_LINK.fetch_add(1, Ordering::Relaxed);
     let link = LinkId { peer, number };
     let mut open = OpenLink {
@@ -168,7 +167,7 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
     }
     sender.abort();
     if let Some(partial) = receiver.into_partial() {
-        shared.partials.insert(store, partial);
+        shared.partials.insert(theirs.store, partial);
     }
 }
 

@@ -64,9 +64,7 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
 }
 
 /// Sends the page.
-fn respond(shared: &Shared, page_request: PageRequest) {
-    let (request, sender) = page_request;
-
+fn respond(shared: &Shared, (request, sender): PageRequest) {
     match read_page(shared, request) {
         Ok(frame) => {
             shared.counters().pages_served += 1;

@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{BoxFuture, select_all};
+use grapevine_util::mutex::lock;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::messages::{CommandError, LeaderCommand, LeaseCall, Reply, Response};
@@ -16,7 +17,6 @@ use crate::{
         ensemble::{Ensemble, EnsembleId, Voter},
         reconfiguration::RECONFIGURE_TIMEOUT,
     },
-    mutex::lock,
     network::messages::milliseconds,
 };
 

@@ -194,7 +194,7 @@ impl LeaseFile {
 }
 
 fn encode_meta(key: &str, value: &impl Serialize) -> Result<Vec<u8>, LeaseFileError> {
-    let encoded = codec::encode_versioned(FORMAT, value)?;
+    let encoded = LeaseFile::encode(value)?;
     Ok(with_checksum(META.name(), key.as_bytes(), &encoded))
 }
 

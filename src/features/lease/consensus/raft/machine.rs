@@ -149,10 +149,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let file = self.file.clone();
         let stored = on_disk(move || file.snapshot()).await?;
-        Ok(stored.map(|(meta, leases)| Snapshot {
-            meta,
-            snapshot: leases,
-        }))
+        Ok(stored.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }
 

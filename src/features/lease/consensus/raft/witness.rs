@@ -10,10 +10,11 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
+use grapevine_util::mutex::lock;
 use tokio_util::sync::CancellationToken;
 
 use super::{LeaseFile, Vote, types::MinIndexes};
-use crate::{membership::ensemble::VoterId, mutex::lock};
+use crate::membership::ensemble::VoterId;
 
 /// One voter's record of the logs of all voters.
 pub(crate) struct Witness {

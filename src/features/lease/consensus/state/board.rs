@@ -2,6 +2,7 @@
 
 use std::{sync::Mutex, time::Instant};
 
+use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -9,7 +10,7 @@ use super::{
     deadlines::Deadlines,
     leases::{Change, Lease, Leases, Outcome},
 };
-use crate::{mutex::lock, state::token::FencingToken};
+use crate::state::token::FencingToken;
 
 /// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

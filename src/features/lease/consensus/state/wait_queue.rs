@@ -5,9 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use grapevine_util::mutex::lock;
 use tokio::sync::OwnedMutexGuard;
-
-use crate::mutex::lock;
 
 type Queue = Arc<tokio::sync::Mutex<()>>;
 
