@@ -26,6 +26,11 @@ async fn undo(server: &TestNode, report: &Value) -> Value {
     expect(send(request).await, 200).await
 }
 
+async fn export(server: &TestNode, query: &str) -> String {
+    let response = server.get(&format!("/v1/contacts/export?{query}")).await;
+    response.text().await.expect("a body")
+}
+
 async fn items(server: &TestNode, path: &str) -> Vec<Value> {
     let page = expect(server.get(path).await, 200).await;
     page["items"].as_array().expect("a list").clone()
@@ -124,8 +129,7 @@ async fn each_import_puts_its_new_contacts_into_a_group_of_its_own() {
     assert_eq!(older[0]["id"], first["import_id"]);
 
     let vectors = server.vectors();
-    let export = server.get("/v1/contacts/export").await.text().await;
-    for file in [second_file(), vec![export.expect("a body")]] {
+    for file in [second_file(), vec![export(&server, "").await]] {
         let again = import(&server, "", &file).await;
         assert!(again["import_id"].is_null() && again["group"].is_null());
     }
@@ -225,4 +229,53 @@ async fn the_undo_of_a_restore_brings_back_a_deletion() {
     undo(&server, &restored).await;
     assert_eq!(import(&server, "", &cards).await["unchanged"], 2);
     assert_eq!(names(&server, "").await, ["Ada"]);
+}
+
+#[tokio::test]
+async fn joining_the_groups_that_waited_for_a_contact_is_part_of_its_import() {
+    let server = TestNode::start_api().await;
+    for name in ["Crew", "Deck"] {
+        let group = card(name, "KIND:group\nMEMBER:urn:uuid:person-Ann@example.org\n");
+        let put = server.request("PUT", &format!("/dav/contacts/{name}.vcf"));
+        let put = put.header("content-type", "text/vcard").body(group);
+        assert_eq!(send(put).await.status(), 201);
+    }
+    let report = import(&server, "group=", &[card("Ann", "")]).await;
+    assert_eq!(book(&server).await[0]["groups"], json!(["Crew", "Deck"]));
+    assert_eq!(undo(&server, &report).await["deleted"], 1);
+}
+
+#[tokio::test]
+async fn a_round_trip_through_another_cluster_changes_no_contact() {
+    for query in ["format=vcard3", "format=vcard4"] {
+        let here = TestNode::start_api().await;
+        let there = TestNode::start_api().await;
+        let lines = "TEL;VALUE=uri;PREF=2:tel:1001\nGENDER:F\nCATEGORIES:crew\n";
+        let report = import(&here, "", &[card("Ada", lines), card("Bob", "")]).await;
+        let copy = import(&there, "", &[export(&here, query).await]).await;
+        assert_eq!(
+            book(&there).await[0]["groups"],
+            json!([copy["group"], "crew"])
+        );
+        expect(here.delete(&path(&report, 1)).await, 204).await;
+        let back = import(&here, "", &[export(&there, query).await]).await;
+        assert_eq!(back["unchanged"], 2, "{query}: {back}");
+        assert_eq!(undo(&here, &report).await["deleted"], 1);
+    }
+}
+
+#[tokio::test]
+async fn a_restore_removes_the_group_of_an_import_that_an_exported_row_has_lost() {
+    let server = TestNode::start_api().await;
+    import(&server, "group=Friends", &[card("Ada", "")]).await;
+    let file = export(&server, "format=csv")
+        .await
+        .replace("Friends", "Work");
+    let request = server.request("POST", "/v1/contacts/import?restore=true");
+    expect(
+        send(request.header("content-type", "text/csv").body(file)).await,
+        200,
+    )
+    .await;
+    assert_eq!(book(&server).await[0]["groups"], json!(["Work"]));
 }

@@ -66,9 +66,11 @@ impl ImportedCard {
         // Only a card with a `UID` can be a member that a group waits for.
         writer.arrivals.clear();
         if change == Change::Created && self.card.uid.is_some() {
-            let id = id.clone();
-            let was_merged = false;
-            writer.arrivals.push(Arrival { id, was_merged });
+            writer.arrivals.push(Arrival {
+                id: id.clone(),
+                was_merged: false,
+                import: Some(self.import.clone()),
+            });
         }
         Ok(ContactReply::Imported(change).into())
     }

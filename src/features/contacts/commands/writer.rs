@@ -13,6 +13,7 @@ use grapevine_contacts_model::{
     Contact, IndexList, add_author,
     cards::{group_of_card, uid_of_card},
     identity::id_of_uid,
+    import_mark::FileImport,
     membership::MembershipChange,
     read_contact,
     trash::Deletion,
@@ -24,7 +25,7 @@ use grapevine_store::{Edit, Rows, StoreError};
 
 use super::{
     COMMAND_TAG, ContactReply,
-    common::{changed, check_contact, no_contact},
+    common::{changed, check_contact, no_contact, stamp},
     contact_id,
     groups::assign_groups_at,
     steps::ContactStep,
@@ -80,6 +81,7 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
                 self.arrivals.push(Arrival {
                     id: id.clone(),
                     was_merged: deletion.is_some_and(|deletion| deletion.merged_into.is_some()),
+                    import: None,
                 });
             }
             if let Some(grant) = grant {
@@ -157,6 +159,8 @@ pub(super) struct Arrival {
     pub(super) id: EntityId,
     /// True if it had been merged into another contact.
     pub(super) was_merged: bool,
+    /// The import that created it.
+    pub(super) import: Option<FileImport>,
 }
 
 impl Arrival {
@@ -188,7 +192,18 @@ impl Arrival {
             let Some(name) = group_of_card(&writer.other_entity(&card)?) else {
                 continue;
             };
-            writer.change_membership(&self.id, card.key(), &MembershipChange::Enter(name))?;
+            writer.write_assigned(&self.id, |edit| {
+                let change = MembershipChange::Enter(name);
+                let mut cells = change.cells(edit.entity, card.key(), edit.dot, edit.time);
+                assign_groups_at(edit, &mut cells, Timestamp::MAX)?;
+                // This write is part of the import, so its undo must not take it for a later edit.
+                if let Some(import) = &self.import
+                    && !cells.is_empty()
+                {
+                    import.add_mark(edit.entity, &mut cells, stamp(edit, None));
+                }
+                Ok((cells, ()))
+            })?;
             if writer.may_write(&card) {
                 writer.then(&card, ContactStep::StopAwaiting(uid))?;
             }

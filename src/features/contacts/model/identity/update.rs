@@ -29,6 +29,7 @@ use crate::{
         element::{ElementDraft, Kind},
         name_parts::{NameParts, NamePartsExt as _},
     },
+    undo::import_id::is_default_group,
 };
 
 /// The rules for one card. By default, the card replaces single values, such as the title, adds to
@@ -121,6 +122,7 @@ impl Update {
         }))
     }
 
+    /// Never adds the default group of an import: it only tells where the card has been.
     fn merge_groups(
         &self,
         current: &BTreeSet<String>,
@@ -132,7 +134,7 @@ impl Update {
         });
         let added = card.iter().filter(|new| {
             let is_in_contact = current.iter().any(|old| self.is_same(old, new));
-            !is_in_contact && !self.base.contains(FieldId::GROUP, new)
+            !is_in_contact && !self.base.contains(FieldId::GROUP, new) && !is_default_group(new)
         });
         retained.chain(added).cloned().collect()
     }

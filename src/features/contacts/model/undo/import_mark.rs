@@ -54,25 +54,31 @@ impl FileImport {
     }
 
     /// Adds the group to the `cells` that create a contact, unless the contact already has the
-    /// maximum number of groups.
+    /// maximum number of groups. It replaces the default groups of other imports in the card.
     pub fn add_group(&self, entity: &Entity, cells: &mut Vec<FieldCell>, stamp: WriteStamp<'_>) {
-        if let Some(name) = &self.group
-            && memberships(cells).count() < MAX_ELEMENTS
-        {
+        let Some(name) = &self.group else {
+            return;
+        };
+        cells.retain(|cell| {
+            let name = membership(cell).and_then(|added| added.name.text);
+            entity.field(&cell.field).is_some() || !name.as_deref().is_some_and(is_default_group)
+        });
+        if cells.iter().filter_map(membership).count() < MAX_ELEMENTS {
             let (attribute, bytes) = Membership::named(entity, name).encode();
             set(entity, cells, &attribute, &bytes, stamp);
         }
     }
 
-    /// Adds the mark to the `cells` of a card, if they create the contact. A further card for the
-    /// same contact renews the mark, unless somebody has changed the contact in between.
+    /// Adds the mark to the `cells` of a card, if they create the contact. A further write of this
+    /// import renews the mark, unless somebody has changed the contact in between.
     ///
     /// Call it last, because the hash covers the other cells.
     pub fn add_mark(&self, entity: &Entity, cells: &mut Vec<FieldCell>, stamp: WriteStamp<'_>) {
         let mark = if entity.is_visible() {
             ImportMark::read_if_unchanged(entity, self.id)
         } else {
-            let membership = memberships(cells).find(|added| added.name.text == self.group);
+            let mut memberships = cells.iter().filter_map(membership);
+            let membership = memberships.find(|added| added.name.text == self.group);
             Some(ImportMark {
                 import: self.id,
                 file_name: self.file_name.clone(),
@@ -165,10 +171,8 @@ fn hash(entity: &Entity, mark_dot: Dot) -> u128 {
     sum
 }
 
-fn memberships(cells: &[FieldCell]) -> impl Iterator<Item = Membership> {
-    cells.iter().filter_map(|FieldCell { field, cell }| {
-        Membership::decode(field.attribute()?, cell.bytes()?)
-    })
+fn membership(FieldCell { field, cell }: &FieldCell) -> Option<Membership> {
+    Membership::decode(field.attribute()?, cell.bytes()?)
 }
 
 /// Makes the write `cells` set an attribute. A write has at most one cell for each attribute.

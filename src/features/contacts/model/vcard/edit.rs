@@ -4,7 +4,12 @@ use grapevine_crdt::raw::{CausalContext, Entity, FieldCell, FieldKey, LwwMapView
 use grapevine_model::merged;
 use serde::{Deserialize, Serialize};
 
-use super::{Card, CardForm, export::export_card, text_of, version::CardVersion};
+use super::{
+    Card, CardForm,
+    export::{export_card, export_draft},
+    text_of,
+    version::CardVersion,
+};
 use crate::{
     contact::read_draft,
     editing::{
@@ -29,7 +34,7 @@ use crate::{
         record::ImportRecord,
         update::Update,
     },
-    undo::{import_mark::without_import_groups, trash::last_state},
+    undo::{import_id::is_default_group, import_mark::without_import_groups, trash::last_state},
 };
 
 /// The contact that a card belongs to.
@@ -115,9 +120,17 @@ impl CardOwner {
         joins: bool,
     ) -> Update {
         let is_only_card = !joins && !has_merges(entity) && self.merged.is_none();
+        let mut removable = Facts::from_draft(&without_import_groups(entity, current.clone()));
+        if let Some(exported) = &card.identity.exported {
+            // Unlike the imported file, our export has named the group of the import.
+            removable.extend(
+                &exported
+                    .removable
+                    .filter(|field, _| field == FieldId::GROUP),
+            );
+        }
         Update {
-            removable: Facts::from_draft(&without_import_groups(entity, current.clone()))
-                .filter(|field, _| is_only_card && card.identity.covers(field)),
+            removable: removable.filter(|field, _| is_only_card && card.identity.covers(field)),
             current_wins: self.merged.is_some(),
             is_from_spreadsheet: card.identity.exported.is_some(),
             appends_note: !is_only_card,
@@ -185,7 +198,9 @@ pub fn import(
     let record = owner.record(&state);
     let mut update = owner.update(&state, &record, card);
     let current = read_draft(&state);
-    let is_old = |(field, _, text): &(FieldId, usize, String)| update.base.contains(*field, text);
+    let is_old = |(field, _, text): &(FieldId, usize, String)| {
+        update.base.contains(*field, text) || (*field == FieldId::GROUP && is_default_group(text))
+    };
     let stays_deleted = current.is_some()
         && !entity.is_visible()
         && (record.has_text(&card.identity) || values(&card.draft).iter().all(is_old));
@@ -360,8 +375,18 @@ fn merge_raw(entity: &Entity, card: &Card, target: &mut Attributes) {
 
 /// Whether `cells` change nothing that a user can see, neither in the contact nor in its export.
 fn is_same_for_users(id: &str, entity: &Entity, cells: &[FieldCell], card: &Card) -> bool {
-    if let CardForm::Card(Some(version)) = card.form {
-        let text = export_card(id, entity, version).and_then(|text| text_of(&text));
+    if let CardForm::Card(Some(version)) = card.form
+        && let Some(mut draft) = read_draft(entity)
+    {
+        // Our export may have passed through another cluster, whose import gave it another group.
+        draft.groups.retain(|name| !is_default_group(name));
+        let groups = card
+            .draft
+            .groups
+            .iter()
+            .filter(|name| is_default_group(name));
+        draft.groups.extend(groups.cloned());
+        let text = text_of(&export_draft(id, entity, &draft, version));
         if text.is_some_and(|text| card.identity.is_of(text)) {
             return true;
         }

@@ -34,16 +34,25 @@ use crate::{
 /// Returns the contact `id` as a card of `version`; `None` if `entity` is hidden.
 #[must_use]
 pub fn export_card(id: &str, entity: &Entity, version: CardVersion) -> Option<String> {
-    let contact = read_draft(entity)?;
-    let (names, raw): (Vec<_>, Vec<_>) = with_unique_labels(entity, &contact).into_iter().unzip();
+    Some(export_draft(id, entity, &read_draft(entity)?, version))
+}
+
+/// Like [`export_card`], with the fields of `contact`.
+pub(super) fn export_draft(
+    id: &str,
+    entity: &Entity,
+    contact: &ContactDraft,
+    version: CardVersion,
+) -> String {
+    let (names, raw): (Vec<_>, Vec<_>) = with_unique_labels(entity, contact).into_iter().unzip();
     let uid = visible_text(entity, CARD_UID);
-    let mut export = Export::new((id, uid.as_deref()), &contact, (&names, &raw), version);
+    let mut export = Export::new((id, uid.as_deref()), contact, (&names, &raw), version);
     export.begin();
     for (index, raw) in raw.iter().enumerate() {
         export.raw_line(index, raw);
     }
     export.line("END:VCARD");
-    Some(export.text)
+    export.text
 }
 
 /// The relation of a raw line to the current contact.
