@@ -24,12 +24,6 @@ const SUPPORTED: HeaderValue = HeaderValue::from_static("1, 3, access-control, a
 /// The methods that change nothing.
 pub(crate) const READ_METHODS: &[&str] = &["GET", "HEAD", "OPTIONS", "PROPFIND", "REPORT"];
 
-/// Returns true if a request with this method only reads.
-#[must_use]
-pub(crate) fn is_read(method: &str) -> bool {
-    READ_METHODS.contains(&method)
-}
-
 /// Answers a request.
 pub(crate) async fn handle(request: Request<'_>) -> Result<Response, ServiceError> {
     let Some(resource) = Resource::from_path(request.path) else {

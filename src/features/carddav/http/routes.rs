@@ -16,7 +16,7 @@ use grapevine_http::{
 use grapevine_model::FeatureName;
 
 use super::{
-    handler::{READ_METHODS, handle, is_read},
+    handler::{READ_METHODS, handle},
     path::{BOOK, ROOT, WELL_KNOWN},
     request::{Request, program},
     response::{XML, error_xml},
@@ -58,7 +58,7 @@ fn render_problem(problem: Problem, request: &Parts) -> Response {
         "PUT" if request.headers.contains_key(header::IF_NONE_MATCH) => (BOOK, "bind"),
         "PUT" => (path, "write-content"),
         "DELETE" => (BOOK, "unbind"),
-        method if is_read(method) => (path, "read"),
+        method if READ_METHODS.contains(&method) => (path, "read"),
         _ => (path, "write-properties"),
     };
     let condition = match problem.kind {

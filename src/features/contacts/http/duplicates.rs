@@ -30,8 +30,6 @@ pub(crate) async fn list(
     let query = &request.query;
     let after = query.cursor.decode(DUPLICATES)?;
     let limit = query.limit.0;
-    let caller = &request.caller;
-    let session = &request.session;
-    let groups = contacts.duplicates(caller, session, after, limit);
+    let groups = contacts.duplicates(&request.caller, &request.session, after, limit);
     page(DUPLICATES, groups.await?)
 }

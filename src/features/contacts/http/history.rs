@@ -55,9 +55,7 @@ pub(crate) async fn history(
 ) -> ApiResult {
     let id = contact_id(&id)?;
     let page_request = request.query.cursor.page(HISTORY, usize::MAX)?;
-    let caller = &request.caller;
-    let session = &request.session;
-    let changes = contacts.contact_history(caller, session, id, page_request);
+    let changes = contacts.contact_history(&request.caller, &request.session, id, page_request);
     page(HISTORY, changes.await?)
 }
 

@@ -251,9 +251,9 @@ impl From<ImportError> for Problem {
                 Self::too_large(detail).about("body")
             }
             ImportError::File(UnreadableFile::NoCard) => Self::invalid("body", detail),
-            ImportError::Csv(error) => Self::invalid("body", detail)
-                .with("line", json!(error.line))
-                .with("column", json!(error.column)),
+            ImportError::Csv(_) => Self::invalid("body", detail)
+                .with("line", json!(1))
+                .with("column", json!(1)),
             ImportError::Service(error) => error.into(),
         }
     }

@@ -113,8 +113,7 @@ pub(crate) async fn preview(
 ) -> ApiResult {
     let others = request.query.with.split(',').map(contact_id);
     let others = others.collect::<Result<_, _>>()?;
-    let caller = &request.caller;
-    let session = &request.session;
-    let preview = contacts.preview_merge(caller, session, contact_id(&id)?, others);
+    let preview =
+        contacts.preview_merge(&request.caller, &request.session, contact_id(&id)?, others);
     ok_json(&preview.await?)
 }

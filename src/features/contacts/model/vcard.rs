@@ -139,7 +139,7 @@ impl<'a> CardReader<'a> {
     pub fn file(&self) -> ImportFile {
         ImportFile {
             charset: self.cards.charset.name().to_owned(),
-            charset_guessed: self.cards.charset.is_guessed(),
+            charset_guessed: self.cards.charset.is_guessed,
             ..ImportFile::default()
         }
     }
@@ -154,7 +154,7 @@ impl<'a> CardReader<'a> {
     /// The number of lines so far that are outside of any card.
     #[must_use]
     pub const fn stray_lines(&self) -> usize {
-        self.cards.stray_lines()
+        self.cards.stray_lines
     }
 }
 

@@ -85,10 +85,7 @@ fn find_with_deleted(
     if own.is_visible() {
         return Ok(Some((CardOwner::new(id.to_owned()), own)));
     }
-    let is_alone = |entity: &Entity| {
-        Deletion::from_entity(entity).is_some_and(|deletion| deletion.merged_into.is_none())
-    };
-    let was_deleted_alone = is_alone(&own);
+    let was_deleted_alone = is_deleted_alone(&own);
     let mut deleted = last_state(&own)
         .is_visible()
         .then(|| (CardOwner::new(id.to_owned()), own.clone()));
@@ -107,7 +104,7 @@ fn find_with_deleted(
         if entity.is_visible() {
             return Ok(ControlFlow::Break((owner, entity)));
         }
-        if is_alone(&entity) && last_state(&entity).is_visible() {
+        if is_deleted_alone(&entity) && last_state(&entity).is_visible() {
             deleted = Some((owner, entity));
         }
         Ok(ControlFlow::Continue(()))
@@ -122,21 +119,13 @@ pub fn contact_with_uid(rows: &dyn Rows, uid: &str) -> Result<Option<String>, St
 
 /// Returns `id` if that contact exists, else the id of the contact that it was merged into.
 pub fn contact_with_id(rows: &dyn Rows, id: &str) -> Result<Option<String>, StoreError> {
-    let found = find(rows, id)?.filter(|(_, entity)| !is_group_card(entity));
-    Ok(found.map(|(owner, _)| owner.id))
-}
-
-/// Returns the contact `id`, or the contact that it was merged into.
-fn find(rows: &dyn Rows, id: &str) -> Result<Option<(CardOwner, Entity)>, StoreError> {
     let entity = stored_contact(rows, id)?;
-    if entity.is_visible() {
-        return Ok(Some((CardOwner::new(id.to_owned()), entity)));
-    }
-    let owner = merged_into(rows, id)?.map(|(into, entity)| {
-        let merged = Some(id.to_owned());
-        (CardOwner { id: into, merged }, entity)
-    });
-    Ok(owner)
+    let found = if entity.is_visible() {
+        Some((id.to_owned(), entity))
+    } else {
+        merged_into(rows, id)?
+    };
+    Ok(found.and_then(|(id, entity)| (!is_group_card(&entity)).then_some(id)))
 }
 
 /// Returns the contact that the contact `id` was merged into.
@@ -146,7 +135,9 @@ pub(crate) fn merged_into(
 ) -> Result<Option<(String, Entity)>, StoreError> {
     walk_prefix(rows, &IndexList::Merged.start(id, false), &mut |_, row| {
         let entity = stored_contact(rows, row.id)?;
-        if entity.is_visible() && (is_alias(&entity, id) || !is_deleted_alone(rows, id)?) {
+        if entity.is_visible()
+            && (is_alias(&entity, id) || !is_deleted_alone(&stored_contact(rows, id)?))
+        {
             return Ok(ControlFlow::Break((row.id.to_owned(), entity)));
         }
         Ok(ControlFlow::Continue(()))
@@ -155,7 +146,6 @@ pub(crate) fn merged_into(
 
 /// Returns true if the last deletion of the contact was no merge. An edit may have brought it back
 /// after a merge, and the other contact does not know of that.
-fn is_deleted_alone(rows: &dyn Rows, id: &str) -> Result<bool, StoreError> {
-    let deletion = Deletion::from_entity(&stored_contact(rows, id)?);
-    Ok(deletion.is_some_and(|deletion| deletion.merged_into.is_none()))
+fn is_deleted_alone(entity: &Entity) -> bool {
+    Deletion::from_entity(entity).is_some_and(|deletion| deletion.merged_into.is_none())
 }

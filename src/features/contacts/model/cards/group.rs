@@ -121,7 +121,7 @@ impl SentGroupCard {
         Self {
             tag: card.tag().cloned(),
             raw: card.card.raw.clone(),
-            ..Self::from_name(card.name())
+            ..Self::from_name(&card.card.draft.name)
         }
     }
 

@@ -95,12 +95,6 @@ impl SentCard {
         self.card.uid.as_deref()
     }
 
-    /// The full name on the card.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.card.draft.name
-    }
-
     /// Returns true if the card may describe the same person as `contact`.
     #[must_use]
     pub fn describes(&self, contact: &Entity) -> bool {

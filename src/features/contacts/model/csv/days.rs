@@ -4,7 +4,7 @@ use crate::{fields::rules::check_birthday, vcard::fields::read_day};
 
 /// The order of day and month in dates that end with the year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DayOrder {
+pub(crate) enum DayOrder {
     /// `3/14/1975`.
     MonthFirst,
     /// `14/3/1975`.

@@ -21,7 +21,6 @@ mod table;
 mod tests;
 
 pub use columns::{ColumnMap, InvalidMap};
-pub use days::DayOrder;
 pub use export::{csv_header, export_row};
 pub use rows::RowReader;
 pub use table::InvalidCsv;

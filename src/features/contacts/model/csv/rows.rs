@@ -73,9 +73,10 @@ impl<'a> RowReader<'a> {
         if columns.any(Column::identifies_person) {
             return Ok(());
         }
-        Err(InvalidCsv::in_header(
+        Err(InvalidCsv(
             "the header needs a column with a name, an organization, an e-mail address or a phone \
-             number: rename a column, or send a column map",
+             number: rename a column, or send a column map"
+                .to_owned(),
         ))
     }
 
@@ -91,7 +92,7 @@ impl<'a> RowReader<'a> {
         ImportFile {
             format: ImportFileFormat::Csv,
             charset: self.charset.name().to_owned(),
-            charset_guessed: self.charset.is_guessed(),
+            charset_guessed: self.charset.is_guessed,
             columns: self.survey.columns.clone(),
             fields,
         }

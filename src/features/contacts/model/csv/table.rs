@@ -16,27 +16,10 @@ use super::{
 };
 use crate::decode::BOM;
 
-/// The reason why a CSV file cannot be read at all. No state changed.
+/// The reason why a CSV file cannot be read at all. It is always the header. No state changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}, column {column}: {problem}")]
-pub struct InvalidCsv {
-    /// The line, counted from 1.
-    pub line: u64,
-    /// The character in the line, counted from 1.
-    pub column: u64,
-    /// The error at this position.
-    pub problem: String,
-}
-
-impl InvalidCsv {
-    pub(super) fn in_header(problem: impl Into<String>) -> Self {
-        Self {
-            line: 1,
-            column: 1,
-            problem: problem.into(),
-        }
-    }
-}
+#[error("line 1, column 1: {0}")]
+pub struct InvalidCsv(pub(super) String);
 
 /// A row that fits its header.
 pub(super) struct TableRow {
@@ -74,7 +57,7 @@ impl<'a> Table<'a> {
         map: &ColumnMap,
     ) -> io::Result<Result<Self, InvalidCsv>> {
         lines.fill()?;
-        let invalid = |problem: &str| Ok(Err(InvalidCsv::in_header(problem)));
+        let invalid = |problem: &str| Ok(Err(InvalidCsv(problem.to_owned())));
         let Some(start) = FileStart::read(lines.text()) else {
             return invalid("the file is empty: it needs at least a header");
         };

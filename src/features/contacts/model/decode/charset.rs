@@ -22,7 +22,8 @@ pub(crate) struct FileCharset {
     pub(crate) marked: Option<&'static Encoding>,
     /// The other charsets, the most likely first.
     legacy: Vec<&'static Encoding>,
-    is_guessed: bool,
+    /// True if some text is not Unicode, and nobody has declared its charset.
+    pub(crate) is_guessed: bool,
     /// If true, a line that is valid UTF-8 is read as UTF-8.
     has_utf8: bool,
 }
@@ -32,11 +33,6 @@ impl FileCharset {
     pub(crate) fn name(&self) -> &'static str {
         let charset = self.legacy.first().copied().or(self.marked);
         charset.unwrap_or(UTF_8).name()
-    }
-
-    /// Returns true if some text is not Unicode, and nobody has declared its charset.
-    pub(crate) const fn is_guessed(&self) -> bool {
-        self.is_guessed
     }
 
     /// Returns the charset of a line.

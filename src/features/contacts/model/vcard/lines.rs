@@ -57,7 +57,8 @@ pub(crate) struct Line {
 pub(crate) struct RawCards<'a> {
     lines: LineUnfolder<'a>,
     pub(super) charset: FileCharset,
-    stray_lines: usize,
+    /// The number of lines so far that are outside of any card.
+    pub(super) stray_lines: usize,
     /// The first stray lines since the last card that may describe a person.
     stray_person: Vec<String>,
     has_cards: bool,
@@ -159,11 +160,6 @@ impl<'a> RawCards<'a> {
             card.push(line, &self.charset);
         }
         None
-    }
-
-    /// The number of lines so far that are outside of any card.
-    pub(crate) const fn stray_lines(&self) -> usize {
-        self.stray_lines
     }
 }
 
@@ -301,7 +297,7 @@ mod tests {
             cards.push(card);
         }
         assert_eq!(pieces.next().expect("memory can be read"), None);
-        assert_eq!(pieces.stray_lines(), at_once.stray_lines());
+        assert_eq!(pieces.stray_lines, at_once.stray_lines);
         cards
     }
 
