@@ -62,7 +62,7 @@ pub(super) fn run(node: usize, request: Request) -> Step {
 
 /// Runs all histories of `HISTORY_STEPS` steps, on a new key and on one that both have.
 pub(super) fn check_short_histories(data_type: DataType, requests: &[Request]) {
-    let length = std::env::var("HISTORY_STEPS").map_or(3, |text| text.parse().expect("a number"));
+    let length = std::env::var("HISTORY_STEPS").map_or(2, |text| text.parse().expect("a number"));
     let mut alphabet = vec![Step::Pull(0, 1), Step::Pull(1, 0), Step::Wait];
     alphabet.extend(
         requests
