@@ -19,7 +19,6 @@
 //! The [`transport`] carries frames between peers. The [`driver`] runs the sync engine with it and
 //! with the store. This crate does not know clients, or how the two sources are combined.
 
-mod build_version;
 mod bundle_link;
 pub mod calls;
 mod copy;

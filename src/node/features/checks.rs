@@ -66,7 +66,7 @@ pub(crate) fn check_layout(store: &Store, features: FeatureSet) -> Result<(), No
     let any_has = |members: &[Member], feature| {
         members
             .iter()
-            .any(|member| member.features().contains(feature))
+            .any(|member| member.features.contains(feature))
     };
     let missing = features.missing().iter();
     let lost: FeatureSet = missing

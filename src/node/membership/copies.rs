@@ -84,6 +84,8 @@ fn warning(copies: &[(&ReplicaId, &Member)], is_sharded: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use grapevine_model::FeatureSet;
+
     use super::*;
 
     fn hub(id: u8, address: &str) -> (ReplicaId, Member) {
@@ -97,6 +99,7 @@ mod tests {
             weight: 100,
             store_id: Uuid::nil(),
             version: String::new(),
+            features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
         };
         (ReplicaId::from_bytes([id; 16]), member)

@@ -203,8 +203,8 @@ impl NodeView {
         let mut members: BTreeMap<ReplicaId, MemberStatus> = BTreeMap::new();
         for (replica, member) in &known.member_list {
             let status = MemberStatus {
-                version: member.version_number().to_owned(),
-                features: member.features(),
+                version: member.version.clone(),
+                features: member.features,
                 leaf: member.metered,
                 ephemeral: member.ephemeral,
                 secret_fingerprints: member.secret_fingerprints.clone(),

@@ -41,6 +41,7 @@ async fn open(site: &TestCluster, name: &str) -> Store {
         weight: 100,
         store_id: store.identity().store_id,
         version: String::new(),
+        features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
     };
     let entered = MemberList::new(store.clone()).enter(&member).await;

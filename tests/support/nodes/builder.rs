@@ -285,6 +285,7 @@ impl NodeBuilder {
             weight: 100,
             store_id: store.identity().store_id,
             version: String::new(),
+            features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
         };
         let replica = MemberList::new(store.clone()).enter(&member).await;

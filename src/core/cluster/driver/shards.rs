@@ -139,7 +139,7 @@ fn replica_features(
     // A later incarnation of a store replaces an earlier one.
     let members = members.members.values();
     let features: BTreeMap<_, _> = members
-        .map(|member| (member.store_id, member.features()))
+        .map(|member| (member.store_id, member.features))
         .collect();
     let owners = layout.members.iter().filter(|member| member.weight > 0);
     // A former owner serves its partitions until it has released them.

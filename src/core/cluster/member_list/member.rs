@@ -9,7 +9,7 @@ use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{build_version, driver::LocalPeer};
+use crate::driver::LocalPeer;
 
 const FIELD: &str = "member";
 pub(super) const FORMAT: u8 = 6;
@@ -33,8 +33,10 @@ pub struct Member {
     pub weight: u16,
     /// The id of its store. All incarnations share it.
     pub store_id: Uuid,
-    /// The version of its program, with the features that it lacks: see [`Self::features`].
+    /// The version of its program, such as `1.2.3`.
     pub version: String,
+    /// The features that it has.
+    pub features: FeatureSet,
     /// The fingerprints of its cluster secrets. It sends with the first; `none` is no secret.
     pub secret_fingerprints: Vec<String>,
 }
@@ -52,21 +54,10 @@ impl Member {
             zone: local.zone.clone(),
             weight: local.weight,
             store_id,
-            version: build_version::encode(local.features),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            features: local.features,
             secret_fingerprints: Vec::new(),
         }
-    }
-
-    /// Returns the version of its program, such as `1.2.3`.
-    #[must_use]
-    pub fn version_number(&self) -> &str {
-        build_version::decode(&self.version).0
-    }
-
-    /// Returns the features that the node has.
-    #[must_use]
-    pub fn features(&self) -> FeatureSet {
-        build_version::decode(&self.version).1
     }
 
     /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, FeatureSet};
 use grapevine_store::StoreOptions;
 use grapevine_util::{clock::SystemClock, codec};
 use tempfile::TempDir;
@@ -25,6 +25,7 @@ fn member(name: &str, store: &Store) -> Member {
         weight: 100,
         store_id: store.identity().store_id,
         version: String::new(),
+        features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
     }
 }
@@ -115,6 +116,7 @@ fn two_incarnations_of_one_store_are_not_namesakes() {
         weight: 100,
         store_id: Uuid::from_u128(store),
         version: String::new(),
+        features: FeatureSet::ALL,
         secret_fingerprints: Vec::new(),
     };
     let incarnation = |number| ReplicaId::from_bytes([number; 16]);

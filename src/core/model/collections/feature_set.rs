@@ -5,7 +5,10 @@
 
 use core::fmt;
 
-/// An optional part of a node. Each is a Cargo feature of the same name.
+use serde::{Deserialize, Serialize};
+
+/// An optional part of a node. Each is a Cargo feature of the same name. The order of the
+/// variants is part of the stored encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FeatureName {
     /// The address book.
@@ -55,7 +58,7 @@ impl FeatureName {
 /// let features = FeatureSet::ALL.without(FeatureName::Web).without(FeatureName::Lease);
 /// assert_eq!(features.missing().to_string(), "lease, web");
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureSet(u8);
 
 impl FeatureSet {

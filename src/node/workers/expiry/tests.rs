@@ -1,6 +1,6 @@
 use grapevine_cluster::{Member, MemberList};
 use grapevine_crdt::raw::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
-use grapevine_model::{Collection, EntityId, kv, set};
+use grapevine_model::{Collection, EntityId, FeatureSet, kv, set};
 use grapevine_store::{StoreOptions, family_size};
 use grapevine_util::clock::SystemClock;
 
@@ -79,6 +79,7 @@ impl Fixture {
             weight: 1,
             store_id: [1_u8; 16].to_vec().try_into().expect("16 bytes"),
             version: String::new(),
+            features: FeatureSet::ALL,
             secret_fingerprints: Vec::new(),
         };
         let list = MemberList::new(self.expiry.store.clone());

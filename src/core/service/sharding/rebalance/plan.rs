@@ -233,9 +233,9 @@ pub(super) fn check_features(survey: &Survey, leaving: &[Uuid]) -> Result<(), Se
     let entries = survey.members.iter().map(|member| &member.entry);
     let members = entries.filter(|member| !leaving.contains(&member.store_id));
     for owner in members.clone().filter(|member| member.weight > 0) {
-        let lacking = owner.features().missing();
+        let lacking = owner.features.missing();
         for other in members.clone() {
-            let missing = other.features().intersection(lacking);
+            let missing = other.features.intersection(lacking);
             if missing != FeatureSet::NONE {
                 return Err(refusal(format!(
                     "the member {} cannot own partitions, because it lacks features that the \

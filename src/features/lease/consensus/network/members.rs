@@ -338,6 +338,6 @@ pub(crate) fn stores_without_leases(listed: &[Member]) -> BTreeSet<Uuid> {
         .map(|member| (member.store_id, member))
         .collect();
     let members = newest.into_values();
-    let without_leases = members.filter(|member| !member.features().contains(FeatureName::Lease));
+    let without_leases = members.filter(|member| !member.features.contains(FeatureName::Lease));
     without_leases.map(|member| member.store_id).collect()
 }
