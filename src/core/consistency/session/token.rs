@@ -19,9 +19,7 @@ use super::{
     token_text::{self, InvalidOpaqueToken},
 };
 
-const FORMAT: u8 = 1;
-/// The format of a token with a time, which follows the rest.
-const TIMED_FORMAT: u8 = 129;
+const FORMAT: u8 = 2;
 
 /// The maximum length of a session token, in bytes before base64. These are 500 characters, so
 /// that a response fits the buffer of every proxy.
@@ -59,16 +57,12 @@ impl SessionToken {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (format, body) = bytes.split_first()?;
+        let body = bytes.strip_prefix(&[FORMAT])?;
         let mut token = Self::default();
         // A write that is alone in its partition takes at least 4 bytes.
         token.writes.reserve(body.len() / 4);
         let rest = packed_writes::decode(body, |partition, dot| token.push(partition, dot))?;
-        let (moments, time): (Vec<Moment>, Option<Timestamp>) = match *format {
-            FORMAT => (codec::decode(rest).ok()?, None),
-            TIMED_FORMAT => codec::decode(rest).ok()?,
-            _ => return None,
-        };
+        let (moments, time): (Vec<Moment>, Option<Timestamp>) = codec::decode(rest).ok()?;
         token.time = time;
         for moment in moments {
             token.insert_moment(moment);
@@ -93,14 +87,11 @@ impl SessionToken {
     #[must_use]
     pub fn to_text(&self) -> String {
         let mut bytes = Vec::with_capacity(MAX_SESSION_TOKEN_BYTES);
-        bytes.push(self.time.map_or(FORMAT, |_| TIMED_FORMAT));
+        bytes.push(FORMAT);
         packed_writes::encode(&self.writes, &mut bytes);
         let moments: Vec<Moment> = self.moments().collect();
-        let result = match self.time {
-            Some(_) => codec::encode_into(&(moments, self.time), &mut bytes),
-            None => codec::encode_into(&moments, &mut bytes),
-        };
-        result.expect("a token is far below the size limit of the codec");
+        codec::encode_into(&(moments, self.time), &mut bytes)
+            .expect("a token is far below the size limit of the codec");
         token_text::to_base64(&bytes)
     }
 
@@ -218,7 +209,7 @@ mod tests {
         let text = token.to_text();
         assert_eq!(
             text,
-            "AQIBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIHAQADyAEB-ywBAQMDAwMDAwAAAAAACQ"
+            "AgIBAQEBAQEBAQEBAQEBAQEBAgICAgICAgICAgICAgICAgIHAQADyAEB-ywBAQMDAwMDAwAAAAAACQA"
         );
         assert_eq!(SessionToken::from_text(&text), Ok(token));
     }
@@ -229,7 +220,7 @@ mod tests {
         let mut token = SessionToken::default();
         token.observe(time);
         let empty_lists = [0_u8; 3];
-        let text = token_text::write(TIMED_FORMAT, &(empty_lists, Some(time)));
+        let text = token_text::write(FORMAT, &(empty_lists, Some(time)));
         assert_eq!(token.to_text(), text);
         assert_eq!(SessionToken::from_text(&text), Ok(token));
     }
@@ -239,7 +230,9 @@ mod tests {
         let entries = vec![(0_usize, 3_u64), (0, 5), (1, 4), (2, 0)];
         let replicas = vec![[2_u8; 16], [1; 16], [3; 16]];
         let stored = (replicas, vec![(7_u8, entries)], Vec::<Moment>::new());
-        let token = SessionToken::from_text(&token_text::write(FORMAT, &stored)).expect("a token");
+        let token =
+            SessionToken::from_text(&token_text::write(FORMAT, &(stored, None::<Timestamp>)))
+                .expect("a token");
         let dots: Vec<_> = token.writes().map(|(_, dot)| dot).collect();
         assert_eq!(dots, [dot(1, 4), dot(2, 5)]);
     }
@@ -247,7 +240,7 @@ mod tests {
     #[test]
     fn invalid_tokens_are_refused() {
         let long = "A".repeat(501);
-        for text in ["", "A", "????", "AgAA", "AQABBwEAAQ", "AQAAAAA", &long] {
+        for text in ["", "A", "????", "AQAAAAA", "AgABBwEAAQA", "AgAAAAAA", &long] {
             assert!(SessionToken::from_text(text).is_err(), "{text}");
         }
     }
@@ -257,7 +250,7 @@ mod tests {
         let text = |partitions: [u8; 2]| {
             let vectors = partitions.map(|partition| (partition, vec![(0_usize, 3_u64)]));
             let stored = (vec![[1_u8; 16]], vectors.to_vec(), Vec::<Moment>::new());
-            token_text::write(FORMAT, &stored)
+            token_text::write(FORMAT, &(stored, None::<Timestamp>))
         };
         assert!(SessionToken::from_text(&text([7, 8])).is_ok());
         assert!(SessionToken::from_text(&text([7, 7])).is_err());
