@@ -59,7 +59,7 @@ pub enum InvalidGrant {
 }
 
 /// The settings of a new grant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantDraft {
     /// The name, of up to `MAX_GRANT_NAME_CHARS` characters.
     pub name: String,
@@ -191,13 +191,18 @@ impl Grant {
     /// stored another secret or other rights under the id of a token.
     #[must_use]
     pub fn has_own_id(&self) -> bool {
-        let draft = GrantDraft {
+        self.id == self.to_draft().id(&self.hash)
+    }
+
+    /// Returns the settings of the grant.
+    #[must_use]
+    pub fn to_draft(&self) -> GrantDraft {
+        GrantDraft {
             name: self.name.clone(),
             role: self.role,
             scope: self.scope.clone(),
             expires_ms: self.expires_ms,
-        };
-        self.id == draft.id(&self.hash)
+        }
     }
 
     /// Returns true if the grant gives no rights in `epoch`.

@@ -2,10 +2,12 @@
 
 use core::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Collection, EntityId};
 
 /// The public name of a grant, written in hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GrantId {
     /// 128 bits of a hash of the secret, the name, the role, the limit and the expiry. So nobody
     /// can make a token with the same id and other rights.
@@ -30,13 +32,6 @@ impl GrantId {
             key.as_bytes(),
             subject.as_bytes(),
         )))
-    }
-
-    /// Reads the id of a user. Returns `None` if the text is not such an id.
-    #[must_use]
-    pub fn parse_user(text: &str) -> Option<Self> {
-        let digits = text.strip_prefix("user-")?;
-        u128::from_str_radix(digits, 16).ok().map(Self::User)
     }
 
     /// Reads the id of an access token, in lower case. Returns `None` if the text is not an id.
