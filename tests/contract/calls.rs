@@ -46,9 +46,9 @@ fn command(sent: Literal) -> Command {
     write.command
 }
 
-fn feature_command(tag: &str, sent: Literal) -> Command {
+fn feature_command(feature: &str, sent: Literal) -> Command {
     let bytes = embedded(sent);
-    command(cbor!({"Feature" => [tag, bytes]}))
+    command(cbor!({"Feature" => [feature, bytes]}))
 }
 
 /// Like [`command`], for a reply.
@@ -68,16 +68,15 @@ fn a_command_is_decoded_by_the_feature_that_knows_it() {
         core,
         Command::Kv(KvCommand::Add(-5, Lifetime::Keep))
     ));
-    let contact = feature_command("Contact", cbor!({"Patch" => {"note" => 0.1}}));
+    let contact = feature_command("Contacts", cbor!({"Patch" => {"note" => 0.1}}));
     assert!(matches!(
         contact.as_feature(),
         Some(ContactCommand::Patch(_))
     ));
-    let keys = feature_command("Keys", cbor!([]));
+    let keys = feature_command("Redis", cbor!([]));
     assert_eq!(keys.as_feature(), Some(&KeysCommand(Vec::new())));
-    // CardDAV shares its tag with contacts.
     for card in [cbor!("DeleteCard"), cbor!({"NameBook" => null})] {
-        let card = feature_command("Contact", card);
+        let card = feature_command("CardDav", card);
         assert!(card.as_feature::<ContactCommand>().is_none());
     }
 }
@@ -126,7 +125,7 @@ fn a_node_without_the_feature_refuses_its_command() {
     let decoded = encoded.decode(&Features::new(Schema::CORE, &[]));
     let error = decoded.expect_err("no feature knows it").to_string();
     assert!(
-        error.contains("no feature knows this Contact command"),
+        error.contains("no feature knows this Contacts command"),
         "{error}"
     );
 }

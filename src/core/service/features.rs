@@ -8,8 +8,8 @@ use std::{fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Attributes, Collection, EntityId, OfflineEdit, OfflineOperation, Schema, conflict::Conflict,
-    kv::offline_operation,
+    Attributes, Collection, EntityId, FeatureName, OfflineEdit, OfflineOperation, Schema,
+    conflict::Conflict, kv::offline_operation,
 };
 use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
@@ -21,9 +21,11 @@ use crate::{
 
 /// A feature that has commands.
 pub trait Feature: Debug + Send + Sync {
-    /// Decodes a command with this [tag](FeatureCommand::tag) from CBOR. Returns `None` if it is
-    /// not a command of this feature.
-    fn decode_command(&self, tag: &str, cbor: &[u8]) -> Option<Arc<dyn FeatureCommand>>;
+    /// Returns the name that its commands have as their [`FeatureCommand::feature`].
+    fn name(&self) -> FeatureName;
+
+    /// Decodes a command of this feature from CBOR.
+    fn decode_command(&self, cbor: &[u8]) -> Result<Arc<dyn FeatureCommand>, ServiceError>;
 
     /// Decodes a reply from CBOR. Returns `None` if it is not a reply of this feature.
     fn decode_reply(&self, _cbor: &[u8]) -> Option<Reply> {
@@ -130,12 +132,15 @@ impl Features {
         Ok(())
     }
 
-    pub(crate) fn decode_command(&self, tag: &str, cbor: &[u8]) -> Result<Command, ServiceError> {
-        self.all
-            .iter()
-            .find_map(|feature| feature.decode_command(tag, cbor))
-            .map(Command::Feature)
-            .ok_or_else(|| ServiceError::internal(format!("no feature knows this {tag} command")))
+    pub(crate) fn decode_command(
+        &self,
+        name: FeatureName,
+        cbor: &[u8],
+    ) -> Result<Command, ServiceError> {
+        let missing = || ServiceError::internal(format!("no feature knows this {name:?} command"));
+        let feature = self.all.iter().find(|feature| feature.name() == name);
+        let command = feature.ok_or_else(missing)?.decode_command(cbor)?;
+        Ok(Command::Feature(command))
     }
 
     pub(crate) fn decode_reply(&self, cbor: &[u8]) -> Result<Reply, ServiceError> {

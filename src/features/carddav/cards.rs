@@ -15,7 +15,7 @@ use grapevine_service::{DataView, Filter, Preconditions, ServiceError, Tag};
 use grapevine_store::Snapshot;
 
 use crate::{
-    command::{CardCommand, CardOperation, header_tag, sent_tag},
+    command::{CardCommand, header_tag, sent_tag},
     served_card::ServedCard,
     service::{CardWritten, Client, card_id},
 };
@@ -167,8 +167,7 @@ impl Client {
         let (id, mut write) = target.await?;
         drop(data);
         let put = async |write: &CardWrite| {
-            let operation = CardOperation::Put(Box::new(write.clone()), self.merges_cards);
-            let command = CardCommand::Card(operation);
+            let command = CardCommand::Put(Box::new(write.clone()), self.merges_cards);
             self.run(&id, command, preconditions.clone()).await
         };
         let reply = match put(&write).await {

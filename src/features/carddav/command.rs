@@ -5,10 +5,7 @@ use std::sync::Arc;
 use grapevine_contacts::{
     Change, ContactReply,
     cards::{CardTag, CardWrite, GroupCardWrite, has_uid, name_book},
-    commands::{
-        COMMAND_TAG, ContactWriter, assign_stale_groups, deleted, hide_deleted_groups, region,
-        stamp,
-    },
+    commands::{ContactWriter, assign_stale_groups, deleted, hide_deleted_groups, region, stamp},
 };
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{EntityId, FeatureName};
@@ -25,30 +22,27 @@ pub const FEATURE: &dyn Feature = &Hooks;
 struct Hooks;
 
 impl Feature for Hooks {
-    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
-        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
-        Some(Arc::new(cbor::decode::<CardCommand>(bytes).ok()?))
+    fn name(&self) -> FeatureName {
+        FeatureName::CardDav
+    }
+
+    fn decode_command(&self, bytes: &[u8]) -> Result<Arc<dyn FeatureCommand>, ServiceError> {
+        Ok(Arc::new(cbor::decode::<CardCommand>(bytes)?))
     }
 }
 
 /// A change by an address book program.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum CardCommand {
-    /// Writes a card.
-    Card(CardOperation),
-    /// Deletes the contact of a card.
-    DeleteCard,
-    /// Gives the address book a name, or takes it away.
-    NameBook(Option<String>),
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum CardOperation {
     /// Adds or replaces the card of a contact. If the flag is false, an edit of an earlier version
     /// is refused, as RFC 9110 says.
     Put(Box<CardWrite>, bool),
     /// Adds or replaces the card of a group, without its members.
     PutGroup(Box<GroupCardWrite>),
+    /// Deletes the contact of a card.
+    DeleteCard,
+    /// Gives the address book a name, or takes it away.
+    NameBook(Option<String>),
 }
 
 impl FeatureCommand for CardCommand {
@@ -56,14 +50,10 @@ impl FeatureCommand for CardCommand {
         FeatureName::CardDav
     }
 
-    fn tag(&self) -> &'static str {
-        COMMAND_TAG
-    }
-
     fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)> {
         let name = match self {
-            Self::Card(CardOperation::Put(..)) => "contacts put card",
-            Self::Card(CardOperation::PutGroup(_)) => "contacts put group card",
+            Self::Put(..) => "contacts put card",
+            Self::PutGroup(_) => "contacts put group card",
             Self::DeleteCard => "contacts delete card",
             Self::NameBook(_) => "contacts name book",
         };
@@ -79,7 +69,7 @@ impl FeatureCommand for CardCommand {
         let region = region(writer.context);
         let reply = |is_new| Reply::from(ContactReply::Card { is_new });
         let make_cells = |edit: &Edit<'_>| match &*self {
-            Self::Card(CardOperation::Put(write, merges)) => {
+            Self::Put(write, merges) => {
                 if !merges {
                     check_strictly(id.key(), edit.entity, write, preconditions)?;
                 }
@@ -91,7 +81,7 @@ impl FeatureCommand for CardCommand {
                 assign_stale_groups(edit, &mut cells)?;
                 Ok((cells, reply(change == Change::Created)))
             }
-            Self::Card(CardOperation::PutGroup(write)) => {
+            Self::PutGroup(write) => {
                 let (cells, change) = write.cells(id.key(), edit.entity, stamp(edit, region));
                 Ok((cells, reply(change == Change::Created)))
             }
@@ -109,8 +99,8 @@ impl FeatureCommand for CardCommand {
 
     fn lacking(&self, vector: &VersionVector) -> u64 {
         let sender = match self {
-            Self::Card(CardOperation::Put(write, _)) => &write.sender,
-            Self::Card(CardOperation::PutGroup(write)) => &write.sender,
+            Self::Put(write, _) => &write.sender,
+            Self::PutGroup(write) => &write.sender,
             Self::DeleteCard | Self::NameBook(_) => return 0,
         };
         sender.lacking(vector)

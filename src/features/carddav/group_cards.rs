@@ -18,7 +18,7 @@ use grapevine_service::{Preconditions, ServiceError};
 use grapevine_store::Rows;
 
 use crate::{
-    command::{CardCommand, CardOperation, header_tag},
+    command::{CardCommand, header_tag},
     service::{CardWritten, Client},
 };
 
@@ -181,7 +181,7 @@ impl Client {
         id: &EntityId,
         write: GroupCardWrite,
     ) -> Result<ContactGroupName, ServiceError> {
-        let command = CardCommand::Card(CardOperation::PutGroup(Box::new(write)));
+        let command = CardCommand::PutGroup(Box::new(write));
         self.run(id, command, Preconditions::default()).await?;
         let (_, entity) = self.view_entity(id).await?;
         group_of_card(&entity).ok_or_else(|| {

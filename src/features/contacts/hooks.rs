@@ -7,7 +7,7 @@ use grapevine_contacts_model::{
     offline_patch, offline_upsert, read_contact, recovery,
 };
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Attributes, Collection, EntityId, OfflineOperation};
+use grapevine_model::{Attributes, Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
     CommandWriter, Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand,
     RecoverCommand, Reply, ServiceError, Write, cbor,
@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use crate::{
     commands::{
-        COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_groups_at,
-        assign_stale_groups, membership_writes, stamp,
+        ContactCommand, ContactReply, ContactWriter, assign_groups_at, assign_stale_groups,
+        membership_writes, stamp,
     },
     search::{has_rows, merged_into, renamed_groups},
 };
@@ -35,9 +35,12 @@ pub const FEATURE: &dyn Feature = &Hooks;
 struct Hooks;
 
 impl Feature for Hooks {
-    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
-        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
-        Some(Arc::new(cbor::decode::<ContactCommand>(bytes).ok()?))
+    fn name(&self) -> FeatureName {
+        FeatureName::Contacts
+    }
+
+    fn decode_command(&self, bytes: &[u8]) -> Result<Arc<dyn FeatureCommand>, ServiceError> {
+        Ok(Arc::new(cbor::decode::<ContactCommand>(bytes)?))
     }
 
     fn decode_reply(&self, bytes: &[u8]) -> Option<Reply> {

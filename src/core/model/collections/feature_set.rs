@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// An optional part of a node. Each is a Cargo feature of the same name. The order of the
 /// variants is part of the stored encoding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeatureName {
     /// The address book.
     Contacts,

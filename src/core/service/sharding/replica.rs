@@ -12,7 +12,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::Rank;
-use grapevine_model::{Condition, EntityId, PartitionSet};
+use grapevine_model::{Condition, EntityId, FeatureName, PartitionSet};
 use grapevine_store::{BatchWriter, CommitThread, Rows, Snapshot};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
@@ -112,10 +112,12 @@ impl OtherPartitions for RemoteAccess {
     fn follow_up(
         &self,
         id: &EntityId,
-        tag: &str,
+        feature: FeatureName,
         command: &dyn erased_serde::Serialize,
     ) -> Result<(), ServiceError> {
-        let command = self.features.decode_command(tag, &cbor::to_vec(command)?)?;
+        let command = self
+            .features
+            .decode_command(feature, &cbor::to_vec(command)?)?;
         lock(&self.follow_ups).push(Write::new(id.clone(), command));
         Ok(())
     }

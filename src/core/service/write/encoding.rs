@@ -4,7 +4,7 @@
 //! receiver asks its [`Features`] to decode that.
 
 use bytes::Bytes;
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, FeatureName};
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Reply, Write};
@@ -19,8 +19,8 @@ enum EncodedCommand {
     Core(#[serde(with = "Command")] Command),
     Offline(Box<EncodedOfflineCommand>),
     Transaction(Vec<EncodedWrite>),
-    /// The tag of the command, and its CBOR.
-    Feature(String, Bytes),
+    /// The feature of the command, and its CBOR.
+    Feature(FeatureName, Bytes),
 }
 
 impl EncodedWrite {
@@ -32,7 +32,7 @@ impl EncodedWrite {
                 EncodedCommand::Transaction(try_map(writes, Self::new)?)
             }
             Command::Feature(command) => {
-                EncodedCommand::Feature(command.tag().to_owned(), cbor::to_vec(&*command)?.into())
+                EncodedCommand::Feature(command.feature(), cbor::to_vec(&*command)?.into())
             }
             core => EncodedCommand::Core(core),
         };
@@ -52,7 +52,7 @@ impl EncodedWrite {
             EncodedCommand::Transaction(writes) => {
                 Command::Transaction(try_map(writes, |write| write.decode(features))?)
             }
-            EncodedCommand::Feature(tag, bytes) => features.decode_command(&tag, &bytes)?,
+            EncodedCommand::Feature(name, bytes) => features.decode_command(name, &bytes)?,
         };
         Ok(Write {
             id,

@@ -11,15 +11,11 @@ use crate::{Caller, Preconditions, Reader, ServiceError};
 
 /// A command of a feature. `id` is always the entity of its [`Write`](super::Write).
 ///
-/// Only the first four methods are required. The methods from [`Self::other_partitions`] on matter
+/// Only the first three methods are required. The methods from [`Self::other_partitions`] on matter
 /// in a cluster with a layout.
 pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
     /// Returns the feature that a node needs to run the command.
     fn feature(&self) -> FeatureName;
-
-    /// Returns the tag under which the command is sent to another node: see
-    /// [`Feature::decode_command`](crate::Feature::decode_command).
-    fn tag(&self) -> &'static str;
 
     /// Returns the entries for the audit log: each changed entity, with the name of the operation.
     fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)>;

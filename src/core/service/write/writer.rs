@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::{Entity, Fence, FieldCell};
 use grapevine_model::{
-    Collection, EntityId, Grant, Role, Scope, kv,
+    Collection, EntityId, FeatureName, Grant, Role, Scope, kv,
     map::MapEdit,
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
@@ -58,12 +58,11 @@ pub trait OtherPartitions: Debug + Send + Sync {
     /// Refuses to use an entity whose partition has no replica.
     fn require(&self, id: &EntityId) -> Result<(), ServiceError>;
 
-    /// Asks the coordinator to run the command of a feature with this tag on `id`, after this
-    /// commit.
+    /// Asks the coordinator to run a command of `feature` on `id`, after this commit.
     fn follow_up(
         &self,
         id: &EntityId,
-        tag: &str,
+        feature: FeatureName,
         command: &dyn erased_serde::Serialize,
     ) -> Result<(), ServiceError>;
 }

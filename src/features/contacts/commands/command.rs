@@ -45,8 +45,8 @@ pub enum ContactCommand {
     DeletePhoto,
     /// Replaces the data of the card that no field holds.
     PutCardData(CardData),
-    /// Changes the groups of the contact.
-    Card(ContactGroupChange),
+    /// Changes the membership of the contact in the group with this id.
+    Membership(String, MembershipChange),
     /// Renames the group with this id, without its members.
     RenameGroup(GroupRename),
     /// Adds a card of an imported file to the contact.
@@ -75,7 +75,7 @@ impl ContactCommand {
             Self::SetPhoto(_) => "contacts put photo",
             Self::DeletePhoto => "contacts delete photo",
             Self::PutCardData(_) => "contacts put card",
-            Self::Card(_) => "contacts set group",
+            Self::Membership(..) => "contacts set group",
             Self::RenameGroup(_) => "contacts rename group",
             Self::Import(_) => "contacts import",
             Self::UndoImport(_) => "contacts undo import",
@@ -86,23 +86,13 @@ impl ContactCommand {
     }
 }
 
-/// A change of the groups of a contact.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum ContactGroupChange {
-    /// Changes its membership in the group with this id.
-    Membership(String, MembershipChange),
-}
-
 /// Returns the writes that change the membership of `contacts` in `group`.
 pub fn membership_writes(
     group: &str,
     contacts: Vec<String>,
     change: &MembershipChange,
 ) -> Result<Vec<Write>, ServiceError> {
-    let command = ContactCommand::Card(ContactGroupChange::Membership(
-        group.to_owned(),
-        change.clone(),
-    ));
+    let command = ContactCommand::Membership(group.to_owned(), change.clone());
     let write = |id| Ok(Write::new(contact_id(id)?, command.clone()));
     contacts.into_iter().map(write).collect()
 }

@@ -8,9 +8,6 @@ use grapevine_store::Edit;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-/// The tag under which a command on a contact is sent to another node.
-pub const COMMAND_TAG: &str = "Contact";
-
 /// The cells of one write, and the reply to its command.
 pub(super) type EditResult = Result<(Vec<FieldCell>, Reply), ServiceError>;
 

@@ -14,7 +14,7 @@ mod trash;
 mod writer;
 
 pub use command::{ContactCommand, membership_writes};
-pub use common::{COMMAND_TAG, ContactReply, contact_id, deleted, region, stamp};
+pub use common::{ContactReply, contact_id, deleted, region, stamp};
 pub(crate) use common::{no_contact, no_photo};
 pub(crate) use groups::assign_groups_at;
 pub use groups::{assign_stale_groups, hide_deleted_groups};

@@ -16,8 +16,7 @@ use grapevine_service::{
 use grapevine_store::{Edit, Rows};
 
 use super::{
-    COMMAND_TAG, ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
-    command::ContactGroupChange,
+    ContactCommand, ContactReply, ContactWriter, assign_stale_groups,
     common::{EditResult, changed, check_contact, reply},
     hide_deleted_groups,
     imports::undo_import,
@@ -29,10 +28,6 @@ use crate::search::has_rows;
 impl FeatureCommand for ContactCommand {
     fn feature(&self) -> FeatureName {
         FeatureName::Contacts
-    }
-
-    fn tag(&self) -> &'static str {
-        COMMAND_TAG
     }
 
     fn changes(&self, id: &EntityId) -> Vec<(EntityId, &'static str)> {
@@ -183,9 +178,7 @@ impl ContactCommand {
                 let cells = rename_group(edit.entity, &rename, stamp(edit, None))?;
                 Ok((cells, ContactReply::Card { is_new: false }.into()))
             }),
-            Self::Card(ContactGroupChange::Membership(group, change)) => {
-                writer.change_membership(id, &group, &change)
-            }
+            Self::Membership(group, change) => writer.change_membership(id, &group, &change),
             Self::Import(card) => card.run(id, writer),
             Self::UndoImport(import) => writer.write(id, |edit| Ok(undo_import(edit, import))),
             Self::Step(step) => writer.run_step(id, step).map(|()| Reply::Deleted),

@@ -19,12 +19,12 @@ use grapevine_contacts_model::{
     trash::Deletion,
 };
 use grapevine_crdt::raw::{FieldCell, Timestamp};
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, FeatureName};
 use grapevine_service::{CommandWriter, Preconditions, Reply, ServiceError, author};
 use grapevine_store::{Edit, Rows, StoreError};
 
 use super::{
-    COMMAND_TAG, ContactReply,
+    ContactReply,
     common::{changed, check_contact, no_contact, stamp},
     contact_id,
     groups::assign_groups_at,
@@ -122,7 +122,9 @@ impl<'c, 'a, 'w> ContactWriter<'c, 'a, 'w> {
     pub(super) fn then(&mut self, id: &EntityId, step: ContactStep) -> Result<(), ServiceError> {
         match &self.context.others {
             // This is the encoding of `ContactCommand::Step`.
-            Some(others) => others.follow_up(id, COMMAND_TAG, &BTreeMap::from([("Step", step)])),
+            Some(others) => {
+                others.follow_up(id, FeatureName::Contacts, &BTreeMap::from([("Step", step)]))
+            }
             None => self.run_step(id, step),
         }
     }

@@ -17,9 +17,6 @@ use super::{
     lookup::{KeyData as _, KeyEntities, LookupScope, SnapshotData},
 };
 
-/// The tag under which a command on keys is sent to another node.
-const COMMAND_TAG: &str = "Keys";
-
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_SHARED_BYTES: usize = 4 * 1_024;
 
@@ -30,9 +27,12 @@ pub const FEATURE: &dyn Feature = &Hooks;
 struct Hooks;
 
 impl Feature for Hooks {
-    fn decode_command(&self, tag: &str, bytes: &[u8]) -> Option<Arc<dyn FeatureCommand>> {
-        let bytes = (tag == COMMAND_TAG).then_some(bytes)?;
-        Some(Arc::new(cbor::decode::<KeysCommand>(bytes).ok()?))
+    fn name(&self) -> FeatureName {
+        FeatureName::Redis
+    }
+
+    fn decode_command(&self, bytes: &[u8]) -> Result<Arc<dyn FeatureCommand>, ServiceError> {
+        Ok(Arc::new(cbor::decode::<KeysCommand>(bytes)?))
     }
 
     fn decode_reply(&self, bytes: &[u8]) -> Option<Reply> {
@@ -43,10 +43,6 @@ impl Feature for Hooks {
 impl FeatureCommand for KeysCommand {
     fn feature(&self) -> FeatureName {
         FeatureName::Redis
-    }
-
-    fn tag(&self) -> &'static str {
-        COMMAND_TAG
     }
 
     fn changes(&self, _id: &EntityId) -> Vec<(EntityId, &'static str)> {
