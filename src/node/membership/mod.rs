@@ -1,4 +1,4 @@
-//! How a node joins its cluster, stays a member, and leaves or is evicted.
+//! Joins the cluster, leaves it, and evicts silent members.
 //!
 //! The `updater` keeps this node's entry in the member list correct. `identity` tells this node
 //! apart from `copies` of its directory, and `id_handover` keeps its replica id across a restart.

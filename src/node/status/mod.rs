@@ -1,4 +1,4 @@
-//! What an operator can ask a node: its `view` of the cluster, its `metrics`, and whether all
+//! The status of a node for operators: its `view` of the cluster, its `metrics`, and whether all
 //! members have the same writes (`barrier`).
 
 pub(crate) mod barrier;

@@ -1,4 +1,4 @@
-//! What all nodes show after their writes have merged.
+//! The data of all nodes after their writes have merged.
 
 mod authors;
 mod expiry;

@@ -45,7 +45,7 @@ pub(crate) enum Kind {
     Manual,
 }
 
-/// What the nodes of one cluster share.
+/// The state that the nodes of one cluster share.
 #[derive(Clone, Default)]
 pub(super) struct Shared {
     pub(super) clock: Arc<ShiftedClock>,

@@ -1,4 +1,4 @@
-//! What operators work with: the cluster, its layout, access tokens, bundles and backups.
+//! The types for operators: the cluster, its layout, access tokens, bundles and backups.
 
 pub(crate) mod bundles;
 pub(crate) mod cluster;

@@ -1,4 +1,4 @@
-//! Where data lives: the partition of a key (`address`), and the nodes of a partition (`layout`).
+//! Partitioning: the partition of a key (`address`), and the nodes of a partition (`layout`).
 
 pub(crate) mod address;
 pub(crate) mod condition;

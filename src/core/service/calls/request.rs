@@ -1,4 +1,4 @@
-//! What the service adds to each of its calls: the hybrid logical clock, in both directions, and a
+//! Each call of the service also carries the hybrid logical clock, in both directions, and a
 //! compact form of long version vectors.
 
 use grapevine_crdt::raw::Timestamp;

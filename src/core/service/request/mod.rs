@@ -1,5 +1,4 @@
-//! What a request has beside its operation: its caller, its session, its preconditions and its
-//! limits.
+//! The context of a request: its caller, its session, its preconditions and its limits.
 
 pub(crate) mod caller;
 pub(crate) mod limits;

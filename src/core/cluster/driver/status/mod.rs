@@ -1,4 +1,4 @@
-//! What the driver reports about itself, its store and its peers.
+//! The status of the driver, its store and its peers.
 
 pub(crate) mod conditions;
 pub(crate) mod counters;

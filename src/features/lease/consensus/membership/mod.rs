@@ -1,4 +1,4 @@
-//! Who the voters are, how they begin, and how they are replaced.
+//! Chooses the first voters, and replaces them later.
 
 pub(crate) mod bootstrap;
 pub(crate) mod ensemble;
