@@ -21,9 +21,9 @@ pub(super) async fn undo(client: &Client, output: &mut Output, id: &str) -> anyh
     output.emit(&report, |report| {
         let mut parts = vec![format!("{} moved to the trash", report.deleted)];
         if !report.kept.is_empty() {
-            let kept = table(&report.kept, CONTACT_COLUMNS);
+            let retained = table(&report.kept, CONTACT_COLUMNS);
             parts.push(format!(
-                "Kept, because they were changed since the import:\n{kept}"
+                "Kept, because they were changed since the import:\n{retained}"
             ));
         }
         if report.contacts_left_out > 0 {

@@ -177,9 +177,9 @@ async fn an_undo_keeps_and_lists_each_contact_that_was_changed_since() {
     for deleted in [1, 0] {
         let mut undone = undo(&server, &report).await;
         assert_eq!(undone["deleted"], deleted);
-        let kept = undone["kept"].as_array_mut().expect("a list");
-        kept.sort_by_key(|contact| contact["name"].to_string());
-        assert_eq!(*kept, items(&server, "/v1/contacts?fields=name").await);
+        let retained = undone["kept"].as_array_mut().expect("a list");
+        retained.sort_by_key(|contact| contact["name"].to_string());
+        assert_eq!(*retained, items(&server, "/v1/contacts?fields=name").await);
         assert_eq!(book(&server).await, changed);
     }
 }
