@@ -66,19 +66,25 @@ async fn a_running_cluster_gets_its_first_secret_without_an_interruption() {
     sees_alive(&ann, &both).await;
     old.shutdown().await;
     old = TestNode::start(with(site.config("bob", &[&ann]), &files[1])).await;
-    let handshakes = |node: &TestNode| node.sync_totals().handshakes;
-    for (step, words) in [[&*secret, "none"], [&*secret, ""]].into_iter().enumerate() {
-        for file in &files {
+    let fingerprint = keyring(&[7], &ann).fingerprints().remove(0);
+    let steps = [
+        ([&*secret, "none"], vec![&*fingerprint, "none"]),
+        ([&*secret, ""], vec![&*fingerprint]),
+    ];
+    for (step, (words, fingerprints)) in steps.into_iter().enumerate() {
+        for (node, file) in [&ann, &old].into_iter().zip(&files) {
             write(file, words);
+            eventually("the node has read its file", async || {
+                let members = node.cluster().members().await;
+                let member = members.iter().find(|member| member.name == node.name())?;
+                (member.secret_fingerprints == fingerprints).then_some(())
+            })
+            .await;
             let key = format!("{step}/{}", file.display());
             put(ann.store(), &key, b"1").await;
             eventually("a write arrives", async || get(old.store(), &key)).await;
         }
     }
-    eventually("the link is sealed", async || {
-        (handshakes(&ann) >= 3).then_some(())
-    })
-    .await;
     let unsealed = Keyring::without_secret();
     let connection = TcpConnector.connect(&ann.peer_addr().to_string()).await;
     let connection = connection.expect("the node listens");
