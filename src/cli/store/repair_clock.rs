@@ -9,8 +9,6 @@ use grapevine_util::clock::{SystemClock, WallClock};
 use super::closed::{ClosedStore, cannot_open};
 use crate::terminal::counted;
 
-/// 2020-01-01T00:00:00Z.
-const EARLIEST_UNIX_MS: u64 = 1_577_836_800_000;
 /// How far the clock of a peer may be ahead: 10 minutes.
 const LATEST_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
@@ -30,7 +28,7 @@ pub(crate) struct RepairClock {
     #[command(flatten)]
     store: ClosedStore,
     /// Earliest valid time, in milliseconds since 1970-01-01T00:00:00Z
-    #[arg(long, value_name = "MS", default_value_t = EARLIEST_UNIX_MS)]
+    #[arg(long, value_name = "MS", default_value_t = store::EARLIEST_UNIX_MS)]
     earliest_unix_ms: u64,
     /// Latest valid time, in milliseconds since 1970-01-01T00:00:00Z [default: 10 minutes from now]
     #[arg(long, value_name = "MS")]

@@ -19,6 +19,7 @@ use grapevine_secret::Keyring;
 use grapevine_store::{
     BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, run_blocking,
 };
+use grapevine_util::clock::WallClock as _;
 use rand::{TryRng as _, rngs::SysRng};
 
 /// The maximum number of grants of a cluster, without expired and suspended ones.
@@ -230,6 +231,7 @@ impl Grants {
         let grants = self.clone();
         let deadlines = run_blocking(move || grants.deadlines()).await;
         let deadlines = deadlines.unwrap_or(Err(StoreError::Closed))?;
+        let now_ms = now_ms.min(self.store.confirmed_clock().unix_ms());
         let expired = deadlines.partition_point(|(expires_ms, _)| *expires_ms <= now_ms);
         let free = max_grants.checked_sub(deadlines.len() - expired + 1);
         let free = free.ok_or(GrantError::TooMany)?;

@@ -93,7 +93,17 @@ impl BundleLink {
             exporter: None,
             evictions_to_clear: None,
         };
-        let stats = importer.import(input, &mut |header| check.admit(header))?;
+        let mut export = None;
+        let stats = importer.import(input, &mut |header| {
+            export = Some((header.store, header.unix_ms));
+            check.admit(header)
+        })?;
+        if is_trusted
+            && let Some((store, unix_ms)) = export
+            && self.is_other_hub(store)?
+        {
+            self.store.confirmed_clock().confirm_past(unix_ms);
+        }
         if let Some(evictions) = check.evictions_to_clear {
             self.finish_rejoin(&evictions).map_err(to_bundle_error)?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
@@ -106,6 +116,12 @@ impl BundleLink {
             self.import_reports(exporter)?;
         }
         Ok(stats)
+    }
+
+    fn is_other_hub(&self, store: uuid::Uuid) -> Result<bool, StoreError> {
+        let members = self.member_list().read()?.into_stores();
+        Ok(store != self.store.identity().store_id
+            && members.get(&store).is_some_and(Member::is_voting_hub))
     }
 
     /// Returns true if this node still waits for its cluster, and the exporter is standalone. Other

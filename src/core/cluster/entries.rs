@@ -22,6 +22,6 @@ pub(crate) async fn write_entry(
     cells: impl FnOnce(&Edit<'_>) -> Vec<FieldCell> + Send + 'static,
 ) -> Result<ReplicaId, StoreError> {
     let write = |edit: Edit<'_>| Ok::<_, Infallible>((cells(&edit), edit.dot.replica));
-    let written = store.write(id, write).await;
+    let written = store.write_background(id, write).await;
     written.map_err(|WriteError::Store(error)| error)
 }

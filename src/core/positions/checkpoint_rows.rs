@@ -119,7 +119,14 @@ impl PrunePlan {
         let members: BTreeSet<String> = members.iter().map(Origin::to_string).collect();
         let mut incarnations: BTreeMap<String, Vec<(EntityId, CheckpointKey)>> = BTreeMap::new();
         for id in stored_ids(rows, "0", Horizon::KEYS[0])? {
-            if let Some((origin, key)) = Checkpoint::read_key(id.key()) {
+            if let Some((origin, mut key)) = Checkpoint::read_key(id.key()) {
+                // A repair of the clock changes the time of the write, but not that in the key.
+                if key.unix_ms > now_ms
+                    && let Ok(Some(stored)) = read_entity(rows, &id)
+                    && let Some(written) = Checkpoint::written(&stored)
+                {
+                    key.unix_ms = key.unix_ms.min(written.unix_ms());
+                }
                 let of_origin = incarnations.entry(origin.to_owned()).or_default();
                 of_origin.push((id, key));
             }

@@ -341,7 +341,8 @@ impl Checkpoints {
                 Checkpoint::new(&self.positions.reader().writes(&view.state), is_active);
             let stamp = CheckpointKey {
                 commit: view.number,
-                unix_ms: now_ms,
+                // Confirmed time can be behind. The deletions in the cut must not look older.
+                unix_ms: now_ms.max(view.snapshot.state().clock().unix_ms()),
             };
             let replica = self.replica().await?;
             let put = move |edit: Edit<'_>| {
@@ -395,7 +396,10 @@ impl Checkpoints {
         id: EntityId,
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), Infallible> + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.store.write(id, edit).await.map_err(store_error)
+        self.store
+            .write_background(id, edit)
+            .await
+            .map_err(store_error)
     }
 }
 

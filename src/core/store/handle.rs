@@ -27,7 +27,7 @@ use super::{
         flusher::Flusher,
         opener::{DATA, Files, Opener, ReplayedState, WAL},
     },
-    maintenance::{alarm::Alarm, watched_clock::WatchedClock},
+    maintenance::{alarm::Alarm, confirmed_clock::ConfirmedClock, watched_clock::WatchedClock},
     writing::{
         batch::Batch,
         handover::{ResumeIncarnation, StoreFingerprint, SuspendedIncarnation},
@@ -70,6 +70,7 @@ struct Inner {
     reads: Arc<DiskReads>,
     alarm: Arc<Alarm>,
     clock: Arc<WatchedClock>,
+    confirmed_clock: Arc<ConfirmedClock>,
     suspended: Arc<Mutex<Option<SuspendedIncarnation>>>,
     closed: watch::Receiver<bool>,
 }
@@ -126,12 +127,14 @@ impl Store {
         let publication = Arc::new(Publication::new(live, limits));
         let flusher = Flusher::start(publication.clone(), data, base, opener.rebuild())?;
         let (closed, is_closed) = watch::channel(false);
+        let confirmed_clock = Arc::new(ConfirmedClock::new(clock.clone(), &directory));
         let clock = Arc::new(WatchedClock::new(clock));
         let suspended = Arc::default();
         let writer = Writer {
             commit_time: Duration::ZERO,
             publication: publication.clone(),
             clock: clock.clone(),
+            confirmed_clock: confirmed_clock.clone(),
             opener,
             files_id: wal.store_id(),
             storage: Storage::Open(OpenStorage { wal, flusher }),
@@ -156,6 +159,7 @@ impl Store {
                 alarm,
                 publication,
                 clock,
+                confirmed_clock,
                 suspended,
                 closed: is_closed,
             }),
@@ -307,6 +311,32 @@ impl Store {
         written.await.map(Erased::into_inner)
     }
 
+    /// Like [`Self::write`], with the time of [`Self::write_background_batch`].
+    pub async fn write_background<T, E, F>(&self, id: EntityId, edit: F) -> Result<T, WriteError<E>>
+    where
+        T: Send + 'static,
+        E: Send + 'static,
+        F: FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E> + Send + 'static,
+    {
+        self.write_background_batch(move |batch| batch.write(&id, edit))
+            .await?
+    }
+
+    /// Like [`Self::write_batch`], for writes that no client has asked for. They do not move the
+    /// logical clock beyond confirmed time, so a wall clock that is ahead leaves no trace.
+    pub async fn write_background_batch<T, F>(&self, build: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
+    {
+        let now_ms = self.confirmed_clock().background_ms();
+        self.write_batch(move |batch| {
+            batch.now = now_ms;
+            build(batch)
+        })
+        .await
+    }
+
     fn write_erased(
         &self,
         build: Box<dyn FnOnce(&mut BatchWriter<'_, '_>) -> Erased + Send>,
@@ -396,6 +426,12 @@ impl Store {
     pub fn clock(&self) -> Timestamp {
         let stored = self.snapshot().state().clock();
         stored.max(self.inner.clock.observed())
+    }
+
+    /// Returns the clock for all deletions by age (invariant 41).
+    #[must_use]
+    pub fn confirmed_clock(&self) -> &Arc<ConfirmedClock> {
+        &self.inner.confirmed_clock
     }
 
     /// Notes the logical time of another node. Later writes get later times.

@@ -54,7 +54,7 @@ impl ContactGroupNameWorker {
         members: Vec<EntityId>,
         change: MembershipChange,
     ) -> Result<(), StoreError> {
-        let written = self.service.store().write_batch(move |batch| {
+        let written = self.service.store().write_background_batch(move |batch| {
             let mut result = Ok(());
             for id in &members {
                 if batch.check_space().is_err() {

@@ -47,7 +47,7 @@ impl MemberRecords {
             });
             Ok::<_, Infallible>((cells.collect(), ()))
         };
-        let result = store.write(self.id(), put).await;
+        let result = store.write_background(self.id(), put).await;
         result.map_err(|error| error.to_string())
     }
 

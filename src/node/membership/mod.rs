@@ -10,4 +10,5 @@ pub(crate) mod id_handover;
 pub(crate) mod identity;
 mod leaving;
 pub(crate) mod takeover;
+pub(crate) mod timekeeper;
 pub(crate) mod updater;

@@ -21,6 +21,7 @@ use super::{
     copies::SharedStoreIds,
     eviction::evictor::{Evictor, RoundMembers},
     identity::OwnIncarnations,
+    timekeeper::Timekeeper,
 };
 use crate::context::{KnownMembers, NodeContext, read_member_list};
 
@@ -49,6 +50,7 @@ pub(crate) struct Membership {
     pub(crate) shared_ids: SharedStoreIds,
     pub(crate) advertiser: Advertiser,
     pub(crate) evictor: Evictor,
+    pub(crate) timekeeper: Timekeeper,
     /// The incarnations of other nodes with this node's name that were reported last.
     pub(crate) namesakes: BTreeSet<ReplicaId>,
     pub(crate) warnings: Warnings,
@@ -101,6 +103,7 @@ impl Membership {
                     tracing::warn!(%error, repeated, "{warning}");
                 }
             }
+            self.timekeeper.save_if_due().await;
             let members = self.node.known().incarnations.len();
             let pause = PAUSE_PER_MEMBER * u32::try_from(members).unwrap_or(u32::MAX);
             if pause > ROUND_PERIOD {
@@ -108,6 +111,7 @@ impl Membership {
             }
         }
         self.evictor.close().await;
+        self.timekeeper.save().await;
     }
 
     fn is_alone(&self) -> bool {
@@ -145,7 +149,10 @@ impl Membership {
             let state = self.node.store.snapshot();
             let member_list = state.state().partition(PartitionId::member_list());
             read.clone_from(&member_list.vector);
-            known.set_member_list(read_member_list(&self.node.member_list).await?);
+            let list = read_member_list(&self.node.member_list).await?;
+            let has_seeds = !self.node.seeds.borrow().is_empty();
+            self.timekeeper.update(&list, has_seeds);
+            known.set_member_list(list);
         }
         self.follow_network(&known);
         self.ourselves.secret_fingerprints = self.node.keyring.fingerprints();

@@ -33,6 +33,7 @@ use crate::{
         eviction::evictor::Evictor,
         id_handover::{HandoverClient, IdHandover},
         identity::OwnIncarnations,
+        timekeeper::Timekeeper,
         updater::Membership,
     },
     workers::checkpoints::tombstone_retention,
@@ -59,6 +60,7 @@ pub(crate) async fn start(
     clock: Arc<dyn WallClock>,
 ) -> Result<Peering, NodeError> {
     let local = local_peer(&config, &advertiser);
+    let timekeeper = Timekeeper::start(&store, local.metered, !config.seeds.is_empty()).await?;
     let (listener, udp) = addresses.sockets.unzip();
     let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
     let mut ourselves = Member::new(&local, store.identity().store_id);
@@ -69,8 +71,9 @@ pub(crate) async fn start(
         // A person watches, and waits for the links to come back.
         settings.max_redial_period = 5 * settings.min_redial_period;
     }
+    let confirmed_clock = store.confirmed_clock().clone();
     let retention = tombstone_retention(&config);
-    let checkpoints = Arc::new(Checkpoints::new(store.clone(), clock.clone(), retention));
+    let checkpoints = Arc::new(Checkpoints::new(store.clone(), confirmed_clock, retention));
 
     let client = HandoverClient {
         config: settings.clone(),
@@ -139,6 +142,7 @@ pub(crate) async fn start(
         advertiser,
         evictor: Evictor::open(Arc::clone(&node)).await,
         incarnations,
+        timekeeper,
         shared_ids: SharedStoreIds::default(),
         namesakes: BTreeSet::new(),
         warnings: Warnings::default(),

@@ -18,7 +18,7 @@ use grapevine_service::{
     Hints, Service, ServiceOptions,
     access::{GrantError, Grants},
 };
-use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions, run_blocking};
+use grapevine_store::{HistoryLimits, RequestClock, Store, StoreError, StoreOptions, run_blocking};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
@@ -258,7 +258,7 @@ impl NodeCore {
         hub_server::start(&node, Arc::clone(&cluster));
 
         let mut options = ServiceOptions {
-            clock: Arc::clone(&node.clock),
+            clock: Arc::new(RequestClock(node.store.confirmed_clock().clone())),
             checkpoints: Some(Arc::clone(&node.checkpoints)),
             peers: Some(node.keyring.clone()),
             hints,
@@ -323,14 +323,14 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
     node.spawn_worker(TrimWorker {
         store: node.store.clone(),
         cluster: cluster.clone(),
-        clock: node.clock.clone(),
+        clock: node.store.confirmed_clock().clone(),
         last_scans: tokio::sync::Mutex::default(),
     });
     node.spawn_worker(DuplicateWorker::new(node.store.clone()));
     node.spawn_worker(TopicRetention {
         store: node.store.clone(),
         cluster: cluster.clone(),
-        clock: node.clock.clone(),
+        clock: node.store.confirmed_clock().clone(),
         max_retention: node.config.topic_retention(),
         channel_max_age_ms: node.config.channel_max_age_s * 1_000,
         schedule: Mutex::default(),

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_cluster::{ClusterView, Health, MemberStatus, Route, transport::TrafficTotals};
 use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
+use grapevine_util::clock::WallClock as _;
 
 use super::census::LastCensus;
 use crate::{context::NodeContext, workers::expiry::ExpiryMetrics};
@@ -65,6 +66,10 @@ pub(crate) async fn export(
     out.gauge("grapevine_peers_refused", help, to_f64(refused.len()));
     let help = "1 if the clock of this node is wrong, so that it refuses writes";
     out.flag("grapevine_clock_off", help, view.clock_fault().is_some());
+    let confirmed_ms = node.store.confirmed_clock().unix_ms();
+    let lag_s = to_f64(node.clock.unix_ms().saturating_sub(confirmed_ms) / 1_000);
+    let help = "How far the clock is ahead of confirmed time; deletion by age is this much late";
+    out.gauge("grapevine_clock_unconfirmed_seconds", help, lag_s);
     let help = "1 once this node has founded its cluster, or has synced with a member";
     out.flag("grapevine_cluster_met", help, view.unmet().is_none());
     let help = "1 once this node has caught up with its peers since its start";

@@ -138,7 +138,7 @@ impl Expiry {
         Self {
             store: node.store.clone(),
             cluster,
-            clock: node.clock.clone(),
+            clock: node.store.confirmed_clock().clone(),
             stable: node.driver.stable(),
             max_clock_skew_ms: config.max_clock_skew_ms,
             max_retained_bytes: config.retain_expired_mib.saturating_mul(1_024 * 1_024),
@@ -251,7 +251,7 @@ impl Expiry {
 
     async fn clean_up_sets(&self, mut sets: Vec<SetCleanUp>) -> Result<(), StoreError> {
         while !sets.is_empty() {
-            let commit = self.store.write_batch(move |batch| {
+            let commit = self.store.write_background_batch(move |batch| {
                 let mut budget = MEMBERS_PER_COMMIT;
                 while budget > 0
                     && let Some(mut set) = sets.pop()
@@ -351,7 +351,7 @@ impl Expiry {
     ) -> Result<Vec<(ExpiryRow, Dot)>, StoreError> {
         let mut written = Vec::new();
         while !rows.is_empty() {
-            let commit = self.store.write_batch(move |batch| {
+            let commit = self.store.write_background_batch(move |batch| {
                 let mut bytes = 0;
                 while bytes < BYTES_PER_COMMIT
                     && let Some(row) = rows.pop()

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_service::{IdempotencyKeys, Service, StableVectors};
 use grapevine_store::StoreError;
+use grapevine_util::clock::WallClock as _;
 use tokio::{
     sync::{Mutex, watch},
     time::sleep,
@@ -45,6 +46,10 @@ impl IdempotencyWorker {
             }),
         }
     }
+
+    fn now_ms(&self) -> u64 {
+        self.service.store().confirmed_clock().unix_ms()
+    }
 }
 
 impl Worker for IdempotencyWorker {
@@ -59,7 +64,7 @@ impl Worker for IdempotencyWorker {
     async fn wait_for_work(&self) {
         let schedule = &mut *self.schedule.lock().await;
         sleep(schedule.pause).await;
-        while schedule.due_ms.is_none_or(|ms| self.service.now_ms() < ms) {
+        while schedule.due_ms.is_none_or(|ms| self.now_ms() < ms) {
             tokio::select! {
                 _ = schedule.commits.changed() => return,
                 _ = schedule.stable.changed() => return,
@@ -74,7 +79,7 @@ impl Worker for IdempotencyWorker {
         schedule.pause = self.period() * PAUSE_FACTOR;
         schedule.due_ms = Some(0);
         let stable = schedule.stable.borrow().clone();
-        let now_ms = self.service.now_ms();
+        let now_ms = self.now_ms();
         let keys: &Arc<IdempotencyKeys> = self.service.idempotency_keys();
         let (elapsed, due_ms) = keys.round(self.service.store(), stable, now_ms).await?;
         let is_behind = due_ms.is_some_and(|due_ms| due_ms <= now_ms);

@@ -1,5 +1,5 @@
 //! Background work that deletes what is no longer needed. `worker` has the code that all of it
-//! shares.
+//! shares. All ages go by the confirmed clock of the store (invariant 41).
 
 pub(crate) mod checkpoints;
 pub(crate) mod duplicates;

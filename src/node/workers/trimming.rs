@@ -102,9 +102,14 @@ impl Worker for TrimWorker {
 
 /// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
 /// map or a set are not conflicts, so they stay. So do additions that expire at different times.
-fn trim(collection: Collection, entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCell> {
+fn trim(
+    collection: Collection,
+    entity: &Entity,
+    (dot, time): (Dot, Timestamp),
+    now: Timestamp,
+) -> Vec<FieldCell> {
     if collection == Collection::Maps {
-        MapEdit::new(entity, dot, now, now.unix_ms()).trim()
+        MapEdit::new(entity, dot, time, now.unix_ms()).trim()
     } else if collection == Collection::Contacts {
         crate::features::trim_contact(entity, dot, now)
     } else if collection == Collection::Sets && generations(entity).len() != 1 {
@@ -136,10 +141,11 @@ impl TrimWorker {
         let mut due_ms = u64::MAX;
         loop {
             let found = self.step(collection, after, share.clone()).await?;
+            let now = Timestamp::from_unix_ms(self.clock.unix_ms());
             for id in found.to_trim {
                 tracing::debug!(%id, "trimming conflicts");
                 let trimmed = write(&self.store, id, move |edit| {
-                    trim(collection, edit.entity, edit.dot, edit.time)
+                    trim(collection, edit.entity, (edit.dot, edit.time), now)
                 });
                 trimmed.await?;
             }
@@ -167,7 +173,7 @@ impl TrimWorker {
             snapshot.list_conflicting(&listing, &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
-                if !trim(collection, &entity, any_dot, now).is_empty()
+                if !trim(collection, &entity, (any_dot, now), now).is_empty()
                     && share.includes(id.partition(), &key)
                 {
                     found.to_trim.push(id);

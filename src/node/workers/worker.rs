@@ -29,7 +29,7 @@ pub(crate) async fn write(
     id: EntityId,
     decide: impl FnOnce(Edit<'_>) -> Vec<FieldCell> + Send + 'static,
 ) -> Result<(), StoreError> {
-    let written = store.write(id, |edit| Ok::<_, Infallible>((decide(edit), ())));
+    let written = store.write_background(id, |edit| Ok::<_, Infallible>((decide(edit), ())));
     match written.await {
         // A partition that was released meanwhile is the work of its owners.
         Ok(()) | Err(WriteError::Store(StoreError::NotReplica(_))) => Ok(()),

@@ -1,6 +1,8 @@
 //! A node whose clock is wrong, by a century, by an hour or by a growing drift, does not spoil the
 //! timestamps of the others, and its writes do not win over every later edit.
 
+mod confirmed_time;
+
 use std::{
     sync::{
         Arc,
@@ -284,6 +286,7 @@ async fn a_node_that_starts_in_2100_does_not_affect_the_others() {
     let carol = site.start("carol", &[&ann]).clock(clock.clone()).await;
     refused(&ann, "carol").await;
     refused(&bob, "carol").await;
+    put(carol.store(), "future", b"value").await;
     // The clock is right again, but the timestamps that the node wrote are not: it stays refused.
     // No other node is refused.
     clock.move_to(0);

@@ -4,6 +4,7 @@
 mod absence;
 mod barrier;
 mod bundle_sites;
+mod confirmed_time;
 mod fleet;
 mod gc;
 mod idempotency_records;

@@ -17,7 +17,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const MAX_OFFLINE: Duration = Duration::from_secs(5 * 60);
 
 /// Each letter of `kinds` is a node: a hub, a leaf or an ephemeral node.
-fn fleet(kinds: &str, fault: Option<Fault>) -> World {
+pub(super) fn fleet(kinds: &str, fault: Option<Fault>) -> World {
     let numbers = |kind: char| kinds.match_indices(kind).map(|(number, _)| number);
     let mut settings = Settings::directed(kinds.len());
     settings.leaves.extend(numbers('l'));

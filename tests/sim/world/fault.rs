@@ -68,6 +68,14 @@ pub(crate) enum Fault {
     IgnoresEphemeral,
     /// The clock sample of a connected peer expires.
     ExpiresLiveClocks,
+    /// A node deletes by the age that its wall clock shows.
+    AgesByWallClock,
+    /// A node takes its wall clock for confirmed when it starts.
+    TrustsClockAtStart,
+    /// Confirmed time stands still while no hub agrees.
+    IgnoresRunningTime,
+    /// A write of a client gets the time of a wall clock that has fallen back.
+    WritesInThePast,
     /// A restart resets the measured silence of members.
     ForgetsSilence,
     /// Silence counts while the observer is in a minority.

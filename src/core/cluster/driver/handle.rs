@@ -406,7 +406,11 @@ impl Driver {
     pub fn future_timestamps_error(&self) -> Option<String> {
         let now = self.shared.now();
         let stored = self.shared.store.snapshot().state().clock();
-        let ahead_ms = stored.unix_ms().saturating_sub(now.unix_ms);
+        // A clock that has fallen back needs no repair of the data.
+        let now_ms = now
+            .unix_ms
+            .max(self.shared.store.confirmed_clock().unix_ms());
+        let ahead_ms = stored.unix_ms().saturating_sub(now_ms);
         let alone = self.shared.up.borrow().is_empty();
         (ahead_ms > MAX_CLOCK_AHEAD_MS && alone && self.shared.clocks().are_known(now)).then(|| {
             format!(

@@ -194,6 +194,14 @@ impl Shared {
         lock(&self.clocks)
     }
 
+    /// Sets confirmed time to the wall clock if another hub agrees with it.
+    pub(super) fn confirm_time(&self) {
+        let now = self.now();
+        if self.clocks().is_confirmed(now) {
+            self.store.confirmed_clock().confirm(now.unix_ms);
+        }
+    }
+
     pub(super) fn counters(&self) -> MutexGuard<'_, DriverTotals> {
         lock(&self.counters)
     }

@@ -119,6 +119,7 @@ impl EventLoop {
             );
             self.shared.clocks().moved(now);
         }
+        self.shared.confirm_time();
         let fault = self.shared.clocks().fault(now);
         if fault.is_some() != self.clock_is_off {
             self.clock_is_off = fault.is_some();

@@ -91,7 +91,7 @@ impl RecordPool {
 pub struct IdempotencyRecord {
     /// The pool whose space it uses.
     pub pool: RecordPool,
-    /// The time of the request (milliseconds since 1970).
+    /// The earliest possible time of the request (milliseconds since 1970).
     pub requested_ms: u64,
     /// The time from which a request with the same key is a new one (milliseconds since 1970).
     pub expires_ms: u64,

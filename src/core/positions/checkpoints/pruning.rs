@@ -125,7 +125,7 @@ impl Checkpoints {
                 );
                 parts.push((id, horizon.part(*replica)));
             }
-            let written = self.store.write_batch(move |batch| {
+            let written = self.store.write_background_batch(move |batch| {
                 parts.iter().try_for_each(|(id, part)| {
                     batch.write(id, |edit| Ok((vec![part.put(edit.dot, edit.time)], ())))
                 })
@@ -141,9 +141,9 @@ impl Checkpoints {
     /// Deletes checkpoints or horizons, in one commit.
     async fn remove(&self, ids: Vec<EntityId>) -> Result<(), StoreError> {
         let remove = |edit: Edit<'_>| Ok((remove_checkpoint(edit.entity, edit.dot, edit.time), ()));
-        let removed = self
-            .store
-            .write_batch(move |batch| ids.iter().try_for_each(|id| batch.write(id, remove)));
+        let removed = self.store.write_background_batch(move |batch| {
+            ids.iter().try_for_each(|id| batch.write(id, remove))
+        });
         removed.await?.map_err(store_error)
     }
 }

@@ -93,6 +93,7 @@ impl Service {
     pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
         let request = RequestContext {
             now_ms: self.clock.unix_ms(),
+            uncertainty: self.store.confirmed_clock().uncertainty(),
             region: self.settings.region.clone(),
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),

@@ -9,7 +9,7 @@ use grapevine_model::{
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
 };
-use grapevine_store::{BatchWriter, Edit, Rows, read_entity};
+use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
 
 use crate::{IdempotencyKeys, ServiceError, WriteReceipt, data::shared_names, fencing::checks};
 
@@ -27,6 +27,8 @@ type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError
 pub struct RequestContext {
     /// The time of the request (milliseconds since 1970).
     pub now_ms: u64,
+    /// How far the true time may be from `now_ms`.
+    pub uncertainty: TimeUncertainty,
     /// The region of the node that got the request, for values that depend on one.
     pub region: Option<Arc<str>>,
     /// The idempotency keys of counters.

@@ -3,6 +3,8 @@
 pub(crate) mod alarm;
 pub(crate) mod check;
 pub(crate) mod clock_watch;
+pub(crate) mod confirmed_clock;
+pub(crate) mod confirmed_time;
 pub(crate) mod disk_health;
 pub(crate) mod offline;
 pub(crate) mod scrub;

@@ -12,6 +12,7 @@ use grapevine_model::{
 use uuid::Uuid;
 
 use super::alarm::Alarm;
+use super::confirmed_clock::CONFIRMED_TIME_FILE;
 use crate::{
     Finding, Rows, Snapshot, State, StoreError, StoreOptions, Table, WriteBatch, check_partition,
     check_search,
@@ -291,6 +292,8 @@ pub fn repair_clock(
         .data
         .apply(&Memtable::default(), &last, &state, &mark)?;
     repaired.clock_after = state.clock();
+    // Hubs with the same wrong clock have confirmed each other.
+    let _missing = std::fs::remove_file(directory.join(CONFIRMED_TIME_FILE));
     Ok(repaired)
 }
 

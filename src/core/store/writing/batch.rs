@@ -21,7 +21,7 @@ const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
 pub struct BatchWriter<'a, 'w> {
     write_batch: &'a mut WriteBatch<'w>,
     incarnation: &'a mut Incarnation,
-    now: u64,
+    pub(crate) now: u64,
     begun_at: usize,
     spans: &'a WriteSpans,
 }

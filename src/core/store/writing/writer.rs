@@ -34,7 +34,7 @@ use crate::{
         wal::Wal,
     },
     layout,
-    maintenance::watched_clock::WatchedClock,
+    maintenance::{confirmed_clock::ConfirmedClock, watched_clock::WatchedClock},
 };
 
 /// The maximum number of writes in one commit.
@@ -53,6 +53,7 @@ pub(crate) struct Writer {
     pub(crate) commit_time: Duration,
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Arc<WatchedClock>,
+    pub(crate) confirmed_clock: Arc<ConfirmedClock>,
     pub(crate) opener: Opener,
     pub(crate) storage: Storage,
     pub(crate) incarnation: Incarnation,
@@ -187,7 +188,7 @@ impl Writer {
             );
             self.incarnation.end_at_next_write();
         }
-        now_ms
+        self.confirmed_clock.request_ms(now_ms)
     }
 
     /// Makes the commit durable and then visible. After an error it is not visible, and may or may

@@ -180,6 +180,7 @@ fn check(
         (Purpose::Calls(_), checked) => checked,
         (Purpose::Data, checked) => {
             shared.clocks().heard(theirs, checked.as_ref().err(), now);
+            shared.confirm_time();
             checked?;
             if theirs.metered && shared.store.snapshot().state().layout().is_some() {
                 return Err(Refusal::LeafWithLayout);

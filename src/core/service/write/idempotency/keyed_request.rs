@@ -131,16 +131,22 @@ fn new_record(scope: KeyScope, context: &RequestContext) -> IdempotencyRecord {
         Some((token, Role::Add)) => RecordPool::public(token),
         _ => RecordPool::REQUESTS,
     };
+    // The record covers all times at which the request may have come. Otherwise a retry on a node
+    // with a right clock would look like a new request.
+    let earliest_ms = context
+        .now_ms
+        .saturating_sub(context.uncertainty.earlier_ms);
+    let latest_ms = context.now_ms + context.uncertainty.later_ms;
     let (expires_ms, fingerprint) = match scope {
         KeyScope::Token(key) => (
-            context.now_ms + context.idempotency.lifetime_ms,
+            latest_ms + context.idempotency.lifetime_ms,
             Some(key.fingerprint),
         ),
         KeyScope::Offline(_, until_ms) => (until_ms, None),
     };
     IdempotencyRecord {
         pool,
-        requested_ms: context.now_ms,
+        requested_ms: earliest_ms,
         expires_ms,
         fingerprint,
         count: None,

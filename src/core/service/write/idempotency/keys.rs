@@ -103,7 +103,7 @@ impl IdempotencyKeys {
         let elapsed = started.elapsed();
         let corrected = corrections.len() as u64;
         let writes = corrections.into_iter().map(|(id, mut correction)| {
-            store.write(id, move |edit| {
+            store.write_background(id, move |edit| {
                 correction.cell.dot = edit.dot;
                 correction.cell.rank = Rank::at(edit.time);
                 Ok::<_, Infallible>((vec![correction], ()))

@@ -153,6 +153,16 @@ impl Clocks {
         measured.any(|measured| measured.until_ms > now.monotonic_ms)
     }
 
+    /// Returns true if another hub agrees with our clock, and most hubs do not disagree.
+    #[must_use]
+    pub fn is_confirmed(&self, now: Now) -> bool {
+        let agrees = |sample: &ClockSample| {
+            sample.until_ms > now.monotonic_ms
+                && sample.offset_now_ms(now).unsigned_abs() <= self.max_skew_ms
+        };
+        self.measured.values().any(agrees) && self.fault(now).is_none()
+    }
+
     /// Returns why this node must not write now, if its own clock is wrong.
     #[must_use]
     pub fn fault(&self, now: Now) -> Option<String> {

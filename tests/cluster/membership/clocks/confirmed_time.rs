@@ -1,0 +1,156 @@
+//! Invariant 41: a node that is alone with a wrong clock deletes nothing, and counts nothing twice.
+
+use std::sync::Arc;
+
+use grapevine_config::{LinkKind, NodeConfig};
+use serde_json::json;
+
+use super::{HOUR_MS, MovedClock, assert_no_clock_is_too_far_ahead, refused};
+use crate::support::{
+    client::NodeClient,
+    nodes::{TestCluster, TestNode, all_equal, close, sees_alive, url},
+    responses::expect,
+    wait::eventually,
+};
+
+const TWO_YEARS_MS: i64 = 2 * 365 * 24 * HOUR_MS;
+
+/// Starts the node `shop`, with `seed` as its seed.
+async fn start_shop(
+    site: &TestCluster,
+    seed: &str,
+    link: LinkKind,
+    clock: &Arc<MovedClock>,
+) -> TestNode {
+    let config = NodeConfig {
+        link,
+        seeds: vec![seed.to_owned()],
+        ..site.config("shop", &[])
+    };
+    TestNode::start(config).clock(clock.clone()).await
+}
+
+async fn post(node: &TestNode, topic: &str) {
+    let path = format!("/v1/topics/{topic}/messages");
+    let message = json!({"author": "ada", "body": "hi"});
+    expect(node.json("POST", &path, &message).await, 201).await;
+}
+
+async fn messages(node: &TestNode, topic: &str) -> usize {
+    let list = expect(node.get(&format!("/v1/topics/{topic}/messages")).await, 200).await;
+    list["items"].as_array().expect("a list").len()
+}
+
+async fn boots_years_ahead(link: LinkKind) {
+    let site = TestCluster::new();
+    let hub = site.start("hub", &[]).await;
+    let seed = hub.peer_addr().to_string();
+    let clock = MovedClock::moved_by(0);
+    let shop = start_shop(&site, &seed, link, &clock).await;
+    for topic in ["fresh", "short"] {
+        post(&hub, topic).await;
+    }
+    all_equal(&[&hub, &shop]).await;
+    hub.shutdown().await;
+    let retention = json!({"retain_seconds": 1});
+    let response = shop.json("PATCH", "/v1/topics/short", &retention).await;
+    assert!(response.status().is_success(), "{response:?}");
+    shop.shutdown().await;
+
+    clock.move_to(TWO_YEARS_MS);
+    let shop = start_shop(&site, &seed, link, &clock).await;
+    // A round takes the topics in the order of their names.
+    eventually("the lone node cleans up", async || {
+        (messages(&shop, "short").await == 0).then_some(())
+    })
+    .await;
+    assert_eq!(messages(&shop, "fresh").await, 1);
+    shop.shutdown().await;
+
+    clock.move_to(0);
+    let hub = site.start("hub", &[]).await;
+    let shop = start_shop(&site, &hub.peer_addr().to_string(), link, &clock).await;
+    assert_no_clock_is_too_far_ahead(&[&shop]);
+    all_equal(&[&hub, &shop]).await;
+    assert_eq!(messages(&hub, "fresh").await, 1);
+    close(vec![shop, hub]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leaf_that_boots_years_ahead_deletes_nothing_and_returns() {
+    Box::pin(boots_years_ahead(LinkKind::Metered)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_boots_years_ahead_deletes_nothing_and_returns() {
+    Box::pin(boots_years_ahead(LinkKind::Normal)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leaf_whose_clock_was_ahead_joins_without_a_repair() {
+    let site = TestCluster::new();
+    let hub = site.start("hub", &[]).await;
+    let clock = MovedClock::moved_by(2 * HOUR_MS);
+    let shop = start_shop(
+        &site,
+        &hub.peer_addr().to_string(),
+        LinkKind::Metered,
+        &clock,
+    )
+    .await;
+    refused(&hub, "shop").await;
+    clock.move_to(0);
+    all_equal(&[&hub, &shop]).await;
+    assert_no_clock_is_too_far_ahead(&[&hub, &shop]);
+    close(vec![shop, hub]).await;
+}
+
+async fn count(node: &TestNode, key: &str) {
+    let client = NodeClient::new(url(node));
+    client
+        .increment_keyed("sold", key, 1)
+        .await
+        .expect("the node counts");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_whatever_the_clock_of_the_leaf() {
+    let site = TestCluster::new();
+    let hub_clock = MovedClock::moved_by(0);
+    let hub = site.start("hub", &[]).await;
+    let seed = hub.peer_addr().to_string();
+    let clock = MovedClock::moved_by(0);
+    let shop = start_shop(&site, &seed, LinkKind::Metered, &clock).await;
+    sees_alive(&shop, &["hub", "shop"]).await;
+    all_equal(&[&hub, &shop]).await;
+    hub.shutdown().await;
+
+    clock.move_to(-HOUR_MS);
+    count(&shop, "behind").await;
+    shop.write("PUT", "/v1/kv/offer?ttl=3600", "1").await;
+    clock.move_to(0);
+    assert_eq!(shop.get("/v1/kv/offer").await.status(), 200);
+    clock.move_to(2 * HOUR_MS);
+    count(&shop, "ahead").await;
+    shop.shutdown().await;
+    // The shop is off for ten hours, and loses its clock meanwhile.
+    clock.move_to(-TWO_YEARS_MS);
+    let shop = start_shop(&site, &seed, LinkKind::Metered, &clock).await;
+    count(&shop, "morning").await;
+    shop.shutdown().await;
+
+    let hub = site.start("hub", &[]).clock(hub_clock.clone()).await;
+    count(&hub, "behind").await;
+    count(&hub, "ahead").await;
+    hub_clock.move_to(10 * HOUR_MS);
+    count(&hub, "morning").await;
+    let seed = hub.peer_addr().to_string();
+    let shop = start_shop(&site, &seed, LinkKind::Metered, &hub_clock).await;
+    all_equal(&[&hub, &shop]).await;
+    let client = NodeClient::new(url(&hub));
+    eventually("each request counts once", async || {
+        (client.counter("sold").await.ok()? == 3).then_some(())
+    })
+    .await;
+    close(vec![shop, hub]).await;
+}
