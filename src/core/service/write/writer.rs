@@ -27,7 +27,7 @@ type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError
 pub struct RequestContext {
     /// The time of the request (milliseconds since 1970).
     pub now_ms: u64,
-    /// How far the true time may be from `now_ms`.
+    /// The possible error of `now_ms`.
     pub uncertainty: TimeUncertainty,
     /// The region of the node that got the request, for values that depend on one.
     pub region: Option<Arc<str>>,

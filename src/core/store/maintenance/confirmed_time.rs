@@ -12,7 +12,7 @@
 const DRIFT_DIVISOR: u64 = 10_000;
 /// A wall clock this close to confirmed time counts as right.
 const TOLERANCE_MS: u64 = 60_000;
-/// The longest time for which a node that has lost its clock is assumed to have been off.
+/// The longest time for which a node is assumed to have been off.
 const MAX_DOWNTIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 /// A confirmed time of day, and the value of the monotonic clock at that moment.
@@ -24,7 +24,7 @@ pub struct ConfirmedTime {
     is_exact: bool,
 }
 
-/// How far the true time may be from the time that a request gets.
+/// The possible error of the time that a request gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TimeUncertainty {
     /// The true time may be this much earlier.
@@ -71,14 +71,11 @@ impl ConfirmedTime {
     /// Returns how far the true time may be from [`Self::request_ms`].
     #[must_use]
     pub fn uncertainty(self, wall_ms: u64, monotonic_ms: u64) -> TimeUncertainty {
-        let confirmed_ms = self.unix_ms(monotonic_ms);
-        if wall_ms.abs_diff(confirmed_ms) <= TOLERANCE_MS {
-            return TimeUncertainty::default();
-        }
-        let has_lost_time = wall_ms < confirmed_ms && !self.is_exact;
+        let ahead_ms = wall_ms.saturating_sub(self.unix_ms(monotonic_ms));
         TimeUncertainty {
-            earlier_ms: wall_ms.saturating_sub(confirmed_ms),
-            later_ms: if has_lost_time { MAX_DOWNTIME_MS } else { 0 },
+            earlier_ms: if ahead_ms > TOLERANCE_MS { ahead_ms } else { 0 },
+            // A clock without a battery stands still while the node is off, and then looks right.
+            later_ms: if self.is_exact { 0 } else { MAX_DOWNTIME_MS },
         }
     }
 }

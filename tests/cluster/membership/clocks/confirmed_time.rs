@@ -137,6 +137,9 @@ async fn a_retry_counts_once_whatever_the_clock_of_the_leaf() {
     clock.move_to(-TWO_YEARS_MS);
     let shop = start_shop(&site, &seed, LinkKind::Metered, &clock).await;
     count(&shop, "morning").await;
+    // A Raspberry Pi continues with the time at which it stopped.
+    clock.move_to(0);
+    count(&shop, "noon").await;
     shop.shutdown().await;
 
     let hub = site.start("hub", &[]).clock(hub_clock.clone()).await;
@@ -144,12 +147,13 @@ async fn a_retry_counts_once_whatever_the_clock_of_the_leaf() {
     count(&hub, "ahead").await;
     hub_clock.move_to(10 * HOUR_MS);
     count(&hub, "morning").await;
+    count(&hub, "noon").await;
     let seed = hub.peer_addr().to_string();
     let shop = start_shop(&site, &seed, LinkKind::Metered, &hub_clock).await;
     all_equal(&[&hub, &shop]).await;
     let client = NodeClient::new(url(&hub));
     eventually("each request counts once", async || {
-        (client.counter("sold").await.ok()? == 3).then_some(())
+        (client.counter("sold").await.ok()? == 4).then_some(())
     })
     .await;
     close(vec![shop, hub]).await;
