@@ -9,15 +9,12 @@ use super::{
     fields::{OMIT_YEAR, day_line, read_day},
     head::{Head, split_line},
     media_types::{MEDIA_TYPES, media_type_named},
-    property::Property,
+    property::{BARE_ENCODINGS, BARE_VALUES, Property, decode_custom_type},
     text::{BROKEN_ENCODING, begins, escaped, is_one_of, readable, split_unquoted},
     version::CardVersion,
 };
 use crate::fields::raw_property::RawProperty;
 
-/// Parameters of vCard 2.1 that are written without a name and are not types.
-const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];
-const BARE_ENCODINGS: [&str; 4] = ["QUOTED-PRINTABLE", "BASE64", "8BIT", "7BIT"];
 /// Properties whose values can be data.
 const DATA: [&str; 4] = ["PHOTO", "LOGO", "SOUND", "KEY"];
 
@@ -209,6 +206,9 @@ pub(crate) fn data(value: &str) -> Option<(&str, &str)> {
 
 /// Converts a parameter; `None` if it only described the encoding, because the text is decoded now.
 fn convert_parameter(parameter: &str, is_old: bool) -> Option<String> {
+    if let Some(custom) = decode_custom_type(parameter) {
+        return Some(format!("TYPE={custom}"));
+    }
     let upper = parameter.to_ascii_uppercase();
     let of_bytes = upper.starts_with("CHARSET=")
         || upper.starts_with("ENCODING=")

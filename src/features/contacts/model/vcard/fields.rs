@@ -3,7 +3,7 @@
 use super::{
     head::split_line,
     property::{NOT_LABELS, Property},
-    text::split_unquoted,
+    text::{begins, split_unquoted},
     version::CardVersion,
 };
 use crate::{
@@ -74,10 +74,17 @@ pub(crate) fn label(
     (label, complete)
 }
 
-/// Returns the label for a list of types.
+/// Returns the label for a list of types. The type `X-Boat` is the label `Boat`.
 pub(crate) fn label_of_types(types: &[&str]) -> String {
     let words = types.iter().filter(|word| !NOT_LABELS.contains(word));
-    words.copied().collect::<Vec<_>>().join(" ")
+    let words = words.map(|word| {
+        if begins(word, "x-") {
+            &word[2..]
+        } else {
+            *word
+        }
+    });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Apple writes this year if the year is not known.

@@ -4,7 +4,7 @@
 use super::{
     convert::line_in,
     head::split_line,
-    property::NOT_LABELS,
+    property::{NOT_LABELS, decode_custom_type},
     text::{is_one_of, split_unquoted},
     version::CardVersion,
 };
@@ -47,7 +47,9 @@ impl Origin {
         let without_label = |parameter: &String| {
             let (name, types) = parameter.split_once('=').unwrap_or(("TYPE", parameter));
             if !name.eq_ignore_ascii_case("TYPE") {
-                return Some(parameter.clone());
+                return decode_custom_type(parameter)
+                    .is_none()
+                    .then(|| parameter.clone());
             }
             let types = types.trim_matches('"').split(',');
             let types = types.filter(|word| NOT_LABELS.contains(&word.to_lowercase().as_str()));

@@ -9,8 +9,8 @@ use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use super::{
     head::{Head, split_line},
     text::{
-        TOLERANT_BASE64, from_quoted_printable, readable, split_escaped, split_unquoted, unescaped,
-        unescaped_with_returns,
+        TOLERANT_BASE64, from_quoted_printable, is_one_of, readable, split_escaped, split_unquoted,
+        unescaped, unescaped_with_returns,
     },
 };
 
@@ -23,6 +23,20 @@ const STANDARD_TYPES: &str = "acquaintance agent billing cell child co-resident 
 pub(super) const NOT_LABELS: [&str; 7] = [
     "pref", "internet", "voice", "dom", "intl", "postal", "parcel",
 ];
+
+/// Parameters of vCard 2.1 that are written without a name and are not types.
+pub(super) const BARE_VALUES: [&str; 4] = ["INLINE", "URL", "CID", "CONTENT-ID"];
+pub(super) const BARE_ENCODINGS: [&str; 4] = ["QUOTED-PRINTABLE", "BASE64", "8BIT", "7BIT"];
+
+/// Decodes a label as some Android phones write it, such as
+/// `X-CUSTOM(CHARSET=UTF-8,ENCODING=QUOTED-PRINTABLE,=42=6F=61=74)`, to the type `X-Boat`.
+pub(super) fn decode_custom_type(parameter: &str) -> Option<String> {
+    let arguments = parameter.strip_prefix("X-CUSTOM(")?.strip_suffix(')')?;
+    let bytes = from_quoted_printable(arguments.rsplit(',').next()?)?;
+    let is_syntax = |c: char| c.is_control() || ";:,=\"\\".contains(c);
+    let label = String::from_utf8_lossy(&bytes).replace(is_syntax, " ");
+    Some(format!("X-{}", label.trim()))
+}
 
 /// A property of a card.
 #[derive(Clone, Debug)]
@@ -118,8 +132,11 @@ impl<'a> Property<'a> {
     /// The types, and whether the parameters contain nothing else. A type is in lower case, unless
     /// a person has typed it.
     pub(crate) fn types(&self) -> (Vec<String>, bool) {
+        let decoded = split_unquoted(self.parameters, ';')
+            .map(|parameter| decode_custom_type(parameter).unwrap_or_else(|| parameter.to_owned()));
+        let decoded = decoded.collect::<Vec<_>>().join(";");
         // Some programs escape the commas between types.
-        let parameters = self.parameters.to_lowercase().replace("\\,", ",");
+        let parameters = decoded.to_lowercase().replace("\\,", ",");
         let is_standard = |word: &&str| STANDARD_TYPES.split(' ').any(|standard| standard == *word);
         let mut types = Vec::new();
         let mut all =
@@ -129,14 +146,17 @@ impl<'a> Property<'a> {
             let values = split_unquoted(values, ',').map(|value| value.trim().trim_matches('"'));
             match (name.trim(), &values.collect::<Vec<_>>()[..]) {
                 ("" | "encoding", _) => {}
-                // vCard 2.1 writes `TEL;HOME`.
-                (words, [""]) => {
-                    let word = words.split(',').next().filter(is_standard);
-                    all &= word.is_some() && !words.contains(',');
-                    types.extend(word);
+                // vCard 2.1 writes `TEL;HOME` and `TEL;X-Boat`.
+                (words, [""]) if !parameter.contains('=') => {
+                    all &= is_standard(&words);
+                    types.extend(words.split(',').map(str::trim).filter(|word| {
+                        !is_one_of(word, &BARE_ENCODINGS) && !is_one_of(word, &BARE_VALUES)
+                    }));
                 }
+                (_, [""]) => all = false,
                 ("type", [list]) if list.contains(',') => {
-                    types.extend(list.split(',').filter(is_standard));
+                    let is_type = |word: &&str| is_standard(word) || word.starts_with("x-");
+                    types.extend(list.split(',').filter(is_type));
                 }
                 ("type", words) => types.extend(words),
                 _ => all = false,
@@ -144,9 +164,11 @@ impl<'a> Property<'a> {
         }
         // Some programs write `TYPE=HOME,TYPE=VOICE`, with a comma instead of a semicolon.
         all &= !types.iter().any(|word| word.starts_with("type="));
+        // A label lacks the prefix of an extension.
+        all &= !types.iter().any(|word| word.starts_with("x-"));
         let types = types.iter().map(|word| word.trim_start_matches("type="));
         let types = types.map(|word| {
-            let mut spellings = self.parameters.split([';', ',', '=', '"']).map(str::trim);
+            let mut spellings = decoded.split([';', ',', '=', '"']).map(str::trim);
             let original = spellings.find(|spelling| spelling.to_lowercase() == word);
             let is_custom = !is_standard(&word) && !NOT_LABELS.contains(&word);
             let original = original.filter(|_| is_custom).unwrap_or(word);
@@ -246,11 +268,11 @@ mod tests {
     }
 
     #[test]
-    fn only_standard_types_count_without_their_name_or_in_a_quoted_list() {
+    fn types_count_with_and_without_the_name_of_their_parameter() {
         for (head, types, is_all) in [
             ("TEL;HOME;type=Boat,cell", "home Boat cell", false),
             ("TEL;HOME;type=boat,cell", "home boat cell", true),
-            ("TEL;HOME;BOAT", "home", false),
+            ("TEL;HOME;BOAT", "home boat", false),
             ("TEL;TYPE=\"boat,cell\"", "cell", false),
             ("TEL;TYPE=HOME,TYPE=VOICE", "home voice", false),
         ] {
