@@ -16,6 +16,7 @@ mod device;
 mod edits;
 mod errors;
 mod groups;
+mod imported;
 mod refusals;
 mod renames;
 mod restores;

@@ -5,7 +5,7 @@
 //! names. Each phone (`phones/<id>`), e-mail address (`emails/<id>`), web address (`urls/<id>`),
 //! postal address (`addresses/<id>`) and [group](crate::fields::membership) is one attribute. So is
 //! each property of an imported card that has no field here (`vcard/<id>`), such as its photo
-//! (`vcard/photo` if a client set it). Attributes for bookkeeping are `created`, `touched` (the
+//! (`vcard/photo`). Attributes for bookkeeping are `created`, `touched` (the
 //! time of an edit that only deleted), `source` (the card that was imported last), `request` (the
 //! request that created the contact) and `merged/<id>` (a contact that was merged into this one).
 //!

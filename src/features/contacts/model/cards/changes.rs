@@ -19,7 +19,7 @@ use crate::{
         element::{Element, ElementDraft, Kind, arrange, began_as},
         entries::{Entry, rebase},
         membership::Membership,
-        photo::view::is_photo,
+        photo::view::{PHOTO, is_photo},
         raw_property::{RawProperty, line_of_element},
     },
     vcard::{head::head, parser::reread},
@@ -98,6 +98,13 @@ impl<'a> CardChanges<'a> {
             !is_element(name) && !fact(name, bytes).is_some_and(is_deleted)
         });
         leave_out_replaced(&mut target, &new);
+        // A new first photo does not replace one that is still on the card.
+        if new.contains_key(PHOTO)
+            && let Some(old) = stored.get(PHOTO)
+            && fact(PHOTO, old).is_some_and(|fact| self.sent.contains_key(&fact))
+        {
+            target.extend(RawProperty::decode(old).map(|raw| raw.encode(0)));
+        }
         let mut replaceable = self.replaceable_lines(stored);
         for (mut name, mut bytes) in new {
             if let Some(group) =

@@ -16,7 +16,7 @@ use crate::{
     fields::{
         attributes::{Attributes, CARD_UID},
         name_parts::{NameParts, NamePartsExt as _},
-        photo::view::{PHOTO, is_photo},
+        photo::view::is_photo,
         raw_property::RawProperty,
         rules::InvalidField,
     },
@@ -165,19 +165,11 @@ impl SentCard {
         if !keeps_parts && parts == Some([None, Some(&card.draft.name), None, None, None]) {
             attributes.remove(NameParts::FIELD);
         }
-        let mut has_photo = false;
         for (index, raw) in card.raw.iter().enumerate() {
             if raw.property == "UID" && self.foreign_uid(id).is_some() {
                 continue;
             }
-            // One name for the photo, so that of two photos at the same time one is shown and the
-            // other a conflict.
-            if is_photo(raw) && !has_photo {
-                has_photo = true;
-                attributes.insert(PHOTO.to_owned(), raw.encoded());
-            } else {
-                attributes.extend([raw.encode_after(&card.raw[..index])]);
-            }
+            attributes.extend([raw.encode_after(&card.raw[..index])]);
         }
         attributes
     }

@@ -6,9 +6,8 @@
 //! the other is a conflict, as with any field. Setting or deleting a photo removes all photos that
 //! the writer saw.
 //!
-//! A contact may have several photos, because a card may have several, and a card with a photo may
-//! be imported into a contact that has one. The photo that a client set is shown, else the first
-//! one of the card that can be read. Law: all nodes that hold the same cells show the same photo.
+//! The first photo of a card has that name too. A card may have further photos, and the first one
+//! that can be read is visible. Law: all nodes that hold the same cells show the same photo.
 //!
 //! The server never fetches a photo. If a photo is on the web, the contact shows its URI, which
 //! must be http or https.

@@ -15,6 +15,11 @@ const FORMAT: u8 = 1;
 /// The prefix of the names of its attributes.
 pub(crate) const RAW_PREFIX: &str = "vcard/";
 
+/// The attribute of the photo. All ways to write a photo use it, so that of two concurrent photos
+/// one is visible and the other is a conflict.
+pub(crate) const PHOTO: &str = "vcard/photo";
+pub(crate) const PHOTO_PROPERTY: &str = "PHOTO";
+
 /// Maximum number of bytes of one raw property. A photo is one too.
 pub const MAX_RAW_PROPERTY_BYTES: usize = 4 * 1_024 * 1_024;
 /// Maximum number of bytes of all raw properties of one card. There is a limit because entities are
@@ -70,8 +75,13 @@ impl RawProperty {
         (format!("{RAW_PREFIX}{id}"), self.encoded())
     }
 
-    /// Like [`Self::encode`], for a line that follows the lines `before` on its card.
+    /// Like [`Self::encode`], for a line that follows the lines `before` on its card. The first
+    /// photo gets the name [`PHOTO`].
     pub(crate) fn encode_after(&self, before: &[Self]) -> (String, Vec<u8>) {
+        let is_photo = |raw: &Self| raw.property == PHOTO_PROPERTY;
+        if is_photo(self) && !before.iter().any(is_photo) {
+            return (PHOTO.to_owned(), self.encoded());
+        }
         self.encode(
             before
                 .iter()

@@ -6,12 +6,10 @@ use serde_json::{Value, json};
 
 use super::parser::{BROKEN, PhotoSource, decode};
 use crate::fields::raw_property::RawProperty;
+pub(crate) use crate::fields::raw_property::{PHOTO, PHOTO_PROPERTY as PROPERTY};
 
-/// The attribute of a photo that a client set.
-pub(crate) const PHOTO: &str = "vcard/photo";
 /// The name of the field, as it is shown and as errors name it.
 pub(crate) const FIELD: &str = "photo";
-pub(super) const PROPERTY: &str = "PHOTO";
 
 /// The photo of a contact, for a download.
 #[derive(Clone, Debug, PartialEq, Eq)]
