@@ -1,11 +1,11 @@
 //! The list of commands, and the setup and shutdown that they share.
 
-use std::{process::ExitCode, time::Duration};
+use std::{env, process::ExitCode, time::Duration};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::{
-    cluster, dev, help, lease, lock,
+    arguments, cluster, dev, help, lease, lock,
     nodes::{ClientCommand, FencedCommand},
     serve,
     store::{compact, repair_clock, salvage, verify},
@@ -117,13 +117,17 @@ fn with_aliases(command: clap::Command) -> clap::Command {
 /// Returns the definition of all commands, with their help texts.
 #[must_use]
 pub fn command() -> clap::Command {
-    help::with_groups(with_aliases(Cli::command()))
+    help::with_groups(arguments::with_negative_numbers(with_aliases(
+        Cli::command(),
+    )))
 }
 
 /// Runs the command that the process arguments name, until it ends.
 #[must_use]
 pub fn run() -> ExitCode {
-    let matches = command().try_get_matches();
+    let command = command();
+    let words = arguments::move_shared_flags(&command, env::args_os());
+    let matches = command.try_get_matches_from(words);
     let matches = matches.unwrap_or_else(|error| help::with_tip(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     // Only the user may read the files that a command writes: data, backups, dumps, tokens. The

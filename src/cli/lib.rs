@@ -14,6 +14,7 @@
 )]
 
 mod access;
+mod arguments;
 mod backup;
 mod cluster;
 mod command;

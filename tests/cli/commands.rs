@@ -190,7 +190,7 @@ async fn a_count_with_a_key_takes_effect_once() {
     );
     assert!(text_of(&node, &["counter", "list", "vi"]).contains("visits"));
     assert_eq!(text_of(&node, &["counter", "reset", "visits"]), "0\n");
-    for wrong in ["0", "-1", "many", "18446744073709551616"] {
+    for wrong in ["0", "-18446744073709551616", "many", "18446744073709551616"] {
         let refused = run_on(&node, &["counter", "incr", "visits", wrong]);
         assert_eq!(refused.status.code(), Some(2), "{wrong}");
     }

@@ -2,7 +2,7 @@
 
 use crate::support::{
     process::{NodeProcess, Start},
-    program::{error_message, grapevine, json_of, run, run_on, run_with_input, text_of},
+    program::{error_message, grapevine, json_of, run, run_on, run_with_input, stdout_of, text_of},
     wait::until,
 };
 
@@ -57,4 +57,27 @@ fn a_node_on_localhost_lists_values_and_deletes_by_prefix() {
     assert_eq!(entries[1]["base64"], "/w==");
     text_of(&url, &["kv", "delete", "--prefix", "a/", "--yes"]);
     assert_eq!(json_of(&url, &["kv", "list", "--values"]), entries[2..]);
+}
+
+#[test]
+fn shared_flags_can_precede_the_command_and_numbers_can_be_negative() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
+    for (line, expected) in [
+        ("--node URL counter incr visits -5", "-5"),
+        ("--timeout 60 --node=URL counters decr visits -7", "2"),
+        ("--json kv --node URL incr -1 -3", r#""value":-3"#),
+        ("--node URL map incr m f -4", "-4"),
+        ("--node URL set add s -1.5", ""),
+        ("--node URL set get s", "-1.5"),
+        ("--node URL bundle token", ""),
+        ("bundle --node URL token", ""),
+        ("--node URL --help", "Run nodes"),
+    ] {
+        let line = line.replace("URL", &node.url());
+        let output = stdout_of(&run(grapevine().args(line.split(' '))));
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+    let refused = run(grapevine().args(["--node", "ann", "secret", "new"]));
+    assert_eq!(refused.status.code(), Some(2));
 }

@@ -63,9 +63,9 @@ pub(crate) enum Action {
 pub(crate) struct Count {
     /// Name of the counter
     name: String,
-    /// Amount
-    #[arg(default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    by: u64,
+    /// Amount; a negative one counts in the other direction
+    #[arg(default_value_t = 1, value_parser = super::amount::for_counter)]
+    by: i128,
     /// Idempotency key: the same request with the same key counts only once [default: a new
     /// one, so that the command can retry on another node]
     #[arg(long)]
@@ -74,31 +74,27 @@ pub(crate) struct Count {
     lifetime: LifetimeFlags,
 }
 
+impl Count {
+    async fn run(self, sign: i128, client: &Client) -> anyhow::Result<Counter> {
+        let client = self.lifetime.apply(client);
+        let counters = client.counters();
+        let key = self.key.unwrap_or_else(|| Uuid::now_v7().to_string());
+        let by = u64::try_from(self.by.unsigned_abs())?;
+        Ok(if sign * self.by > 0 {
+            counters.increment_once(&self.name, by, &key).await?
+        } else {
+            counters.decrement_once(&self.name, by, &key).await?
+        })
+    }
+}
+
 impl Action {
     /// Runs the command.
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let counter = match self {
             Self::Get { name } => client.counters().get(&name).await?.value,
-            Self::Incr(Count {
-                name,
-                by,
-                key,
-                lifetime,
-            }) => {
-                let client = lifetime.apply(client);
-                let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
-                client.counters().increment_once(&name, by, &key).await?
-            }
-            Self::Decr(Count {
-                name,
-                by,
-                key,
-                lifetime,
-            }) => {
-                let client = lifetime.apply(client);
-                let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
-                client.counters().decrement_once(&name, by, &key).await?
-            }
+            Self::Incr(count) => count.run(1, client).await?,
+            Self::Decr(count) => count.run(-1, client).await?,
             Self::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
             Self::Expire(expire) => client.counters().expire(&expire.key, expire.ttl).await?,
             Self::Delete { names } => {

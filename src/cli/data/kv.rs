@@ -82,8 +82,8 @@ pub(crate) enum Action {
 pub(crate) struct Count {
     /// Key
     key: String,
-    /// Amount
-    #[arg(default_value_t = 1, value_parser = clap::value_parser!(i64).range(1..))]
+    /// Amount; a negative one counts in the other direction
+    #[arg(default_value_t = 1, value_parser = super::amount::for_number)]
     by: i64,
     #[command(flatten)]
     lifetime: LifetimeFlags,
@@ -94,7 +94,6 @@ pub(crate) struct Put {
     /// Key
     key: String,
     /// Value; `-` or no value reads standard input
-    #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Store the content of this file
     #[arg(long, value_name = "FILE", conflicts_with = "value")]

@@ -104,8 +104,8 @@ pub(crate) struct Count {
     key: String,
     /// Field
     field: String,
-    /// Amount
-    #[arg(default_value_t = 1, value_parser = clap::value_parser!(i64).range(1..))]
+    /// Amount; a negative one counts in the other direction
+    #[arg(default_value_t = 1, value_parser = super::amount::for_number)]
     by: i64,
     #[command(flatten)]
     lifetime: LifetimeFlags,

@@ -1,5 +1,6 @@
 //! The commands that read and write the data of users.
 
+mod amount;
 pub(crate) mod batch;
 pub(crate) mod counter;
 pub(crate) mod kv;
