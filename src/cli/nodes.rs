@@ -2,8 +2,6 @@
 
 use std::{
     env,
-    fs::File,
-    io::Read as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -11,6 +9,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, ClientOptions, WriteConcern};
+use grapevine_secret::read_bounded_bytes;
 
 use super::terminal::Output;
 
@@ -117,11 +116,9 @@ impl AccessArgs {
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .with_context(|| format!("cannot read {}", path.display()))?;
-    Ok(bytes)
+    read_bounded_bytes(path, MAX_FILE_BYTES)
+        .map(|bytes| bytes.to_vec())
+        .with_context(|| format!("cannot read {}", path.display()))
 }
 
 impl NodeArgs {

@@ -16,5 +16,6 @@ mod import_undo;
 mod man;
 mod reference;
 mod serve;
+mod streams;
 mod stress;
 mod values;

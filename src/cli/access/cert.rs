@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use time::{Duration, OffsetDateTime};
 
-use crate::terminal::NewFile;
+use crate::terminal::Destination;
 
 /// How long a certificate is valid. Some systems refuse certificates that are valid for more than
 /// 825 days.
@@ -53,8 +53,8 @@ impl Cert {
         name.push(DnType::CommonName, "Grapevine test certificate");
         let pair = KeyPair::generate()?;
         let signed = params.self_signed(&pair)?;
-        let cert = NewFile::create(&cert)?;
-        NewFile::create(&key)?.write(&pair.serialize_pem())?;
-        cert.write(&signed.pem())
+        let mut cert = Destination::create_new(&cert)?;
+        Destination::create_new(&key)?.save_text(&pair.serialize_pem())?;
+        cert.save_text(&signed.pem())
     }
 }

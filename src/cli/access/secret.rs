@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use grapevine_secret::{Secret, Secrets};
 
-use crate::terminal::NewFile;
+use crate::terminal::Destination;
 
 /// Create a cluster secret, or show its fingerprint
 #[derive(Debug, Subcommand)]
@@ -41,7 +41,7 @@ impl SecretCommand {
         let mut out = io::stdout().lock();
         match self {
             Self::New { out: Some(file) } => {
-                NewFile::create(&file)?.write(&Secret::random().reveal())?;
+                Destination::create_new(&file)?.save_text(&Secret::random().reveal())?;
             }
             Self::New { out: None } => writeln!(out, "{}", *Secret::random().reveal())?,
             Self::Show { file } => {

@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     nodes::NodeArgs,
     store::closed::cannot_open,
-    terminal::{Column, ListLimit, NewFile, Output, or_dash, printable, unquoted},
+    terminal::{Column, Destination, ListLimit, Output, or_dash, printable, unquoted},
 };
 
 /// Create, list and revoke access tokens
@@ -361,10 +361,15 @@ impl Out {
         output: &mut Output,
         create: impl Future<Output = anyhow::Result<(Value, String)>>,
     ) -> anyhow::Result<()> {
-        let file = self.out.as_deref().map(NewFile::create).transpose()?;
+        let file = self
+            .out
+            .as_deref()
+            .map(Destination::create_new)
+            .transpose()?;
         let (mut info, token) = create.await?;
-        if let Some(file) = file {
-            file.write(&token)?;
+        if let Some(mut file) = file {
+            file.save_text(&token)?;
+            *output = Output::beside(&file, output.is_json());
             output.emit_text(&info, &unquoted(&info["id"]))?;
         } else {
             info["token"] = token.clone().into();

@@ -1,8 +1,7 @@
 //! `grapevine bundle`: moves data in files between nodes that have no network connection.
 
 use std::{
-    fs,
-    io::IsTerminal as _,
+    io::{BufReader, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
@@ -13,16 +12,16 @@ use grapevine_model::{PARTITIONS, PartitionSet};
 use grapevine_store::bundle;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-use tokio::{fs::File, task::spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use super::{
     recover::Recover,
-    secret_file::{FileAccess, SecretFile},
+    secret_file::{FileAccess, SecretFile, bundle_input},
     skip_damaged::SkipDamaged,
 };
 use crate::{
     nodes::OneNode,
-    terminal::{Output, Summary, input, partial, printable},
+    terminal::{Destination, Output, Sink, Summary, download, input, printable},
 };
 
 /// A longer token is not shown to a person.
@@ -75,7 +74,7 @@ pub(crate) struct Export {
     /// everything]
     #[arg(long, value_name = "FILE")]
     since: Option<String>,
-    /// File to write
+    /// File to write; `-` is standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     #[command(flatten)]
@@ -88,7 +87,7 @@ pub(crate) struct Export {
 pub(crate) struct Import {
     #[command(flatten)]
     node: OneNode,
-    /// File to import
+    /// File to import; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -116,9 +115,7 @@ impl BundleTokenArgs {
     async fn run(self) -> anyhow::Result<()> {
         let token = self.node.client()?.bundles().token().await?;
         match self.output {
-            Some(path) => {
-                fs::write(&path, token).with_context(|| format!("cannot write {}", path.display()))
-            }
+            Some(path) => Destination::create(&path)?.save(token.as_bytes()),
             None if token.len() > MAX_SHOWN_TOKEN_CHARS && std::io::stdout().is_terminal() => {
                 anyhow::bail!("the token is too long to copy; write it to a file with -o FILE")
             }
@@ -132,28 +129,28 @@ impl BundleTokenArgs {
 }
 
 impl Export {
-    /// Exports to a temporary file, which gets its name only when it is complete.
     async fn run(self) -> anyhow::Result<()> {
         let node = self.skip_damaged.apply(self.node.client()?);
         let since = match self.since {
             // A token has neither of these characters.
-            Some(path) if path.contains(['.', '/']) || Path::new(&path).is_file() => {
-                Some(fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?)
+            Some(path) if path.contains(['.', '/']) || path == "-" || Path::new(&path).exists() => {
+                let bytes = input::read(Path::new(&path)).await?;
+                Some(String::from_utf8_lossy(&bytes).into_owned())
             }
             token => token,
         };
         let since = since.as_deref().map(str::trim);
-        let written = async |file: &mut File, bar: &ProgressBar| {
+        let written = async |file: &mut Sink, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
             node.bundles().export(since, file, progress).await
         };
-        let verified = save_verified(&self.output, "exporting", written).await?;
-        self.summary.print(&contents(&verified))
+        save_verified(&self.output, &self.summary, "exporting", written).await?;
+        Ok(())
     }
 }
 
 /// Describes a file that a node has written. Warns if the node has only a part of the data.
-pub(crate) fn contents(file: &bundle::ImportStats) -> Value {
+fn contents(file: &bundle::ImportStats) -> Value {
     let mut result = json!({ "partitions": file.partitions, "entities": file.entities });
     if let Some(fingerprint) = file.sealed_with {
         result["sealed_with"] = fingerprint.to_string().into();
@@ -181,14 +178,18 @@ impl Import {
             return recovery.run().await;
         }
         let node = self.node.client()?;
-        verify(&self.file).await?;
-        let key = match self.secret.access(&self.file)? {
+        let file = bundle_input(&self.file).await?;
+        let reader = file.open()?;
+        spawn_blocking(|| bundle::verify(reader))
+            .await?
+            .with_context(|| format!("{} is not a valid bundle", file.name))?;
+        let key = match self.secret.access(&file)? {
             FileAccess::Key(key) => Some(key.to_hex()),
             FileAccess::Unsealed | FileAccess::ByNode => None,
         };
         let mut result = node
             .bundles()
-            .import_with_key(&self.file, key.as_deref())
+            .import_with_key(file.path(), key.as_deref())
             .await?;
         if !result.skipped.is_empty() {
             eprintln!(
@@ -209,23 +210,21 @@ impl Import {
     }
 }
 
-/// Calls `write` with a temporary file, checks the result, and moves it to `output`.
+/// Saves the bundle that `write` downloads, checks it, and prints its summary.
 pub(crate) async fn save_verified(
     output: &Path,
+    summary: &Summary,
     doing: &'static str,
-    write: impl AsyncFn(&mut File, &ProgressBar) -> Result<(), ClientError>,
+    write: impl AsyncFn(&mut Sink, &ProgressBar) -> Result<(), ClientError>,
 ) -> anyhow::Result<bundle::ImportStats> {
-    let file = partial::download(output, doing, write).await?;
-    let verified = verify(file.path()).await?;
-    partial::persist(file, output)?;
-    Ok(verified)
-}
-
-async fn verify(path: &Path) -> anyhow::Result<bundle::ImportStats> {
-    let path = path.to_owned();
-    spawn_blocking(move || {
-        bundle::verify(input::open(&path)?)
-            .with_context(|| format!("{} is not a valid bundle", path.display()))
+    let mut destination = Destination::create(output)?;
+    if destination.file().is_terminal() {
+        anyhow::bail!("a terminal cannot show binary data; write it to a file or a pipe");
+    }
+    let stats = download(&mut destination, doing, write, |copy| {
+        bundle::verify(BufReader::new(copy)).context("the response is not a valid bundle")
     })
-    .await?
+    .await?;
+    summary.print_beside(&destination, &contents(&stats))?;
+    Ok(stats)
 }

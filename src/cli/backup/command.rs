@@ -16,16 +16,16 @@ use grapevine_store::{
 use grapevine_util::clock::SystemClock;
 use indicatif::ProgressBar;
 use serde_json::json;
-use tokio::{fs::File, runtime::Handle, task::spawn_blocking};
+use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
     backup::{
-        bundle::{contents, save_verified},
-        secret_file::{FileAccess, SecretFile},
+        bundle::save_verified,
+        secret_file::{FileAccess, SecretFile, bundle_input},
         skip_damaged::SkipDamaged,
     },
     nodes::OneNode,
-    terminal::{Summary, printable},
+    terminal::{Sink, Summary, printable},
 };
 
 /// The environment variable with the cluster secret.
@@ -48,7 +48,7 @@ const UNSEALED_TOKENS: &str = "the backup has access tokens but no seal, so it m
 pub(crate) struct Backup {
     #[command(flatten)]
     node: OneNode,
-    /// File to write
+    /// File to write; `-` is standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     #[command(flatten)]
@@ -61,12 +61,11 @@ impl Backup {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let node = self.skip_damaged.apply(self.node.client()?);
-        let written = async |file: &mut File, bar: &ProgressBar| {
+        let written = async |file: &mut Sink, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
             node.bundles().backup(file, progress).await
         };
-        let verified = save_verified(&self.output, "backing up", written).await?;
-        self.summary.print(&contents(&verified))?;
+        let verified = save_verified(&self.output, &self.summary, "backing up", written).await?;
         if let Some(fingerprint) = verified.sealed_with {
             eprintln!(
                 "grapevine: the backup is encrypted; you need the cluster secret {fingerprint} to \
@@ -88,7 +87,7 @@ impl Backup {
     grapevine restore monday.backup --data /var/lib/grapevine --secret-file secret\n  \
     grapevine restore monday.backup --data monday --copy")]
 pub(crate) struct Restore {
-    /// Backup, or a bundle that was exported without --since
+    /// Backup, or a bundle that was exported without --since; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Data directory to create; it may exist if it is empty
@@ -130,10 +129,10 @@ impl Restore {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let keys = self.keys()?;
-        let access = SecretFile::default().access(&self.file);
+        let file = bundle_input(&self.file).await?;
+        let access = SecretFile::default().access(&file);
         let is_unsealed = matches!(access, Ok(FileAccess::Unsealed));
         let refuses_tokens = is_unsealed && !self.insecure;
-        let file = self.file;
         let data = self.data;
         let copy = self.copy;
         let restoring = move || {
@@ -153,8 +152,8 @@ impl Restore {
             };
             let clock = Arc::new(SystemClock);
             let schema = schema(BUILT_FEATURES);
-            let restored = restore(&file, &keys, &data, clock, schema, finish)
-                .with_context(|| format!("cannot restore {}", file.display()))?;
+            let restored = restore(file.path(), &keys, &data, clock, schema, finish)
+                .with_context(|| format!("cannot restore {}", file.name))?;
             anyhow::Ok((restored, new_cluster))
         };
         let (RestoreSummary { header, contents }, new_cluster) =

@@ -8,8 +8,9 @@ pub(crate) mod lines;
 pub(crate) mod load;
 
 use std::{
-    io::{self, BufWriter, Write},
-    path::PathBuf,
+    fs::File,
+    io::{BufWriter, Write as _},
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -30,7 +31,7 @@ use super::{
 use crate::{
     data::kv,
     nodes::OneNode,
-    terminal::{Summary, escape_lines, output_error, partial, progress},
+    terminal::{Destination, Summary, escape_lines, progress},
 };
 
 /// Once the members of a set in one line have this size, the next line begins.
@@ -62,28 +63,24 @@ impl Dump {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.skip_damaged.apply(self.node.client()?);
-        let Some(output) = &self.output else {
-            return write(&client, &mut io::stdout()).await.map(drop);
-        };
-        let written = async {
-            let partial = partial::beside(output)?;
-            let counts = write(&client, &mut partial.as_file()).await?;
-            partial.as_file().sync_all()?;
-            partial.persist(output)?;
-            Ok::<Counts, anyhow::Error>(counts)
-        };
-        let counts = written.await;
-        let counts = counts.with_context(|| format!("cannot write {}", output.display()))?;
-        self.summary.print(&counts.to_json())
+        let mut destination =
+            Destination::create(self.output.as_deref().unwrap_or(Path::new("-")))?;
+        let counts = write(&client, &destination).await?;
+        destination.finish()?;
+        if self.output.is_some() {
+            self.summary.print_beside(&destination, &counts.to_json())?;
+        }
+        Ok(())
     }
 }
 
-async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
+async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Counts> {
     let bar = progress::counting("dumping");
     bar.enable_steady_tick(Duration::from_millis(200));
     let mut dumper = Dumper {
         client,
-        out: BufWriter::new(out),
+        destination,
+        out: BufWriter::new(destination.file()),
         counts: Counts::default(),
         bar,
     };
@@ -129,7 +126,10 @@ async fn write(client: &Client, out: &mut dyn Write) -> anyhow::Result<Counts> {
         .await?;
     let end = json!({ "end": dumper.counts.to_json() });
     dumper.line(&end)?;
-    dumper.out.flush().map_err(output_error)?;
+    dumper
+        .out
+        .flush()
+        .map_err(|error| destination.error(error))?;
     dumper.bar.finish_and_clear();
     Ok(dumper.counts)
 }
@@ -141,7 +141,8 @@ fn is_group(metadata: &Value) -> bool {
 
 struct Dumper<'a> {
     client: &'a Client,
-    out: BufWriter<&'a mut dyn Write>,
+    destination: &'a Destination,
+    out: BufWriter<&'a File>,
     counts: Counts,
     bar: ProgressBar,
 }
@@ -249,6 +250,7 @@ impl Dumper<'_> {
     }
 
     fn line(&mut self, line: &Value) -> anyhow::Result<()> {
-        writeln!(self.out, "{}", escape_lines(&line.to_string())).map_err(output_error)
+        writeln!(self.out, "{}", escape_lines(&line.to_string()))
+            .map_err(|error| self.destination.error(error))
     }
 }

@@ -13,10 +13,10 @@ use grapevine_store::bundle::{BundleFile, FileKeys, Selection, encode_chunk};
 use serde_json::json;
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-use super::secret_file::{FileAccess, SecretFile};
+use super::secret_file::{FileAccess, SecretFile, bundle_input};
 use crate::{
     nodes::OneNode,
-    terminal::{Output, input, printable, progress, unquoted},
+    terminal::{Output, printable, progress, unquoted},
 };
 
 /// Bring deleted or changed data back from a backup, while the cluster runs
@@ -32,7 +32,7 @@ use crate::{
 )]
 #[allow(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Recover {
-    /// Backup, or a bundle that was exported without --since
+    /// Backup, or a bundle that was exported without --since; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Only these collections: contacts, counters, kv, topics, maps, sets [default: all]
@@ -83,7 +83,8 @@ impl Recover {
     /// Runs the command.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
-        let access = self.secret.access(&self.file)?;
+        let input = bundle_input(&self.file).await?;
+        let access = self.secret.access(&input)?;
         let options = RecoveryOptions {
             collections: self.collection,
             prefix: self.prefix.unwrap_or_default(),
@@ -93,22 +94,24 @@ impl Recover {
             foreign: self.foreign || matches!(access, FileAccess::Key(_)),
         };
         let filter = RecoveryFilter::new(&options.collections, &options.prefix)?;
-        let path = self.file;
         let mut output = Output::new(self.json);
         let mut keys = FileKeys::default();
         match access {
             FileAccess::Unsealed => {}
             FileAccess::Key(key) => (keys.file_key, keys.needs_seal) = (Some(key), true),
             FileAccess::ByNode => {
-                let report = client.bundles().recover_file(&path, &options).await?;
+                let report = client
+                    .bundles()
+                    .recover_file(input.path(), &options)
+                    .await?;
                 print_keys(&report, options.dry_run, &mut output)?;
                 return print_totals(report.counts, options.dry_run, &mut output);
             }
         }
         let recovering = move || {
-            let selection = BundleFile::open(input::open(&path)?, &keys)
+            let selection = BundleFile::open(input.open()?, &keys)
                 .and_then(|file| Selection::new(file, filter))
-                .with_context(|| format!("{} is not a valid backup", path.display()))?;
+                .with_context(|| format!("{} is not a valid backup", input.name))?;
             let bar = progress::items("recovering", selection.count());
             let header = selection.header().clone();
             let mut counts = RecoveryCounts::default();

@@ -1,14 +1,21 @@
-//! The flag for the cluster secret that has sealed a bundle or a backup.
+//! Opens a bundle or a backup, with the flag for the cluster secret that has sealed it.
 
 use std::{
-    fs::File,
+    io::BufReader,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context as _;
 use clap::Args;
 use grapevine_secret::{Key, Secrets};
-use grapevine_store::bundle::Seal;
+use grapevine_store::bundle::{Seal, verify};
+
+use crate::terminal::input::Input;
+
+/// Returns the bundle or backup at `path`.
+pub(crate) async fn bundle_input(path: &Path) -> anyhow::Result<Input> {
+    Input::new(path, |stream| Ok(verify(BufReader::new(stream)).map(drop)?)).await
+}
 
 /// The flag of the commands that send a file to a running node.
 #[derive(Debug, Default, Args)]
@@ -30,11 +37,11 @@ pub(crate) enum FileAccess {
 
 impl SecretFile {
     /// Reads the seal of `file`.
-    pub(crate) fn access(&self, file: &Path) -> anyhow::Result<FileAccess> {
+    pub(crate) fn access(&self, file: &Input) -> anyhow::Result<FileAccess> {
         let secrets = self.secret_file.as_deref().map(Secrets::read);
         let secrets = secrets.transpose()?.unwrap_or_default();
-        let cannot_read = || format!("cannot read {}", file.display());
-        let mut input = File::open(file).with_context(cannot_read)?;
+        let cannot_read = || format!("cannot read {}", file.name);
+        let mut input = file.open()?;
         let Some(seal) = Seal::read(&mut input).with_context(cannot_read)? else {
             return Ok(FileAccess::Unsealed);
         };

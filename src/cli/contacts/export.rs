@@ -2,21 +2,18 @@
 
 use std::{
     ffi::OsStr,
-    io::{self, Stdout, Write as _},
+    io,
     path::{Path, PathBuf},
-    pin::Pin,
-    task::{Context, Poll},
 };
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
-use grapevine_client::{Client, ClientError, ExportFormat};
+use grapevine_client::{Client, ExportFormat};
 use indicatif::ProgressBar;
-use tokio::{fs::File, io::AsyncWrite};
 
 use crate::{
     backup::skip_damaged::SkipDamaged,
-    terminal::{output_error, partial},
+    terminal::{Destination, ReaderGone, Sink, download},
 };
 
 #[derive(Debug, Args)]
@@ -56,41 +53,17 @@ impl Export {
         let group = self.group.as_deref();
         let client = self.skip_damaged.apply(client.clone());
         let contacts = client.contacts();
-        if self.file == Path::new("-") {
-            let mut out = ToReader(io::stdout());
-            let exported = contacts.export(format, group, &mut out, |_bytes| {}).await;
-            return exported.map_err(|error| match error {
-                ClientError::Target { source } => output_error(source),
-                error => error.into(),
-            });
-        }
-        let write = async |file: &mut File, bar: &ProgressBar| {
+        let write = async |file: &mut Sink, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
             contacts.export(format, group, file, progress).await
         };
-        let file = partial::download(&self.file, "exporting", write).await?;
-        partial::persist(file, &self.file)
-    }
-}
-
-/// Standard output as an async writer. It blocks, because the command has nothing else to do.
-struct ToReader(Stdout);
-
-impl AsyncWrite for ToReader {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        _context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Poll::Ready(self.0.write(bytes))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.0.flush())
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_flush(context)
+        let mut destination = Destination::create(&self.file)?;
+        let result = download(&mut destination, "exporting", write, |_copy| Ok(())).await;
+        result.map_err(|error| match error.downcast_ref().map(io::Error::kind) {
+            // An export is a list too, and people read its beginning with `head`.
+            Some(io::ErrorKind::BrokenPipe) if destination.is_stdout() => ReaderGone.into(),
+            _ => error,
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
@@ -11,12 +12,14 @@ use clap::{Args, ValueEnum};
 use grapevine_client::{CardReport, CardStatus, Client, ContactsFile, ImportCounts, ImportReport};
 
 use super::import_preview::preview;
-use crate::terminal::{Column, Output, counted, input, or_dash, printable, progress, table};
+use crate::terminal::{Column, Output, counted, input::Input, or_dash, printable, progress, table};
 
 /// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
 /// Maximum number of cards of each other result that a dry run prints.
 const MAX_PREVIEWED: usize = 100;
+/// Maximum size of a file that comes through a pipe.
+const MAX_STREAM_BYTES: u64 = 1_024 * 1_024 * 1_024;
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
@@ -51,6 +54,13 @@ enum Format {
     Csv,
 }
 
+fn check_size(stream: &mut dyn Read) -> anyhow::Result<()> {
+    if io::copy(&mut stream.take(MAX_STREAM_BYTES + 1), &mut io::sink())? > MAX_STREAM_BYTES {
+        bail!("it has more than {MAX_STREAM_BYTES} bytes; import it in parts");
+    }
+    Ok(())
+}
+
 impl Import {
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let format = self.format.unwrap_or_else(|| by_extension(&self.file));
@@ -61,11 +71,11 @@ impl Import {
         if let Some(charset) = &self.charset {
             content_type = format!("{content_type}; charset={charset}");
         }
-        let mut file = if self.file == Path::new("-") {
-            ContactsFile::from_bytes(input::read(&self.file).await?, content_type)
-        } else {
-            ContactsFile::at(&self.file, content_type)
-        };
+        let input = Input::new(&self.file, check_size).await?;
+        let mut file = ContactsFile::at(input.path(), content_type);
+        if input.path() != self.file {
+            file = file.with_name(&input.name);
+        }
         if let Some(map) = self.map {
             file = file.with_map(map);
         }

@@ -1,11 +1,8 @@
 //! `grapevine contacts photo`: saves, replaces and deletes the photo of a contact.
 
-use std::{
-    io::{self, Write as _},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, Tagged};
@@ -15,7 +12,7 @@ use serde_json::json;
 use super::{lookup::id_of, text::photo_text};
 use crate::{
     data::kv::condition,
-    terminal::{Output, input, partial},
+    terminal::{Destination, Output, input},
 };
 
 #[derive(Debug, Subcommand)]
@@ -85,7 +82,9 @@ async fn get(client: &Client, output: &mut Output, id: &str, file: &Path) -> any
         return output.bytes(&photo.bytes);
     }
     if !is_piped {
-        write_file(file, &photo.bytes)?;
+        let mut destination = Destination::create(file)?;
+        destination.save(&photo.bytes)?;
+        *output = Output::beside(&destination, output.is_json());
     }
     if !output.is_json() {
         return Ok(());
@@ -100,16 +99,6 @@ async fn get(client: &Client, output: &mut Output, id: &str, file: &Path) -> any
         result["base64"] = BASE64_STANDARD.encode(&photo.bytes).into();
     }
     output.json_line(&result)
-}
-
-fn write_file(file: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let written = partial::beside(file).and_then(|mut partial| {
-        partial.write_all(bytes)?;
-        partial.persist(file).map_err(io::Error::from)
-    });
-    written
-        .map(drop)
-        .with_context(|| format!("cannot write {}", file.display()))
 }
 
 impl Put {

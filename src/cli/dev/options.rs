@@ -14,7 +14,7 @@ use grapevine_secret::{Secret, Secrets};
 
 use crate::{
     serve::{flags::SettingFlags, listen},
-    terminal::NewFile,
+    terminal::Destination,
 };
 
 pub(super) const MAX_NODES: u16 = 16;
@@ -105,7 +105,7 @@ impl DevOptions {
             if !path.exists() {
                 fs::create_dir_all(data)
                     .with_context(|| format!("cannot create {}", data.display()))?;
-                NewFile::create(&path)?.write(&Secret::random().reveal())?;
+                Destination::create_new(&path)?.save_text(&Secret::random().reveal())?;
             }
             config.cluster_secrets = Secrets::read(&path)?;
         }

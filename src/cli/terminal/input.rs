@@ -1,22 +1,113 @@
-//! Reads the files that the command line names.
+//! Reads the files that the command line names. Each can be a pipe, a device, or `-`.
 
 use std::{
     fs::File,
-    io::{self, BufReader, Read as _},
-    path::Path,
+    io::{self, BufReader, Read, Write as _},
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, bail};
+use grapevine_secret::{is_stream, open_input};
+use tempfile::{NamedTempFile, TempPath};
 use tokio::task::spawn_blocking;
 
 /// Maximum number of bytes that are read from a file or standard input. The limit of a node is
 /// lower.
 const MAX_READ_BYTES: u64 = 64 * 1_024 * 1_024;
+const NO_COPY: &str = "cannot store a temporary copy; set TMPDIR to a directory with enough room";
 
-/// Opens a file. The error names it.
-pub(crate) fn open(file: &Path) -> anyhow::Result<BufReader<File>> {
-    let opened = File::open(file).map(BufReader::new);
-    opened.with_context(|| format!("cannot read {}", file.display()))
+/// A large input that a command reads several times, for example to check it before it writes.
+pub(crate) struct Input {
+    /// The name for messages.
+    pub(crate) name: String,
+    /// The path of a regular file with the content. It is valid as long as this value lives.
+    path: PathBuf,
+    _copy: Option<(File, Option<TempPath>)>,
+}
+
+impl Input {
+    /// Copies a stream to a temporary file. `check` reads the stream meanwhile, and must fail or
+    /// reach its end. So an endless stream of other data does not fill the disk.
+    pub(crate) async fn new(
+        path: &Path,
+        check: fn(&mut dyn Read) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Self> {
+        let name = name(path);
+        let path = path.to_owned();
+        if !is_stream(&path) {
+            return Ok(Self {
+                name,
+                path,
+                _copy: None,
+            });
+        }
+        let copying = spawn_blocking(move || {
+            let source = open_input(&path)?;
+            let (copy, temporary) = NamedTempFile::new().context(NO_COPY)?.into_parts();
+            // A file without a name disappears even if the process is killed.
+            let (path, temporary) = if let Some(path) = descriptor_path(&copy) {
+                temporary.close()?;
+                (path, None)
+            } else {
+                (temporary.to_path_buf(), Some(temporary))
+            };
+            let mut tee = Tee { source, copy };
+            check(&mut tee)?;
+            anyhow::Ok((path, (tee.copy, temporary)))
+        });
+        let (path, copy) = copying
+            .await?
+            .with_context(|| format!("cannot read {name}"))?;
+        Ok(Self {
+            name,
+            path,
+            _copy: Some(copy),
+        })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Opens the content at its beginning.
+    pub(crate) fn open(&self) -> anyhow::Result<BufReader<File>> {
+        let opened = File::open(&self.path).map(BufReader::new);
+        opened.with_context(|| format!("cannot read {}", self.name))
+    }
+}
+
+/// Returns the path under which Linux opens `file` again.
+#[cfg(target_os = "linux")]
+fn descriptor_path(file: &File) -> Option<PathBuf> {
+    let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
+    Some(PathBuf::from(format!("/proc/self/fd/{descriptor}"))).filter(|path| path.exists())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn descriptor_path(_file: &File) -> Option<PathBuf> {
+    None
+}
+
+struct Tee {
+    source: Box<dyn Read>,
+    copy: File,
+}
+
+impl Read for Tee {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.source.read(buffer)?;
+        match self.copy.write_all(&buffer[..count]) {
+            Ok(()) => Ok(count),
+            Err(error) => Err(io::Error::other(format!("{NO_COPY}: {error}"))),
+        }
+    }
+}
+
+fn name(path: &Path) -> String {
+    if path.as_os_str() == "-" {
+        return "standard input".to_owned();
+    }
+    path.display().to_string()
 }
 
 /// Returns the bytes of an argument, or standard input if it is `-`.
@@ -33,20 +124,16 @@ pub(crate) async fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     let reading = spawn_blocking(move || {
         let mut bytes = Vec::new();
         let limit = MAX_READ_BYTES + 1;
-        if source.as_os_str() == "-" {
-            io::stdin().lock().take(limit).read_to_end(&mut bytes)?;
-        } else {
-            File::open(source)?.take(limit).read_to_end(&mut bytes)?;
-        }
+        open_input(&source)?.take(limit).read_to_end(&mut bytes)?;
         Ok::<_, io::Error>(bytes)
     });
     let bytes = reading
         .await?
-        .with_context(|| format!("cannot read {}", file.display()))?;
+        .with_context(|| format!("cannot read {}", name(file)))?;
     if bytes.len() as u64 > MAX_READ_BYTES {
         bail!(
             "{} is too large: the limit is {MAX_READ_BYTES} bytes",
-            file.display()
+            name(file)
         );
     }
     Ok(bytes)

@@ -5,7 +5,7 @@
 use std::{
     borrow::Cow,
     fmt::Display,
-    io::{self, BufWriter, IsTerminal as _, Stdout, Write as _},
+    io::{self, BufWriter, IsTerminal as _, Write},
 };
 
 use clap::Args;
@@ -13,6 +13,8 @@ use comfy_table::{Table, presets};
 use grapevine_config::logging::escaped;
 use serde::Serialize;
 use serde_json::{Value, json};
+
+use super::destination::Destination;
 
 /// The reader of standard output has closed the pipe.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +37,19 @@ impl Summary {
 
     /// Prints the members of the JSON object `result`, one on a line, or the whole object as JSON.
     pub(crate) fn print(&self, result: &Value) -> anyhow::Result<()> {
-        let mut output = Output::new(self.json);
+        Self::print_to(Output::new(self.json), result)
+    }
+
+    /// Like [`Self::print`], for a command that has written its data to `destination`.
+    pub(crate) fn print_beside(
+        &self,
+        destination: &Destination,
+        result: &Value,
+    ) -> anyhow::Result<()> {
+        Self::print_to(Output::beside(destination, self.json), result)
+    }
+
+    fn print_to(mut output: Output, result: &Value) -> anyhow::Result<()> {
         output.emit(result, |result| {
             let members = result.as_object().into_iter().flatten();
             let lines = members.map(|(name, value)| format!("{name}: {}", unquoted(value)));
@@ -48,19 +62,27 @@ impl Summary {
 /// The escape sequence that clears a terminal and moves the cursor to the top left.
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 
-/// Standard output.
-#[derive(Debug)]
+/// The stream for the results of a command.
 pub(crate) struct Output {
-    out: BufWriter<Stdout>,
+    out: BufWriter<Box<dyn Write + Send + Sync>>,
     json: bool,
 }
 
 impl Output {
     pub(crate) fn new(json: bool) -> Self {
         Self {
-            out: BufWriter::new(io::stdout()),
+            out: BufWriter::new(Box::new(io::stdout())),
             json,
         }
+    }
+
+    /// Like [`Self::new`], but uses standard error if `destination` occupies standard output.
+    pub(crate) fn beside(destination: &Destination, json: bool) -> Self {
+        let mut output = Self::new(json);
+        if destination.is_stdout() {
+            output.out = BufWriter::new(Box::new(io::stderr()));
+        }
+        output
     }
 
     /// Returns true if the output is JSON.
@@ -125,7 +147,7 @@ impl Output {
 }
 
 /// Converts an error of standard output. A closed pipe becomes [`ReaderGone`].
-pub(crate) fn output_error(error: io::Error) -> anyhow::Error {
+fn output_error(error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::BrokenPipe {
         ReaderGone.into()
     } else {

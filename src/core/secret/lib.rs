@@ -11,13 +11,15 @@
 //!
 //! This crate must not know what is sealed with the keys.
 
+mod file;
 mod keyring;
 mod keys;
 mod secrets;
 mod value;
 
+pub use file::{is_stream, open_input, read_bounded, read_bounded_bytes};
 pub use keyring::{Keyring, KeyringWriter};
 pub use keys::{Key, SecretKeys};
-pub use secrets::{SecretFileError, Secrets, read_bounded, warn_if_shared};
+pub use secrets::{SecretFileError, Secrets, warn_if_shared};
 pub(crate) use value::MAX_SECRETS;
 pub use value::{Fingerprint, Secret, SecretError};

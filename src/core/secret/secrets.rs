@@ -1,15 +1,12 @@
 //! The one or two secrets of a node, and their form in a file or an environment variable.
 
 use std::{
-    fs::File,
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
 };
 
-use zeroize::Zeroizing;
-
 use super::{Secret, SecretError, SecretKeys};
-use crate::value::MAX_SECRETS;
+use crate::{file::read_bounded, value::MAX_SECRETS};
 
 /// Stands for "no secret". A running cluster without a secret uses it to get its first.
 pub(super) const NONE: &str = "none";
@@ -138,19 +135,6 @@ pub fn warn_if_shared(path: &Path) {
             tracing::warn!("every user of this machine can open {path}; run `chmod 600 {path}`");
         }
     }
-}
-
-/// Reads a text file that may contain a secret. Fails if it has more than `max_bytes`.
-pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>> {
-    let mut text = Zeroizing::new(String::new());
-    File::open(path)?
-        .take(max_bytes + 1)
-        .read_to_string(&mut text)?;
-    if text.len() as u64 > max_bytes {
-        let message = format!("the file has more than {max_bytes} bytes");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-    }
-    Ok(text)
 }
 
 #[cfg(test)]

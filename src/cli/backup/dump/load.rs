@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    io::BufReader,
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -26,7 +27,7 @@ use uuid::Uuid;
 use super::lines::{Counts, Kind, read};
 use crate::{
     nodes::OneNode,
-    terminal::{Summary, counted, input, printable, progress},
+    terminal::{Summary, counted, input::Input, printable, progress},
 };
 
 /// Maximum number of concurrent writes.
@@ -48,7 +49,7 @@ const MAX_NAMED: usize = 20;
 pub(crate) struct Load {
     #[command(flatten)]
     node: OneNode,
-    /// Dump to import
+    /// Dump to import; `-` is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -59,13 +60,16 @@ impl Load {
     /// Runs the command. Prints refused items and returns an error if there are any.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let client = self.node.client()?;
-        let (overview, counts) = checked(&self.file).await?;
+        let file = Input::new(&self.file, |stream| {
+            read(BufReader::new(stream), &mut |_, _| Ok(())).map(drop)
+        })
+        .await?;
+        let (overview, counts) = checked(&file).await?;
         let bar = progress::items("loading", counts.all());
         let (lines, mut items) = mpsc::channel(LINES_AHEAD);
-        let file = self.file.clone();
         let reading = spawn_blocking(move || {
             let mut take = |kind, item| Ok(lines.blocking_send((kind, item))?);
-            read(input::open(&file)?, &mut take)
+            read(file.open()?, &mut take)
         });
         let mut loader = Loader {
             client,
@@ -127,8 +131,9 @@ impl Overview {
     }
 }
 
-async fn checked(file: &Path) -> anyhow::Result<(Overview, Counts)> {
-    let file = file.to_owned();
+async fn checked(file: &Input) -> anyhow::Result<(Overview, Counts)> {
+    let reader = file.open()?;
+    let name = file.name.clone();
     let check = move || {
         let mut overview = Overview::default();
         let mut take = |kind, item| {
@@ -137,8 +142,8 @@ async fn checked(file: &Path) -> anyhow::Result<(Overview, Counts)> {
             }
             Ok(())
         };
-        let (id, counts) = read(input::open(&file)?, &mut take)
-            .with_context(|| format!("{} is not a valid dump", file.display()))?;
+        let (id, counts) =
+            read(reader, &mut take).with_context(|| format!("{name} is not a valid dump"))?;
         Ok((Overview { id, ..overview }, counts))
     };
     spawn_blocking(check).await?

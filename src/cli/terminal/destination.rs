@@ -1,0 +1,220 @@
+//! Writes the files that the command line names.
+//!
+//! A regular file is written under a temporary name, and gets its own name when it is complete.
+//! Only its owner can read it. A pipe, a device and `-` (standard output) are written directly. A
+//! symbolic link stays, and its target gets the data.
+
+use std::{
+    fs::{self, File, Metadata},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context as _;
+use tempfile::{Builder, TempPath};
+
+/// Maximum length of a chain of symbolic links, as in Linux.
+const MAX_LINKS: usize = 40;
+
+/// An open output. Without [`Self::finish`], a regular file stays as it was.
+pub(crate) struct Destination {
+    name: String,
+    file: File,
+    kind: Kind,
+}
+
+enum Kind {
+    Stdout,
+    Stream,
+    Regular {
+        /// `None` once the file is complete.
+        partial: Option<TempPath>,
+        /// The name that `partial` gets; `None` if it has its name already.
+        target: Option<PathBuf>,
+    },
+}
+
+impl Destination {
+    /// Opens an output that replaces an existing file.
+    pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
+        let opened = Self::open(path, |target| {
+            let mut prefix = target.file_name().unwrap_or_default().to_owned();
+            prefix.push(".");
+            let partial = Builder::new()
+                .prefix(&prefix)
+                .suffix(".partial")
+                .tempfile_in(directory(&target))?;
+            let (file, partial) = partial.into_parts();
+            Ok((
+                file,
+                Kind::Regular {
+                    partial: Some(partial),
+                    target: Some(target),
+                },
+            ))
+        });
+        opened.with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Opens an output for a secret, and refuses an existing file. Call it first, so that no secret
+    /// is made that cannot be saved. The umask of the process keeps other users out.
+    pub(crate) fn create_new(path: &Path) -> anyhow::Result<Self> {
+        let opened = Self::open(path, |target| {
+            let file = File::create_new(&target)?;
+            let partial = Some(TempPath::try_from_path(target)?);
+            Ok((
+                file,
+                Kind::Regular {
+                    partial,
+                    target: None,
+                },
+            ))
+        });
+        let advice = if path.is_file() {
+            "; choose a new name"
+        } else {
+            ""
+        };
+        opened.with_context(|| format!("cannot create {}{advice}", path.display()))
+    }
+
+    fn open(
+        path: &Path,
+        create: impl FnOnce(PathBuf) -> io::Result<(File, Kind)>,
+    ) -> io::Result<Self> {
+        let mut name = path.display().to_string();
+        let (file, kind) = if name == "-" {
+            "to standard output".clone_into(&mut name);
+            (stdout()?, Kind::Stdout)
+        } else if let Some(target) = regular_file(path)? {
+            create(target)?
+        } else if is_same_file(&path.metadata()?, &stdout()?.metadata()?) {
+            (stdout()?, Kind::Stdout)
+        } else {
+            // The shell may have opened a descriptor with `>>`.
+            let file = File::options()
+                .write(true)
+                .append(path.is_file())
+                .open(path)?;
+            (file, Kind::Stream)
+        };
+        Ok(Self { name, file, kind })
+    }
+
+    pub(crate) const fn file(&self) -> &File {
+        &self.file
+    }
+
+    pub(crate) const fn is_stdout(&self) -> bool {
+        matches!(self.kind, Kind::Stdout)
+    }
+
+    /// Returns true if nobody has read the data yet, so that the output can begin again.
+    pub(super) const fn can_restart(&self) -> bool {
+        matches!(self.kind, Kind::Regular { .. })
+    }
+
+    /// Adds the name of the output to the error of a write.
+    pub(crate) fn error(&self, error: io::Error) -> anyhow::Error {
+        anyhow::Error::new(error).context(format!("cannot write {}", self.name))
+    }
+
+    /// Writes the whole content, and finishes.
+    pub(crate) fn save(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        self.file()
+            .write_all(bytes)
+            .map_err(|error| self.error(error))?;
+        self.finish()
+    }
+
+    /// Like [`Self::save`], for a text that gets a line break at its end.
+    pub(crate) fn save_text(&mut self, text: &str) -> anyhow::Result<()> {
+        writeln!(self.file(), "{}", text.trim_end()).map_err(|error| self.error(error))?;
+        self.finish()
+    }
+
+    /// Syncs the data, and gives a regular file its name.
+    pub(crate) fn finish(&mut self) -> anyhow::Result<()> {
+        self.persist().map_err(|error| self.error(error))
+    }
+
+    fn persist(&mut self) -> io::Result<()> {
+        let Kind::Regular { partial, target } = &mut self.kind else {
+            return Ok(());
+        };
+        self.file.sync_all()?;
+        match (partial.take(), target) {
+            (Some(partial), Some(target)) => partial.persist(target)?,
+            (Some(partial), None) => drop(partial.keep()?),
+            (None, _) => {}
+        }
+        Ok(())
+    }
+}
+
+/// Follows symbolic links to a regular or new file. Returns `None` for a stream.
+fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
+    let mut path = path.to_owned();
+    for _ in 0..=MAX_LINKS {
+        let directory = directory(&path).canonicalize()?;
+        // The owner of an open descriptor would not see a file that replaces its own.
+        if directory == Path::new("/dev/fd") || directory.starts_with("/proc") {
+            return Ok(None);
+        }
+        let entry = match path.symlink_metadata() {
+            Ok(entry) if !entry.is_file() => entry,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return Ok(Some(path)),
+        };
+        if is_planted(&entry, &directory.metadata()?) {
+            return Err(io::Error::other(
+                "it is a link or a pipe of another user; choose another name",
+            ));
+        }
+        if !entry.is_symlink() {
+            return Ok(None);
+        }
+        path = directory.join(fs::read_link(&path)?);
+    }
+    Err(io::Error::other("there are too many symbolic links"))
+}
+
+fn directory(path: &Path) -> &Path {
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
+fn stdout() -> io::Result<File> {
+    #[cfg(unix)]
+    let handle = std::os::fd::AsFd::as_fd(&io::stdout()).try_clone_to_owned()?;
+    #[cfg(windows)]
+    let handle = std::os::windows::io::AsHandle::as_handle(&io::stdout()).try_clone_to_owned()?;
+    Ok(handle.into())
+}
+
+/// Returns true if another user has put `entry` into a public directory such as `/tmp`. It could
+/// lead our data to that user, or into one of our other files.
+#[cfg(unix)]
+fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    let owners = [rustix::process::geteuid().as_raw(), directory.uid()];
+    directory.mode() & 0o002 != 0 && !owners.contains(&entry.uid())
+}
+
+#[cfg(not(unix))]
+fn is_planted(_entry: &Metadata, _directory: &Metadata) -> bool {
+    false
+}
+
+#[cfg(unix)]
+fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
+}
+
+#[cfg(not(unix))]
+fn is_same_file(_one: &Metadata, _other: &Metadata) -> bool {
+    false
+}

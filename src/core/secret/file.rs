@@ -1,0 +1,69 @@
+//! Reads the files that the user names. Each can be a pipe, a device, or `-` for standard input.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use zeroize::Zeroizing;
+
+fn is_stdin(path: &Path) -> bool {
+    matches!(path.to_str(), Some("-" | "/dev/stdin" | "/dev/fd/0"))
+}
+
+/// Returns true if `path` can be read only once.
+#[must_use]
+pub fn is_stream(path: &Path) -> bool {
+    is_stdin(path) || path.metadata().is_ok_and(|metadata| !metadata.is_file())
+}
+
+/// Opens a file or a stream. Standard input opens only once, because a second reader would take it
+/// for an empty file.
+pub fn open_input(path: &Path) -> io::Result<Box<dyn Read>> {
+    static IS_STDIN_USED: AtomicBool = AtomicBool::new(false);
+    if !is_stdin(path) {
+        return Ok(Box::new(File::open(path)?));
+    }
+    if IS_STDIN_USED.swap(true, Ordering::Relaxed) {
+        return Err(io::Error::other(
+            "only one file can come from standard input",
+        ));
+    }
+    Ok(Box::new(io::stdin()))
+}
+
+/// Reads a file that may contain a secret. Fails if it has more than `max_bytes`.
+///
+/// A node reads such files periodically. So a stream counts as a file that never changes: later
+/// calls return its first content.
+pub fn read_bounded_bytes(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<Vec<u8>>> {
+    static STREAMS: Mutex<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>> = Mutex::new(BTreeMap::new());
+    let streams = || STREAMS.lock().expect("no holder of the lock panics");
+    let is_stream = is_stream(path);
+    if is_stream && let Some(bytes) = streams().get(path) {
+        return Ok(bytes.clone());
+    }
+    let mut bytes = Zeroizing::new(Vec::new());
+    open_input(path)?
+        .take(max_bytes + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        let message = format!("the file has more than {max_bytes} bytes");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+    }
+    if is_stream {
+        streams().insert(path.to_owned(), bytes.clone());
+    }
+    Ok(bytes)
+}
+
+/// Like [`read_bounded_bytes`], for text.
+pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>> {
+    io::read_to_string(read_bounded_bytes(path, max_bytes)?.as_slice()).map(Zeroizing::new)
+}
