@@ -2,6 +2,7 @@
 
 use std::{error::Error, iter::successors};
 
+use grapevine_client::explain_tls_error;
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 
 pub(super) type BoxError = Box<dyn Error + Send + Sync>;
@@ -24,6 +25,10 @@ pub(super) fn client_config() -> ClientConfig {
 
 /// Returns the message of an error with those of its sources, where hyper keeps the details.
 pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let trust = "restart this node with the certificate of the authority in SSL_CERT_FILE";
+    if let Some(explanation) = explain_tls_error(error, trust) {
+        return explanation;
+    }
     let causes = successors(Some(error), |error| (*error).source());
     causes
         .map(ToString::to_string)

@@ -2,7 +2,10 @@
 
 use std::{error::Error, fmt::Display};
 
-use super::problem::{Problem, ProblemKind};
+use super::{
+    problem::{Problem, ProblemKind},
+    tls_error::explain_tls_error,
+};
 
 /// The result of an operation of the client.
 pub(crate) type Result<T, E = ClientError> = std::result::Result<T, E>;
@@ -192,6 +195,10 @@ fn listed(tried: &[(String, String)]) -> String {
 
 /// Returns the text of the innermost cause. The outer errors say only that there was an error.
 pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
+    let trust = "trust it or its authority with --ca (in Rust: `ClientOptions::authorities`)";
+    if let Some(explanation) = explain_tls_error(error, trust) {
+        return explanation;
+    }
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;

@@ -43,6 +43,7 @@ mod options;
 mod problem;
 mod record_locks;
 mod table;
+mod tls_error;
 
 pub use address_book::contacts::{Contacts, PhotoBytes};
 pub use address_book::import::ContactsFile;
@@ -77,6 +78,8 @@ pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};
 pub use problem::{Problem, ProblemKind};
 pub use table::{Record, RecordChange, Table};
+#[doc(hidden)]
+pub use tls_error::explain_tls_error;
 
 pub use grapevine_api::{
     AddressBody, ChangeKind, Conflict, Contact, ContactBody, ContactChange, Email, EmailBody,

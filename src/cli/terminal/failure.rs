@@ -46,20 +46,15 @@ pub(crate) fn report(error: &anyhow::Error) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let line = one_line(error);
-    eprintln!("grapevine: {}{}", printable(&line), advice(error, &line));
+    eprintln!("grapevine: {}{}", printable(&line), advice(error));
     ExitCode::from(code(error))
 }
 
-/// Returns the flag that solves a common problem of the first hour, or nothing. The client does not
-/// know the flags.
-fn advice(error: &anyhow::Error, line: &str) -> &'static str {
+/// Returns the flag that solves a common problem of the first hour, or nothing.
+fn advice(error: &anyhow::Error) -> &'static str {
     let client = error.downcast_ref::<ClientError>();
     if client.is_some_and(|error| error.is(ProblemKind::Unauthorized)) {
         "; name the file with your token with --token-file"
-    } else if client.is_some() && line.contains("UnknownIssuer") {
-        "; name the certificate of the node or of its authority with --ca"
-    } else if client.is_some() && line.contains("InvalidContentType") {
-        "; the node does not speak TLS: use http:// instead of https://"
     } else {
         ""
     }

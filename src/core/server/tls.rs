@@ -10,16 +10,17 @@
 //!
 //! Invariant: no message contains a private key.
 
+mod advice;
+
 use std::{
-    fs::File,
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
-use grapevine_secret::warn_if_shared;
+use grapevine_secret::{read_bounded_bytes, warn_if_shared};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use rustls::{
     ServerConfig,
@@ -66,15 +67,17 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file does not have the expected content.
-    #[error("{} does not hold {what} in PEM", path.display())]
+    #[error("{} does not hold {what} in PEM; {advice}", path.display())]
     NotPem {
         /// The file.
         path: PathBuf,
         /// The expected content.
         what: &'static str,
+        /// The way to get such a file.
+        advice: &'static str,
     },
     /// Certificate and key cannot be used.
-    #[error("cannot use the certificate with its key: {0}")]
+    #[error("cannot use the certificate with its key: {}", advice::unusable_pair(.0))]
     Unusable(rustls::Error),
 }
 
@@ -128,7 +131,10 @@ impl Tls {
         let chain = files.chain(cert, key, &provider)?;
         if let Some(problem) = chain.validity.problem(now_s()) {
             let certificate = cert.display();
-            tracing::warn!(%certificate, "the certificate {problem}; clients will refuse it");
+            tracing::warn!(
+                %certificate,
+                "the certificate {problem}; clients will refuse it, so renew it or check the clock"
+            );
         }
         let certificate = Arc::new(Certificate(ArcSwap::from_pointee(chain)));
         let config = ServerConfig::builder_with_provider(provider)
@@ -167,7 +173,10 @@ impl Tls {
             if first[0] != HANDSHAKE {
                 return Ok(Either::Right(stream));
             }
-            self.acceptor.accept(stream).await.map(Either::Left)
+            let handshake = self.acceptor.accept(stream).await;
+            handshake
+                .map(Either::Left)
+                .map_err(advice::failed_handshake)
         };
         timeout(self.handshake_within, accepted)
             .await
@@ -266,17 +275,30 @@ impl Files {
 
     /// Returns the certificate with its key, if they belong together.
     fn chain(&self, cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<Chain, TlsError> {
-        let not_pem = |path: &Path, what| TlsError::NotPem {
-            path: path.to_owned(),
-            what,
+        let no_certificates = || TlsError::NotPem {
+            path: cert.to_owned(),
+            what: "certificates",
+            advice: "check `tls_cert`, or convert the file with `openssl x509 -in FILE`",
+        };
+        let no_key = |_| TlsError::NotPem {
+            path: key.to_owned(),
+            what: "a private key",
+            advice: "check `tls_key`; if the key has a password or another format, convert it \
+                     with `openssl pkey -in FILE`",
         };
         let chain: Result<Vec<CertificateDer<'static>>, _> =
             CertificateDer::pem_slice_iter(&self.cert).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty());
-        let chain = chain.ok_or_else(|| not_pem(cert, "certificates"))?;
-        let secret =
-            PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| not_pem(key, "a private key"))?;
-        let validity = Validity::from_chain(&chain).ok_or_else(|| not_pem(cert, "certificates"))?;
+        let chain = chain.ok_or_else(no_certificates)?;
+        let secret = PrivateKeyDer::from_pem_slice(&self.key).map_err(no_key)?;
+        let validity = Validity::from_chain(&chain).ok_or_else(no_certificates)?;
+        if let Some(defect) = chain.first().and_then(advice::defect) {
+            tracing::warn!(
+                certificate = %cert.display(),
+                "the certificate {defect}, so the command line and leaves will refuse it; {}",
+                advice::NEW_CERTIFICATE
+            );
+        }
         let certified = CertifiedKey::from_der(chain, secret, provider);
         Ok(Chain {
             certified: Arc::new(certified.map_err(TlsError::Unusable)?),
@@ -290,13 +312,11 @@ fn now_s() -> i64 {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
+    let read = read_bounded_bytes(path, MAX_FILE_BYTES).map(|bytes| bytes.to_vec());
     read.map_err(|source| TlsError::Unreadable {
         path: path.to_owned(),
         source,
-    })?;
-    Ok(bytes)
+    })
 }
 
 #[cfg(test)]

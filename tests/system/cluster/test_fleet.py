@@ -180,5 +180,5 @@ def test_the_guide_gives_a_fleet_that_works_through_nginx_and_a_proxy(hosts):
     check_failover(hosts)
     wrong_proxy = "SSL_CERT_FILE=ca.pem HTTPS_PROXY=http://shop:hunter2@proxy.example:3128"
     expect_log(hosts["shop2"], wrong_proxy, "(proxy http://proxy.example:3128/)")
-    expect_log(hosts["shop1"], "", "UnknownIssuer")
+    expect_log(hosts["shop1"], "", "unknown authority")
     expect_log(hosts["shop1"], f"{wrong_proxy} NO_PROXY=.example", "a peer is connected")

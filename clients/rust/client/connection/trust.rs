@@ -15,6 +15,9 @@ use rustls::{
 
 use crate::error::{ClientError, Result};
 
+const DAMAGED: &str = "a certificate in the file is damaged; copy the file again";
+const NOT_PEM: &str = "the file contains no PEM certificate; it needs a line BEGIN CERTIFICATE";
+
 /// Returns the TLS configuration. It trusts the `authorities` (PEM) if there are any, or else, if
 /// `needed`, those of the system.
 pub(crate) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConfig> {
@@ -22,11 +25,11 @@ pub(crate) fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConf
     match authorities {
         Some(pem) => {
             for certificate in CertificateDer::pem_slice_iter(pem) {
-                let certificate = certificate.map_err(|error| unreadable(&error))?;
-                roots.add(certificate).map_err(|error| unreadable(&error))?;
+                let certificate = certificate.map_err(|_| unreadable(&DAMAGED))?;
+                roots.add(certificate).map_err(|_| unreadable(&DAMAGED))?;
             }
             if roots.is_empty() {
-                return Err(unreadable(&"the file contains no PEM certificate"));
+                return Err(unreadable(&NOT_PEM));
             }
         }
         None if needed => {

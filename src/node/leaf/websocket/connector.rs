@@ -65,6 +65,7 @@ impl PeerConnector {
         match client_async_with_config(request, stream, Some(limits())).await {
             Ok((socket, _)) => Ok(connection(socket, seed.to_owned(), pending())),
             Err(Error::Http(response)) => Err(explain(response.status()).into()),
+            Err(Error::Io(error)) => Err(error.into()),
             Err(error) => Err(error.to_string().into()),
         }
     }
