@@ -12,10 +12,10 @@ use grapevine_model::{
     Checkpoint, CheckpointKey, Cut, EntityId, Horizon, Moment, Origin, PartitionId, PartitionSet,
     StoredWrites,
 };
-use grapevine_store::{Rows, State, StoreError, read_entity};
+use grapevine_store::{Rows, State, StoreError};
 use grapevine_util::mutex::lock;
 
-use crate::checkpoint_rows::{retains_deletions, stored_ids};
+use crate::checkpoint_rows::{read_checkpoint, retains_deletions, stored_ids, stored_preimages};
 
 /// Maximum number of checkpoints whose cuts are kept.
 const MAX_CUTS: usize = 8;
@@ -74,22 +74,39 @@ impl CheckpointReader {
     }
 
     /// Returns the cut of the checkpoint `id`, and whether it is exact. If the hash of a past
-    /// incarnation has no match in `state`, the cut lacks that incarnation and is not exact.
+    /// incarnation has no match in `state`, in the preimages or in `horizon`, the cut lacks that
+    /// incarnation and is not exact.
     fn read(
         &self,
         rows: &dyn Rows,
         state: &State,
         origin: Origin,
         id: &EntityId,
+        horizon: Option<&Horizon>,
     ) -> Result<Option<(Arc<Cut>, bool)>, StoreError> {
         let cuts = || lock(&self.cuts);
         if let Some(cached) = cuts().iter().find(|cached| cached.id == *id) {
             return Ok(Some((Arc::clone(&cached.cut), true)));
         }
-        let Some(checkpoint) = read_entity(rows, id)?.as_ref().and_then(Checkpoint::read) else {
+        let Some(mut checkpoint) = read_checkpoint(rows, id)? else {
             return Ok(None);
         };
         let ours = self.writes(state);
+        if !checkpoint.is_explained_by(&ours) {
+            for (hash, preimage_id) in stored_preimages(rows)? {
+                if !ours.has_hash(hash)
+                    && checkpoint.hashes().binary_search(&hash).is_ok()
+                    && let Some(preimage) = read_checkpoint(rows, &preimage_id)?
+                {
+                    checkpoint.expand(preimage);
+                }
+            }
+        }
+        if let Some(horizon) = horizon
+            && !checkpoint.is_explained_by(&ours)
+        {
+            checkpoint.expand(horizon.preimages(&ours));
+        }
         let cut = Arc::new(checkpoint.cut(&ours));
         let is_exact = checkpoint.is_explained_by(&ours);
         if is_exact && let Some((_, CheckpointKey { commit, .. })) = Checkpoint::read_key(id.key())
@@ -116,10 +133,11 @@ impl CheckpointReader {
     ) -> Result<Option<Cut>, StoreError> {
         let [from, to] = Checkpoint::keys_upto(moment);
         let ids = stored_ids(rows, &from, &to)?;
-        // A node that was catching up may have hashed only some writes of an ended incarnation.
-        // Then no reader can use that hash, and an earlier checkpoint can say more.
+        // A checkpoint can arrive before a preimage that another node wrote. Until then, an earlier
+        // checkpoint can say more.
         for id in ids.iter().rev().take(MAX_TRIED_CHECKPOINTS) {
-            let Some((cut, is_exact)) = self.read(rows, state, moment.origin, id)? else {
+            let Some((cut, is_exact)) = self.read(rows, state, moment.origin, id, Some(horizon))?
+            else {
                 break;
             };
             if retains_deletions(state, horizon, &cut) {
@@ -145,7 +163,7 @@ impl CheckpointReader {
         let [from, to] = Checkpoint::keys_from(moment);
         let ids = stored_ids(rows, &from, &to)?;
         for id in ids.first().into_iter().chain(ids.last()) {
-            if let Some((cut, true)) = self.read(rows, state, moment.origin, id)?
+            if let Some((cut, true)) = self.read(rows, state, moment.origin, id, None)?
                 && accepts(&cut)
             {
                 return Ok(Some(cut));

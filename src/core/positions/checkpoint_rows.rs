@@ -96,10 +96,43 @@ pub(crate) fn with_parts(
     Ok(horizon)
 }
 
+/// Returns the ids of the stored preimages, each with its hash.
+pub(crate) fn stored_preimages(rows: &dyn Rows) -> Result<Vec<(u64, EntityId)>, StoreError> {
+    let [from, to] = Checkpoint::PREIMAGE_KEYS;
+    let ids = stored_ids(rows, from, to)?.into_iter();
+    let with_hash = |id: EntityId| Some((Checkpoint::read_preimage_key(id.key())?, id));
+    Ok(ids.filter_map(with_hash).collect())
+}
+
+/// Returns the preimages that a node must store before a checkpoint with `hashes`. The cluster
+/// needs each one once, and none that the horizon covers.
+pub fn missing_preimages(
+    rows: &dyn Rows,
+    ours: &StoredWrites,
+    horizon: &Horizon,
+    hashes: &[u64],
+) -> Result<Vec<(u64, Checkpoint)>, StoreError> {
+    let stored = BTreeMap::from_iter(stored_preimages(rows)?);
+    Ok(hashes
+        .iter()
+        .filter(|hash| !stored.contains_key(*hash))
+        .filter_map(|hash| Some((*hash, ours.preimage(*hash)?)))
+        .filter(|(_, preimage)| !horizon.covers(preimage))
+        .collect())
+}
+
+/// Reads a checkpoint or a preimage. Returns `None` if it was deleted.
+pub(crate) fn read_checkpoint(
+    rows: &dyn Rows,
+    id: &EntityId,
+) -> Result<Option<Checkpoint>, StoreError> {
+    Ok(read_entity(rows, id)?.as_ref().and_then(Checkpoint::read))
+}
+
 /// What to do about old checkpoints.
 #[derive(Debug, Default)]
 pub struct PrunePlan {
-    /// The checkpoints that are no longer needed.
+    /// The checkpoints and preimages that are no longer needed.
     pub obsolete: Vec<EntityId>,
     /// The new horizon, if the remaining checkpoints raise it.
     pub horizon: Option<Horizon>,
@@ -172,6 +205,11 @@ impl PrunePlan {
                 plan.horizon
                     .insert(before.clone())
                     .join(&[Horizon { cut, time }]);
+            }
+            for (_, id) in stored_preimages(rows)? {
+                if read_checkpoint(rows, &id)?.is_some_and(|preimage| before.covers(&preimage)) {
+                    plan.obsolete.push(id);
+                }
             }
         }
         Ok(plan)

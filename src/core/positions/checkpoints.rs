@@ -19,6 +19,7 @@
 //! Invariant: only a change to user data causes a checkpoint. A checkpoint never causes another
 //! one, so a cluster without client writes comes to rest.
 
+mod preimages;
 mod pruning;
 mod spacing;
 mod tokens;
@@ -61,6 +62,8 @@ const MAX_REFRESH_PERIOD_MS: u64 = 60 * 60 * 1_000;
 const MAX_REFRESH_WAIT: Duration = Duration::from_secs(1);
 /// How long a read waits for the checkpoint of its position. The position is valid without it.
 const MAX_CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
+/// The maximum number of entities that one commit writes or deletes.
+const WRITES_PER_COMMIT: usize = 256;
 
 /// Asks the replicas for their vectors, and adds them to the known cut.
 pub trait CutRefresher: Send + Sync {
@@ -86,6 +89,8 @@ struct LastCheckpoint {
     id: Option<EntityId>,
     /// The newest moment that session tokens name, with its state.
     token_moment: Option<(Moment, State)>,
+    /// Its hashes, sorted. They need no further preimages.
+    hashes: Vec<u64>,
     activity: Activity,
     spacing: Spacing,
     /// The time of the last refresh of the known cut for a checkpoint.
@@ -345,6 +350,8 @@ impl Checkpoints {
                 unix_ms: now_ms.max(view.snapshot.state().clock().unix_ms()),
             };
             let replica = self.replica().await?;
+            self.write_preimages(last, view, &checkpoint, replica)
+                .await?;
             let put = move |edit: Edit<'_>| {
                 // If the incarnation has ended meanwhile, the checkpoint would belong to the wrong
                 // one.

@@ -14,6 +14,7 @@
 //! - A *reading* is a series of pages of changes. It starts at one moment, its *base*, and takes
 //!   the client to a later one. The first reading of a client has no base.
 //! - A *checkpoint* is a replicated record of the cut of one moment.
+//! - A *preimage* is a replicated record of the writes that one hash in a checkpoint stands for.
 //! - The *horizon* is the cut that every valid position includes. Nodes may garbage-collect the
 //!   deletions in it, because no client needs them any more.
 //! - The *loss count* rises when a sharded cluster may have lost writes. A client whose position
@@ -47,7 +48,7 @@ mod tombstone_retention;
 
 pub use activity::Activity;
 pub use checkpoint_reader::CheckpointReader;
-pub use checkpoint_rows::{PrunePlan, horizon, retains_deletions_in};
+pub use checkpoint_rows::{PrunePlan, horizon, missing_preimages, retains_deletions_in};
 pub use checkpoints::{Checkpoints, CutRefresher};
 pub use cut_view::CutView;
 pub use known_cut::{FollowGuard, KnownCut, LOWER_AFTER};

@@ -1,8 +1,10 @@
 //! A node writes a checkpoint when a client needs one, and otherwise rarely.
 
-use std::time::Duration;
+use std::{ops::ControlFlow, time::Duration};
 
-use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_cluster::MemberList;
+use grapevine_model::{Checkpoint, Collection, PartitionId, PartitionSet};
+use grapevine_store::{Listing, list_entities};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -158,6 +160,49 @@ async fn a_session_goes_on_after_the_checkpoints_of_its_moment_are_deleted() {
     assert_eq!(read(new).await.status(), 503);
     new.pull(old).await;
     assert_eq!(read(new).await.status(), 200);
+}
+
+#[tokio::test]
+async fn a_position_stays_exact_when_more_writes_of_an_ended_incarnation_arrive() {
+    let mut cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
+    let ended = cluster.nodes[0].store().replica().expect("it has written");
+    cluster.nodes[0].write("PUT", "/v1/kv/early", "v").await;
+    cluster.sync().await;
+    cluster.nodes[1].checkpoint().await;
+    cluster.nodes[0].write("PUT", "/v1/kv/late", "v").await;
+    cluster.restart(0).await;
+    let [ann, bob] = [&cluster.nodes[0], &cluster.nodes[1]];
+    let members = MemberList::new(bob.store().clone());
+    members.remove(ended).await.expect("the store writes");
+    cluster.advance_clock(HOUR);
+    bob.write("PUT", "/v1/kv/own", "v").await;
+    bob.checkpoint().await;
+    let (_, position) = changes(bob, None).await;
+    cluster.sync().await;
+    assert_eq!(changes(ann, Some(&position)).await.0, ["late"]);
+
+    let preimages = || {
+        let listing = Listing {
+            collection: Collection::Checkpoints,
+            prefix: Checkpoint::PREIMAGE_KEYS[0],
+            after: None,
+        };
+        let mut count = 0;
+        list_entities(&*ann.store().snapshot(), &listing, &mut |_, entity| {
+            count += usize::from(Checkpoint::read(&entity).is_some());
+            ControlFlow::Continue(())
+        })
+        .expect("the store reads");
+        count
+    };
+    assert!(preimages() > 0);
+    for _ in 0..3 {
+        ann.write("PUT", "/v1/kv/own", "v").await;
+        bob.checkpoint().await;
+        cluster.sync().await;
+        round_after(&cluster, 31 * 24 * HOUR).await;
+    }
+    assert_eq!(preimages(), 0, "the horizon replaces them");
 }
 
 #[tokio::test]

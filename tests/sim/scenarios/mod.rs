@@ -12,6 +12,7 @@ mod leaves;
 mod links;
 mod lost_past;
 mod offline_edits;
+mod positions;
 mod quorum;
 pub(crate) mod rules;
 mod stage;

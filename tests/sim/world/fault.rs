@@ -103,6 +103,8 @@ pub(crate) enum Fault {
     ForgetsTooEarly,
     /// A node treats every position as a current one.
     TakesPositionsForNew,
+    /// A node writes a checkpoint without the preimages of its hashes.
+    OmitsPreimages,
     /// A node bootstraps from a node that is still bootstrapping.
     ServesWhileBootstrapping,
     /// Nodes with different layouts exchange user data.
@@ -143,10 +145,8 @@ impl Fault {
     /// enter the seed that its test prints.
     const fn known_seed(self) -> u64 {
         match self {
-            Self::TakesPositionsForNew => 2,
             Self::CountsRetries => 7,
             Self::CollectsWithoutTheAbsent => 4,
-            Self::ForgetsTooEarly => 76,
             Self::RejoinsWithoutIssuing => 60,
             _ => 0,
         }

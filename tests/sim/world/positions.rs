@@ -7,7 +7,9 @@ use grapevine_model::{
     Checkpoint, CheckpointKey, CheckpointRetention, Cut, EntityId, Horizon, Moment, Origin,
     PartitionId, Position, StoredWrites,
 };
-use grapevine_positions::{Activity, CheckpointReader, PositionError, PrunePlan, horizon};
+use grapevine_positions::{
+    Activity, CheckpointReader, PositionError, PrunePlan, horizon, missing_preimages,
+};
 use grapevine_store::read_entity;
 use grapevine_sync::engine::Event;
 use rand::RngExt;
@@ -137,7 +139,7 @@ impl World {
         }
     }
 
-    fn publish_checkpoint(&mut self, number: usize) {
+    pub(crate) fn publish_checkpoint(&mut self, number: usize) {
         let members: BTreeSet<ReplicaId> = self
             .members(number)
             .into_iter()
@@ -164,7 +166,11 @@ impl World {
         let activity = &mut node.checkpointed.activity;
         activity.record(&node.state, now_ms, ACTIVE_FOR_MS);
         let is_active = |replica| members.contains(&replica) || activity.includes(replica);
-        let checkpoint = Checkpoint::new(&StoredWrites::from_cut(&current), is_active);
+        let writes = StoredWrites::from_cut(&current);
+        let checkpoint = Checkpoint::new(&writes, is_active);
+        let horizon = &node.checkpointed.horizon;
+        let preimages = missing_preimages(&node.rows, &writes, horizon, checkpoint.hashes());
+        let writer = node.incarnation;
         let key = CheckpointKey {
             commit: node.disk.number(),
             unix_ms: now_ms,
@@ -177,6 +183,12 @@ impl World {
         checkpointed.last = Some(id.clone());
         checkpointed.incarnation = Some(node.incarnation);
         checkpointed.users = users;
+        if self.fault != Some(Fault::OmitsPreimages) {
+            for (hash, preimage) in preimages.expect("rows can be read") {
+                let change = Change::Checkpoint(Arc::new(preimage));
+                self.write(number, Checkpoint::preimage_id(hash, writer), change);
+            }
+        }
         self.write(number, id, Change::Checkpoint(Arc::new(checkpoint)));
     }
 
@@ -213,13 +225,8 @@ impl World {
         if self.fault == Some(Fault::TakesPositionsForNew) {
             return Ok(node.state.cut());
         }
-        // The node forgets nothing beyond the horizon that its engine knows.
-        let cut = CheckpointReader::default().cut_at(
-            &node.rows,
-            &node.state,
-            moment,
-            &node.checkpointed.horizon,
-        );
+        let horizon = self.horizon(number);
+        let cut = CheckpointReader::default().cut_at(&node.rows, &node.state, moment, &horizon);
         cut.expect("rows in memory can be read")
             .ok_or(PositionError::Gone)
     }
@@ -228,12 +235,4 @@ impl World {
 /// Returns true if clients receive changes of this entity.
 pub(crate) fn is_sent_to_clients(id: &EntityId) -> bool {
     id.collection().is_of_users()
-}
-
-#[test]
-fn the_check_finds_a_client_that_misses_a_change() {
-    use crate::random::assert_found_at_the_end;
-
-    assert_found_at_the_end(Fault::ForgetsTooEarly, "was sent");
-    assert_found_at_the_end(Fault::TakesPositionsForNew, "was sent");
 }

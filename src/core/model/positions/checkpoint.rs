@@ -3,13 +3,15 @@
 //! Most incarnations have ended, and all nodes hold the same writes of them. So a checkpoint lists
 //! the writes of the *active* incarnations in full, and one hash for each other incarnation. A
 //! reader compares the hash with its own writes of that incarnation. If the hashes are equal, it
-//! knows what was held. If not, it assumes nothing.
+//! knows what was held. If not, it needs the *preimage* of the hash, or else assumes nothing.
 //!
 //! Only the partitions with user data count. Otherwise every checkpoint would make the one before
 //! it incomplete.
 //!
 //! Law: the cut that a reader gets from a checkpoint never contains more than was held. So a client
 //! may receive a change twice, but it misses none.
+
+mod preimage;
 
 use std::collections::BTreeMap;
 

@@ -8,11 +8,8 @@ use grapevine_model::{
 };
 use grapevine_store::{Edit, Snapshot, State, StoreError, run_blocking};
 
-use super::{Checkpoints, store_error};
+use super::{Checkpoints, WRITES_PER_COMMIT, store_error};
 use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::stored_ids};
-
-/// The maximum number of entities that one commit writes or deletes.
-const WRITES_PER_COMMIT: usize = 256;
 
 impl Checkpoints {
     /// Deletes the checkpoints that are no longer needed, and raises the horizon. The checkpoints
@@ -53,7 +50,9 @@ impl Checkpoints {
         let has_work = !plan.obsolete.is_empty() || plan.horizon.is_some();
         *idle = (!has_work).then_some((version, plan.next_ms.unwrap_or(u64::MAX)));
         let is_ours = |id: &EntityId| {
-            Checkpoint::read_key(id.key()).is_some_and(|(origin, _)| is_chosen(origin))
+            // The node that raises the horizon also deletes the preimages.
+            let origin = Checkpoint::read_key(id.key()).map(|(origin, _)| origin);
+            is_chosen(origin.unwrap_or(Horizon::KEYS[0]))
         };
         let obsolete: Vec<EntityId> = plan.obsolete.into_iter().filter(is_ours).collect();
         for ids in obsolete.chunks(WRITES_PER_COMMIT) {
