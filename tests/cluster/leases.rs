@@ -2,6 +2,7 @@
 
 mod ensembles;
 mod fences;
+mod last_release;
 mod network;
 mod removals;
 mod restore;

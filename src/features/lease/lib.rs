@@ -13,6 +13,7 @@
 mod floors;
 #[cfg(feature = "http")]
 pub mod http;
+mod last_release;
 mod member_records;
 mod requests;
 mod sharded_succession;

@@ -14,7 +14,10 @@ use grapevine_service::{
 };
 use tokio::time::sleep;
 
-use crate::succession::{StoredData, Succession};
+use crate::{
+    last_release,
+    succession::{StoredData, Succession},
+};
 
 /// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
 const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;
@@ -131,7 +134,7 @@ impl Leases {
         let acquired = leasing.acquire(acquisition, wait).await;
         let acquired = acquired.map_err(|error| self.lease_error(error))?;
         let mut active = acquired.lease;
-        let last_release = acquired.last_release;
+        let released = last_release::parse(acquired.last_release.as_deref());
         let name = active.name.clone();
         let token = active.lease.token;
         // The TTL is already running, and the succession can wait 2 s for a member that hangs. The
@@ -147,16 +150,12 @@ impl Leases {
         };
         let succession = self.succession();
         let session = tokio::select! {
-            session = succession.session_of_new_holder(caller, session, last_release.clone()) => {
-                session
-            }
+            session = succession.session_of_new_holder(caller, session, &released) => session,
             error = renewal_loop => return Err(error),
         };
         let session = caller.check_valid().map_err(Into::into).and(session);
         if session.is_err() {
-            let _ends_anyway = leasing
-                .release(name, token, last_release.unwrap_or_default())
-                .await;
+            let _ends_anyway = leasing.release(name, token, released.to_text()).await;
         }
         Ok(AcquireResponse {
             lease: self.lease_to_api(active),

@@ -2,77 +2,119 @@
 //!
 //! A new holder must see the writes of the earlier ones, which may be on any replica. So this node
 //! asks all replicas that it has a connection to. Other members may be alive, but reachable only
-//! through relays. The session token of the last release names their writes.
+//! through relays, or too slow to respond. The session token of the last release names their
+//! writes.
 //!
-//! Invariant: if the only member with a write is down, the new holder does not wait for that write.
+//! Invariants: if the only member with a write is down, the new holder does not wait for that
+//! write. If this node cannot resolve the last release yet, the new holder waits until it can.
 
 use std::collections::BTreeSet;
 
-use futures_util::future::BoxFuture;
 use grapevine_crdt::raw::{Dot, Origin};
+use grapevine_lease_consensus::Leasing;
 use grapevine_model::{PartitionSet, SessionToken};
-use grapevine_service::{Caller, Coordinator, RequiredWrites, Service};
+use grapevine_service::{Caller, Coordinator, RequiredWrites, Service, ServiceError};
+use tokio::time::timeout;
+
+use crate::{last_release, succession::ARRIVAL_WAIT};
 
 /// Asks all connected replicas for their writes, so that the next session token of this node covers
-/// them. Live members without a connection cannot be asked. Returns their writes, as far as the
-/// session token of the last release (`last_release`) names them.
+/// them. Returns the writes of the other live members, as far as the last release names them.
 pub(crate) async fn gather_for_new_holder(
     service: &Service,
     caller: &Caller,
-    last_release: Option<String>,
+    released: &SessionToken,
 ) -> SessionToken {
-    Coordinator::new(service).raise_known_cut().await;
-    let last_release = Box::pin(async { last_release });
-    writes_of_unconnected_members(service, caller, last_release, PartitionSet::USER).await
+    let responders = Coordinator::new(service).raise_known_cut().await;
+    let members = LiveMembers::new(service, &responders).await;
+    if members.silent.is_empty() {
+        return SessionToken::default();
+    }
+    let token = members.unreported_part(released);
+    let writes = members.resolve(service, caller, &token, PartitionSet::USER);
+    let result = timeout(ARRIVAL_WAIT, writes).await;
+    match result {
+        Ok(Ok(writes)) => writes,
+        // The checkpoint of a moment is on its way. The requests of the holder wait for it.
+        Ok(Err(_)) | Err(_) => token,
+    }
 }
 
 /// Returns the writes to `partitions` that earlier holders may have made.
 pub(crate) async fn writes_of_earlier_holders(
     service: &Service,
     caller: &Caller,
-    last_release: BoxFuture<'_, Option<String>>,
+    leasing: &Leasing,
+    lease: Option<String>,
     partitions: PartitionSet,
-) -> RequiredWrites {
-    let mut writes = Coordinator::new(service)
+) -> Result<RequiredWrites, ServiceError> {
+    let (mut writes, responders) = Coordinator::new(service)
         .writes_of_all_replicas(partitions)
         .await;
-    let unconnected_writes =
-        writes_of_unconnected_members(service, caller, last_release, partitions).await;
-    writes.add(unconnected_writes.writes());
-    writes
+    let members = LiveMembers::new(service, &responders).await;
+    if !members.silent.is_empty() {
+        let token = members.unreported_part(&last_release::fetch(leasing, lease).await?);
+        let token = members.resolve(service, caller, &token, partitions).await?;
+        writes.add(token.writes());
+    }
+    Ok(writes)
 }
 
-/// This node cannot ask a live member that it has no connection to. Returns the writes of such
-/// members that the session token of the last release names.
-fn writes_of_unconnected_members<'a>(
-    service: &'a Service,
-    caller: &'a Caller,
-    last_release: BoxFuture<'a, Option<String>>,
-    partitions: PartitionSet,
-) -> BoxFuture<'a, SessionToken> {
-    Box::pin(async move {
+/// The members whose writes can still arrive.
+struct LiveMembers {
+    all: BTreeSet<Origin>,
+    /// The live members that have not reported their writes.
+    silent: BTreeSet<Origin>,
+}
+
+impl LiveMembers {
+    async fn new(service: &Service, responders: &BTreeSet<String>) -> Self {
         let mut members = service.cluster().members().await;
         members.retain(|member| member.alive);
-        let alive: BTreeSet<Origin> = members.iter().map(|member| member.replica.into()).collect();
-        members.retain(|member| !Coordinator::new(service).is_connected_to(&member.name));
+        let all = members.iter().map(|member| member.replica.into()).collect();
+        members.retain(|member| !responders.contains(&member.name));
+        let silent = members.iter().map(|member| member.replica.into()).collect();
+        Self { all, silent }
+    }
+
+    /// Returns the part of `released` that can name writes of silent members. The moment of any
+    /// coordinator can include such writes.
+    fn unreported_part(&self, released: &SessionToken) -> SessionToken {
         let mut token = SessionToken::default();
-        if members.is_empty() {
-            return token;
+        for (partition, dot) in released.writes() {
+            // A release verifies only the writes to user data.
+            if PartitionSet::USER.contains(partition) {
+                token.insert(partition, dot);
+            }
         }
-        let last_release = last_release.await;
-        let last_release = last_release.and_then(|text| SessionToken::from_text(&text).ok());
-        let mut last_release = last_release.unwrap_or_default();
-        last_release.retain(|origin| alive.contains(&origin));
-        let writes = Coordinator::new(service)
-            .resolve_token(caller, &last_release, partitions)
-            .await;
-        for (partition, vector) in writes.unwrap_or_default().0 {
+        token.retain(|origin| self.silent.contains(&origin));
+        for moment in released.moments() {
+            if self.all.contains(&moment.origin) {
+                token.insert_moment(moment);
+            }
+        }
+        token
+    }
+
+    /// Returns the writes of silent members to `partitions` that `token` stands for. A moment can
+    /// also include writes that only a dead replica has, so the result has no moments.
+    async fn resolve(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        token: &SessionToken,
+        partitions: PartitionSet,
+    ) -> Result<SessionToken, ServiceError> {
+        let coordinator = Coordinator::new(service);
+        let writes = Box::pin(coordinator.resolve_token(caller, token, partitions)).await?;
+        let mut token = SessionToken::default();
+        for (partition, vector) in writes.0 {
             for (writer, seq) in vector.iter() {
-                if members.iter().any(|member| member.replica == writer) {
+                if self.silent.contains(&Origin::from(writer)) {
                     token.insert(partition, Dot::new(writer, seq));
                 }
             }
         }
-        token
-    })
+        Ok(token)
+    }
 }

@@ -16,10 +16,9 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use grapevine_cluster::Route;
 use grapevine_crdt::raw::{Dot, Fence, ReplicaId, VersionVector};
-use grapevine_lease_consensus::{
-    Fences, FencingToken, LeaseError, Leasing, LocalData, ProposalRecords, Voter,
-};
+use grapevine_lease_consensus::{Fences, FencingToken, Leasing, LocalData, ProposalRecords, Voter};
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
 use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
 use grapevine_store::{Store, run_blocking};
@@ -31,13 +30,14 @@ use uuid::Uuid;
 
 use crate::{
     floors,
+    last_release::{self, no_majority},
     member_records::MemberRecords,
     sharded_succession::{gather_for_new_holder, writes_of_earlier_holders},
 };
 
 /// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
 /// and writes of the next holder wait for them.
-const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a proposal of voters waits for the members without leases.
 const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
@@ -143,6 +143,8 @@ struct EarlierWrites {
     released: SessionToken,
     /// The writes of the neighbours that responded.
     neighbours: Vec<(Voter, SessionToken)>,
+    /// The connected neighbours that did not respond. They count as lost.
+    silent: BTreeSet<ReplicaId>,
 }
 
 impl EarlierWrites {
@@ -167,20 +169,9 @@ struct ServiceHook(Leasing);
 #[async_trait::async_trait]
 impl LeaseHook for ServiceHook {
     async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError> {
-        let error = match self.0.get(holder.lease.clone()).await {
-            Ok(active) => {
-                return Ok(active.is_some_and(|active| active.lease.token.get() == holder.token));
-            }
-            Err(error) => error,
-        };
-        let detail =
-            format!("this node cannot verify the fencing token, and wrote nothing: {error}");
-        let missing = if let LeaseError::NoMajority { missing, .. } = error {
-            missing
-        } else {
-            Vec::new()
-        };
-        Err(ServiceError::NoMajority { detail, missing })
+        let active = self.0.get(holder.lease.clone()).await;
+        let active = active.map_err(|error| no_majority("verify the fencing token", error))?;
+        Ok(active.is_some_and(|active| active.lease.token.get() == holder.token))
     }
 
     async fn wait_for_earlier_holders(
@@ -191,16 +182,22 @@ impl LeaseHook for ServiceHook {
         partitions: PartitionSet,
     ) -> Result<(), ServiceError> {
         let leasing = &self.0;
-        let released = Box::pin(async { leasing.last_release(lease?).await });
         if service.is_sharded() {
-            let earlier = writes_of_earlier_holders(service, caller, released, partitions);
-            let earlier = Box::pin(earlier).await;
+            let earlier = writes_of_earlier_holders(service, caller, leasing, lease, partitions);
+            let earlier = Box::pin(earlier).await?;
             return service
                 .wait_until(caller, |snapshot| earlier.lacking(snapshot))
                 .await;
         }
         let succession = Succession { service, leasing };
-        let earlier = succession.earlier_writes(partitions, released).await.all();
+        let mut earlier = succession.ask_neighbours(partitions).await;
+        if succession.has_other_members(&earlier).await {
+            let released = last_release::fetch(leasing, lease).await?;
+            earlier.released = succession
+                .without_lost_writes(released, &earlier.silent)
+                .await;
+        }
+        let earlier = earlier.all();
         service
             .wait_until(caller, |snapshot| {
                 service.lacking_in(&earlier, partitions, snapshot)
@@ -226,7 +223,7 @@ impl Succession<'_> {
         &self,
         caller: &Caller,
         Session { token: session, .. }: Session,
-        released: Option<String>,
+        released: &SessionToken,
     ) -> Result<String, ServiceError> {
         if self.service.is_sharded() {
             let mut token = Box::pin(gather_for_new_holder(self.service, caller, released)).await;
@@ -234,8 +231,9 @@ impl Succession<'_> {
             return short_text(&self.with_local_writes(token).await);
         }
 
-        let earlier = self
-            .earlier_writes(PartitionSet::USER, Box::pin(async { released }))
+        let mut earlier = self.ask_neighbours(PartitionSet::USER).await;
+        earlier.released = self
+            .without_lost_writes(released.clone(), &earlier.silent)
             .await;
         let mut token = earlier.all();
         let arrival = self
@@ -274,16 +272,13 @@ impl Succession<'_> {
         lease: &str,
         session: &SessionToken,
     ) -> Result<String, ServiceError> {
+        let session = &self.without_future_moment(session.clone());
         if !self.has_arrived(caller, session).await {
-            let released = self.leasing.last_release(lease.to_owned()).await;
-            self.refuse_unverifiable_writes(session.clone(), released.as_deref())
+            let released = last_release::fetch(self.leasing, Some(lease.to_owned())).await?;
+            self.refuse_unverifiable_writes(session.clone(), &released)
                 .await?;
-            let verified = self.session_of_new_holder(caller, Session::default(), released.clone());
-            return Ok(Box::pin(verified)
-                .await
-                .ok()
-                .or(released)
-                .unwrap_or_default());
+            let verified = self.session_of_new_holder(caller, Session::default(), &released);
+            return Box::pin(verified).await;
         }
         let covering = self.with_local_writes(session.clone()).await;
         // `covering` replaces single writes by one moment (a commit) of this node. If this node is
@@ -295,13 +290,28 @@ impl Succession<'_> {
         Ok(text.unwrap_or_else(|| session.to_text()))
     }
 
+    /// Removes a moment that this node has not reached. Only an invented session has one. This node
+    /// accepts all its own moments, but other nodes would wait for the checkpoint.
+    fn without_future_moment(&self, mut session: SessionToken) -> SessionToken {
+        let positions = self.service.checkpoints().positions();
+        let current = positions.view().number;
+        if let Some(ours) = positions.incarnation().map(Origin::from)
+            && session
+                .moments()
+                .any(|moment| moment.origin == ours && moment.commit > current)
+        {
+            session.forget_moment(ours);
+        }
+        session
+    }
+
     /// `session` may name missing writes of a live member that has no direct connection to this
     /// node. This node cannot check that they exist. So it fails with `behind`, and the client must
     /// release through a node that has them. Writes that the last release recorded cause no error.
     async fn refuse_unverifiable_writes(
         &self,
         mut session: SessionToken,
-        released: Option<&str>,
+        released: &SessionToken,
     ) -> Result<(), ServiceError> {
         let store = self.service.store();
         // A leaf would have to ask its hub for the members.
@@ -323,10 +333,8 @@ impl Succession<'_> {
         let snapshot = store.snapshot();
         session.forget(|partition| &snapshot.state().partition(partition).vector);
         let is_missing = self.service.lacking(&session, &snapshot) > 0;
-        let released = released.and_then(|text| SessionToken::from_text(text).ok());
-        let released = released.unwrap_or_default();
-        session.join(&released);
-        if is_missing && session != released {
+        session.join(released);
+        if is_missing && session != *released {
             let detail = "writes of this session have not reached this node yet; release the \
                           lease through the node that took them";
             return Err(behind(detail.to_owned()));
@@ -372,11 +380,7 @@ impl Succession<'_> {
     }
 
     /// Asks the neighbours what they have in `partitions`.
-    fn earlier_writes<'a>(
-        &'a self,
-        partitions: PartitionSet,
-        released: BoxFuture<'a, Option<String>>,
-    ) -> BoxFuture<'a, EarlierWrites> {
+    fn ask_neighbours(&self, partitions: PartitionSet) -> BoxFuture<'_, EarlierWrites> {
         Box::pin(async move {
             let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
@@ -393,9 +397,8 @@ impl Succession<'_> {
             for member in &neighbours {
                 queries.push(ask::<Vectors>(leasing, member, &query));
             }
-            let (responses, released) = tokio::join!(join_all(queries), released);
+            let responses = join_all(queries).await;
             let mut earlier = EarlierWrites::default();
-            let mut silent = BTreeSet::new();
             for (member, vectors) in neighbours.into_iter().zip(responses) {
                 if let Some(vectors) = vectors {
                     earlier
@@ -405,14 +408,26 @@ impl Succession<'_> {
                     let own = connected
                         .iter()
                         .filter(|(_, peer)| peer.name == member.name);
-                    silent.extend(own.map(|(replica, _)| *replica));
+                    earlier.silent.extend(own.map(|(replica, _)| *replica));
                 }
             }
-            let released = released.and_then(|text| SessionToken::from_text(&text).ok());
-            earlier.released = self
-                .without_lost_writes(released.unwrap_or_default(), &silent)
-                .await;
             earlier
+        })
+    }
+
+    /// Returns true if a live member may not be among the neighbours in `earlier`. Only the last
+    /// release can name its writes.
+    async fn has_other_members(&self, earlier: &EarlierWrites) -> bool {
+        let members = self.service.cluster().known_members().await;
+        members.iter().any(|member| {
+            if member.route == Route::Local {
+                // A leaf does not know which members its hub reaches.
+                return member.leaf && !earlier.neighbours.is_empty();
+            }
+            let mut responders = earlier.neighbours.iter();
+            member.alive
+                && !earlier.silent.contains(&member.replica)
+                && !responders.any(|(responder, _)| responder.name == member.name)
         })
     }
 

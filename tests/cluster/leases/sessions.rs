@@ -17,7 +17,7 @@ use crate::support::{nodes::invented_session, wait::until};
 
 const MAP: &str = "/v1/maps/state";
 
-async fn release(node: &Site, lease: &Response, session: Option<&str>) {
+pub(super) async fn release(node: &Site, lease: &Response, session: Option<&str>) {
     let mut request = node.lease("job/release", &json!({ "token": lease.token() }));
     if let Some(session) = session {
         request = request.header("grapevine-token", session);
@@ -68,7 +68,7 @@ async fn no_field_vanishes_when_workers_take_turns_through_different_nodes() {
 }
 
 /// Makes `node` believe that `member`, which is n1, is alive.
-fn count_as_alive(node: &Site, member: &Site) {
+pub(super) fn count_as_alive(node: &Site, member: &Site) {
     let status = MemberStatus {
         name: NAMES[1].to_owned(),
         replica: member.peer.store().replica().expect("it has written"),
@@ -265,6 +265,7 @@ async fn a_release_names_the_writes_of_its_session_also_when_its_own_node_is_los
     release(releaser, &lease, Some(&written.session)).await;
 
     let recorded = writer.leasing.last_release("job".to_owned()).await;
+    let recorded = recorded.expect("the voter responds");
     let mut recorded = SessionToken::from_text(&recorded.expect("a release")).expect("a token");
     let lost = Origin::from(releaser.peer.store().replica().expect("it has written"));
     recorded.retain(|origin| origin != lost);

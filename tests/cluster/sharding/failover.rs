@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::{
     clients::mirror::client::Endpoint,
     support::{
+        client::http_client,
         nodes::{TestCluster, TestNode, secrets, url},
         responses::{send, token},
         shards::apply,
@@ -28,6 +29,10 @@ impl Endpoint for Api {
 }
 
 impl Api {
+    pub(super) fn new(node: &TestNode) -> Self {
+        Self(http_client(), url(node))
+    }
+
     pub(super) fn in_session(&self, session: &str, method: &str, path: &str) -> RequestBuilder {
         let request = self.request(method, path);
         match session {

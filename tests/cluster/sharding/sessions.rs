@@ -1,14 +1,19 @@
 //! Sessions and the succession of leases, through coordinators that do not have the partition.
 
 use futures_util::future::join_all;
-use grapevine_model::SessionToken;
+use grapevine_lease::FencingToken;
+use grapevine_model::{Moment, SessionToken};
 use reqwest::Response;
 use serde_json::{Value, json};
 
 use super::failover::{Api, Cluster, MANY, succeed, unless_unavailable};
 use crate::{
     clients::mirror::client::Endpoint,
-    support::responses::{body, expect, send, token},
+    support::{
+        nodes::{TestCluster, TestNode, close, nobody, sees_alive},
+        responses::{body, expect, send, token},
+        shards::apply,
+    },
 };
 
 const KEY: &str = "/v1/kv/k";
@@ -186,4 +191,55 @@ async fn the_session_of_a_new_holder_covers_writes_that_its_node_has_not_forward
     patch(&gateway, fence, &json!({"third": 3})).await;
     assert_eq!(gateway.read(&session, MAP).await, json!({"third": 3}));
     cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_is_behind_while_the_checkpoint_of_a_relayed_release_is_on_its_way() {
+    let site = TestCluster::new();
+    let relay = site.start("relay", &[]).await;
+    let api = Api::new(&relay);
+    let voters = json!({"voters": ["relay"]});
+    succeed(|| api.request("PUT", "/v1/cluster/voters").json(&voters)).await;
+    let (fence, _) = acquire(&api, "first").await;
+    let behind_nat = |name| {
+        let mut config = site.config(name, &[&relay]);
+        config.advertise_peer = Some(nobody().replace("http://", ""));
+        config.token_wait_ms = 100;
+        TestNode::start(config)
+    };
+    let east = behind_nat("east").await;
+    apply(&[&east, &relay], &[], 2).await;
+    let west = behind_nat("west").await;
+    sees_alive(&east, &["east", "relay", "west"]).await;
+    // No checkpoint of this moment arrives during the test.
+    let mut released = SessionToken::default();
+    released.insert_moment(Moment {
+        origin: west.store().replica().expect("it has written").into(),
+        commit: 1 << 40,
+    });
+    let leasing = relay.leasing().expect("the node has leases");
+    let result = leasing.release(
+        "job".to_owned(),
+        FencingToken::new(fence),
+        released.to_text(),
+    );
+    result.await.expect("the voter works");
+
+    let api = Api::new(&east);
+    // The second holder never gets the writes, and hands them on to the third.
+    for holder in ["second", "third"] {
+        let (fence, session) = acquire(&api, holder).await;
+        let problem = expect(send(api.in_session(&session, "GET", KEY)).await, 503).await;
+        assert_eq!(problem["type"], "urn:problem-type:grapevine:behind");
+        let write = api.request("PUT", KEY).header("grapevine-lease", "job");
+        expect(
+            send(write.header("grapevine-fencing-token", fence)).await,
+            503,
+        )
+        .await;
+        let request = json!({"token": fence});
+        api.write(&session, "POST", "/v1/leases/job/release", &request)
+            .await;
+    }
+    close(vec![west, east, relay]).await;
 }

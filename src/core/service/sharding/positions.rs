@@ -169,7 +169,12 @@ impl Coordinator<'_> {
         let origin = Positions::awaited_origin(reader, since, &*view.snapshot, &view.state, ours)?;
         let mut writers: BTreeSet<Origin> = origin.into_iter().collect();
         let mut lacking = PartitionSet::EMPTY;
-        if let Some(base) = base.and_then(|base| positions.cut(view, base).ok()) {
+        let base = match base.map(|base| positions.cut(view, base)).transpose() {
+            // Its checkpoint may not have arrived yet.
+            Err(PositionError::Gone) => None,
+            base => base?,
+        };
+        if let Some(base) = base {
             for id in partitions.iter() {
                 let known = &view.state.partition(id).vector;
                 for (writer, _) in base.vector(id).raised_above(known) {
@@ -182,9 +187,9 @@ impl Coordinator<'_> {
             return Ok(());
         }
         // The writer may have a new incarnation, or another replica may have its writes.
-        let stored = self.writes_of_all_replicas(lacking).await.0;
+        let (stored, _) = self.writes_of_all_replicas(lacking).await;
         let is_ahead = |(id, vector)| !view.state.partition(id).vector.includes(&vector);
-        if stored.into_iter().any(is_ahead) {
+        if stored.0.into_iter().any(is_ahead) {
             return Err(behind(1));
         }
         self.service.require_all_heard(&writers).await

@@ -16,9 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 use super::Coordinator;
-use crate::{
-    Call, CallError, Handler, RequiredWrites, Service, ServiceCall, ServiceError, calls::Routes,
-};
+use crate::{Call, CallError, Handler, Service, ServiceCall, ServiceError, calls::Routes};
 
 /// The time for a response that does not wait.
 const VECTORS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -230,25 +228,8 @@ impl Coordinator<'_> {
         self.router.known.source(partition).is_none() && self.router.map().is_some_and(is_new)
     }
 
-    /// Returns the writes to `partitions` that any reachable replica has.
-    pub async fn writes_of_all_replicas(&self, partitions: PartitionSet) -> RequiredWrites {
-        let map = self.router.map();
-        let nodes = map.iter().flat_map(|map| &map.nodes);
-        let nodes = nodes.filter(|(_, node)| node.is_up && !node.is_evicted);
-        let routes = nodes.map(|(store, node)| (*store, node.present.intersection(partitions)));
-        let routes: Routes = routes.filter(|(_, ids)| !ids.is_empty()).collect();
-        let calls = routes
-            .iter()
-            .map(|(to, ids)| self.fetch_reports(*to, *ids, false));
-        let mut writes = RequiredWrites::default();
-        for (partition, report) in join_all(calls).await.into_iter().flatten().flatten() {
-            writes.insert(partition, &report.vector);
-        }
-        writes
-    }
-
     /// Returns the states of those of `partitions` that `replica` has.
-    fn fetch_reports(
+    pub(super) fn fetch_reports(
         &self,
         replica: Uuid,
         partitions: PartitionSet,

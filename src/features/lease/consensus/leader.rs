@@ -78,7 +78,10 @@ impl RunningVoter {
                 }
                 Ok(Reply::Done)
             }
-            LeaderCommand::LastRelease { name } => Ok(Reply::LastRelease(self.last_release(&name))),
+            LeaderCommand::LastRelease { name } => {
+                self.confirm().await?;
+                Ok(Reply::LastRelease(self.last_release(&name)))
+            }
             LeaderCommand::Observe {
                 name,
                 seen,

@@ -16,7 +16,7 @@ use grapevine_cluster::{
 };
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
 
@@ -28,9 +28,7 @@ use super::{
 };
 use crate::{
     membership::ensemble::{Ensemble, Voter},
-    network::messages::{
-        Acquisition, LeaderCommand, LeaseCall, QUERY_TIMEOUT, Reply, Response, milliseconds,
-    },
+    network::messages::{Acquisition, LeaderCommand, LeaseCall, Reply, Response, milliseconds},
     state::{
         board::HeldLease,
         leases::{AcquireRequest, Leases},
@@ -188,18 +186,13 @@ impl Leasing {
         self.command(command).await.map(drop)
     }
 
-    /// Returns the session token that the last release of a lease has recorded. Returns `None` also
-    /// if no leader responds within 2 s.
-    pub async fn last_release(&self, name: String) -> Option<String> {
-        self.0.participant.record().state.ensembles.current()?;
-        match timeout(
-            QUERY_TIMEOUT,
-            self.command(LeaderCommand::LastRelease { name }),
-        )
-        .await
-        {
-            Ok(Ok(Reply::LastRelease(session))) => session,
-            Ok(_) | Err(_) => None,
+    /// Returns the session token that the last release of a lease has recorded, if there is one.
+    pub async fn last_release(&self, name: String) -> Result<Option<String>, LeaseError> {
+        match self.command(LeaderCommand::LastRelease { name }).await {
+            Ok(Reply::LastRelease(session)) => Ok(session),
+            Ok(_) => Err(self.unexpected_reply()),
+            Err(LeaseError::NoVoters) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
