@@ -31,7 +31,7 @@ impl Checkpoints {
         };
         for preimages in missing.chunks(WRITES_PER_COMMIT) {
             let preimages = preimages.to_vec();
-            let commit = self.store.write_batch(move |batch| {
+            let commit = self.store.write_background_batch(move |batch| {
                 preimages.iter().try_for_each(|(hash, preimage)| {
                     let id = Checkpoint::preimage_id(*hash, writer);
                     batch.write(&id, |edit| {
