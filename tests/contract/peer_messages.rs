@@ -234,6 +234,7 @@ fn messages() -> Vec<Message> {
         },
         Message::StableUnknown,
         Message::Refused("no".to_owned()),
+        Message::Fitness(grapevine_sync::HubFitness::UNMET),
     ]
 }
 

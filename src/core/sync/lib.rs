@@ -6,11 +6,13 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod engine;
+mod fitness;
 mod messages;
 mod report;
 mod shard_report;
 mod versions;
 
+pub use fitness::HubFitness;
 pub use messages::{
     CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId,
     LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,

@@ -16,7 +16,7 @@ use grapevine_model::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{Report, StableCut};
+use crate::{HubFitness, Report, StableCut};
 
 /// Maximum number of bytes of a frame after its length: 112 MiB. Every entity must fit into one
 /// frame, because an entity is never split. Its size is limited by
@@ -340,6 +340,8 @@ pub enum Message {
     StableUnknown,
     /// Why the sender refuses the receiver. It follows [`Self::Hello`], and ends the connection.
     Refused(String),
+    /// The fitness of a hub, for a leaf. On a new link, a hub is fit until it sends this.
+    Fitness(HubFitness),
 }
 
 /// The endpoint that serves the calls on a connection.
@@ -351,6 +353,7 @@ pub enum EndpointId {
     Replicas,
     /// The handover of replica ids, before and after a restart.
     ReplicaIds,
-    /// Requests of a leaf to its hub. They use the sync link, and no connection of their own.
+    /// Requests of a leaf to its hub. They use the sync link. On a connection of its own, a hub
+    /// only sends [`Message::Fitness`].
     Leaves,
 }

@@ -161,6 +161,17 @@ impl Membership {
         let known = Arc::new(known);
         self.node.known.send_replace(Arc::clone(&known));
         let alive = self.node.driver.reachable().await;
+        if !self.ourselves.metered {
+            let members = RoundMembers {
+                ourselves: &self.ourselves,
+                replica: self.replica,
+                known: &known,
+                alive: &alive,
+            };
+            self.node
+                .driver
+                .set_network_fitness(members.quorum().fitness());
+        }
         if read_again {
             let member_list = MemberListRead {
                 members: Arc::new(known.incarnations.clone()),

@@ -58,6 +58,10 @@ pub(crate) async fn export(
     }
     export_health(&view.health().await, &members, out);
     node.eviction_status.borrow().export(out);
+    let help =
+        "1 if the hub of this leaf cannot store or pass on writes, and no better hub responds";
+    let is_unfit = node.driver.hub_warning().is_some();
+    out.gauge("grapevine_leaf_hub_unfit", help, f64::from(is_unfit));
     let mut refused = view.refused();
     // A URL may only be unreachable. If its hub refuses this node, the hub counts that.
     refused

@@ -133,6 +133,7 @@ impl ClusterView for NodeView {
     fn membership_warnings(&self) -> Vec<String> {
         let mut warnings = self.node.known().copy_warnings.clone();
         warnings.extend(self.node.eviction_status.borrow().warnings());
+        warnings.extend(self.node.driver.hub_warning());
         warnings
     }
 

@@ -1,6 +1,7 @@
 //! Leaves, many hubs, and sites without a network.
 
 mod bundles;
+mod failover;
 mod leaf_concern;
 mod many_hubs;
 mod metered;

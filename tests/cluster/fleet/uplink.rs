@@ -180,7 +180,7 @@ fn websockets_need_a_secret_a_leaf_that_dials_and_a_hub_that_accepts() {
 }
 
 /// Waits until the only link of `leaf` leads to one of `hubs`, and returns its index.
-async fn hub_of(leaf: &TestNode, hubs: &[TestNode]) -> usize {
+pub(super) async fn hub_of(leaf: &TestNode, hubs: &[TestNode]) -> usize {
     eventually("a link to a hub", async || {
         let peers = leaf.driver().peers().await;
         let up = peers.iter().find(|peer| peer.status.up)?;

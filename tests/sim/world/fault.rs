@@ -58,6 +58,10 @@ pub(crate) enum Fault {
     ReturnsAsAnybody,
     /// Evicted nodes sync with each other.
     MeetsAmongTheEvicted,
+    /// A leaf stays with any hub that responds.
+    IgnoresFitness,
+    /// Two sides with the same number of hubs are equally fit.
+    BreaksNoTies,
     /// A leaf evicts silent members.
     EvictsAsLeaf,
     /// A hub evicts silent members although it reaches no majority of the hubs.

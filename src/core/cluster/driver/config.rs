@@ -56,6 +56,8 @@ pub struct DriverConfig {
     pub metered_keep_alive_period: Duration,
     /// A leaf looks for a better hub at a random moment within this time after it has connected.
     pub failback_period: Duration,
+    /// A leaf checks the fitness of its hub about this often. It moves after ten bad results.
+    pub fitness_check_period: Duration,
     /// The timeout for connecting.
     pub connect_timeout: Duration,
     /// The timeout for each part of the handshake: proving the secret, and introducing oneself.
@@ -82,6 +84,7 @@ impl DriverConfig {
             link: LinkConfig::default(),
             metered_keep_alive_period: Duration::from_secs(30),
             failback_period: Duration::from_secs(300),
+            fitness_check_period: Duration::from_secs(1),
             connect_timeout: Duration::from_secs(15),
             handshake_timeout: Duration::from_secs(30),
             min_redial_period: Duration::from_millis(100),

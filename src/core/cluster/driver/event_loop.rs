@@ -15,7 +15,7 @@ use std::{
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{CommitRecord, Condition};
 use grapevine_sync::{
-    Message,
+    HubFitness, Message,
     engine::{Engine, EngineCommand, EngineConfig, Event, PeerStatus},
 };
 use rand::{SeedableRng, rngs::StdRng};
@@ -94,6 +94,8 @@ pub(super) struct EventLoop {
     pub(super) disk: DiskMonitor,
     /// The condition of this node, as its peers know it.
     pub(super) condition: Condition,
+    /// The fitness of this hub, as its leaves know it.
+    pub(super) fitness: HubFitness,
 }
 
 impl EventLoop {
@@ -123,6 +125,7 @@ impl EventLoop {
             shard_map: ShardMapSource::new(shared),
             disk: DiskMonitor::default(),
             condition: Condition::CatchingUp,
+            fitness: HubFitness::Fit,
         }
     }
 

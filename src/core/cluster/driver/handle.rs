@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_store::Store;
 use grapevine_sync::{
-    EndpointId, PeerInfo, Report,
+    EndpointId, HubFitness, PeerInfo, Report,
     engine::{
         Barrier, BarrierStatus, Clocks, Event, EvictionId, MAX_CLOCK_AHEAD_MS, MemberListRead,
         Refusal,
@@ -136,6 +136,7 @@ impl Driver {
             selection: watch::Sender::default(),
             overlay_hubs: ArcSwap::default(),
             uplink: ArcSwapOption::empty(),
+            network_fitness: Mutex::default(),
             connector: Box::new(connector),
             changes: watch::Sender::default(),
         });
@@ -305,6 +306,18 @@ impl Driver {
     #[must_use]
     pub fn conditions(&self) -> Arc<BTreeMap<Uuid, Condition>> {
         self.shared.conditions.load_full()
+    }
+
+    /// Sets the fitness that this hub tells leaves while its disk works.
+    pub fn set_network_fitness(&self, fitness: HubFitness) {
+        *lock(&self.shared.network_fitness) = fitness;
+    }
+
+    /// Returns a warning if the hub of this leaf is unfit, and the leaf has found no better one.
+    #[must_use]
+    pub fn hub_warning(&self) -> Option<String> {
+        let uplink = self.shared.open_uplink()?;
+        lock(&uplink.warning).clone()
     }
 
     pub(crate) fn member_list(&self) -> MemberList {

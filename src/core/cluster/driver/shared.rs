@@ -14,7 +14,7 @@ use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_secret::Fingerprint;
 use grapevine_store::{Snapshot, Store, StoreError, run_blocking};
 use grapevine_sync::{
-    Message, PeerInfo,
+    HubFitness, Message, PeerInfo,
     engine::{Clocks, EvictionId, Now},
 };
 use grapevine_util::{clock::WallClock, warnings::Warnings};
@@ -103,6 +103,12 @@ pub(super) struct Uplink {
     /// The seed or the peer address that led to the hub.
     pub(super) address: String,
     pub(super) sender: LinkSender,
+    /// The name of the hub.
+    pub(super) name: String,
+    /// The last fitness that the hub has sent.
+    pub(super) fitness: Mutex<HubFitness>,
+    /// Set while the hub is unfit, once a search has found no better one.
+    pub(super) warning: Mutex<Option<String>>,
 }
 
 /// The state that all tasks share.
@@ -160,6 +166,8 @@ pub(super) struct Shared {
     pub(super) addresses: watch::Receiver<Arc<Addresses>>,
     /// The last link of a leaf, which may have ended. A hub has none.
     pub(super) uplink: ArcSwapOption<Uplink>,
+    /// The fitness of this hub apart from its disk.
+    pub(super) network_fitness: Mutex<HubFitness>,
     /// Those of the addresses that are dialled; `None` for all.
     pub(super) selection: watch::Sender<Option<Arc<Selection>>>,
     /// The reachable hubs with their stores, if the cluster is too large for a full mesh.
@@ -188,6 +196,23 @@ impl Shared {
             unix_ms: self.clock.unix_ms(),
             clock: self.store.snapshot().state().clock(),
         })
+    }
+
+    /// Returns the fitness of this hub for leaves.
+    pub(super) fn fitness(&self) -> HubFitness {
+        if self.store.disk_fault().is_some() {
+            HubFitness::CannotStore
+        } else if self.store.snapshot().state().has_met_cluster() {
+            *lock(&self.network_fitness)
+        } else {
+            HubFitness::UNMET
+        }
+    }
+
+    /// Returns the link of this leaf while it is up.
+    pub(super) fn open_uplink(&self) -> Option<Arc<Uplink>> {
+        let is_up = !self.up.borrow().is_empty();
+        self.uplink.load_full().filter(|_| is_up)
     }
 
     pub(super) fn clocks(&self) -> MutexGuard<'_, Clocks> {

@@ -31,6 +31,7 @@ impl EventLoop {
             .break_off(|link| !keyring.accepts(link.sealed_with));
         self.watch_clock();
         self.update_condition();
+        self.update_fitness();
         let mut events = self.tasks.take_deferred();
         for link in self.peers.links() {
             let activity = link.sender.take_activity();
@@ -78,6 +79,16 @@ impl EventLoop {
             self.send(info.replica, &Message::Condition(condition));
         }
         self.publish_conditions();
+    }
+
+    /// Tells the leaves if the fitness of this hub has changed.
+    fn update_fitness(&mut self) {
+        let fitness = self.shared.fitness();
+        if std::mem::replace(&mut self.fitness, fitness) != fitness {
+            for (leaf, _) in self.peers.infos().filter(|(info, _)| info.metered) {
+                self.send(leaf.replica, &Message::Fitness(fitness));
+            }
+        }
     }
 
     pub(super) fn publish_conditions(&mut self) {

@@ -54,6 +54,7 @@ impl Engine {
             Message::Gossip { .. }
             | Message::Call { .. }
             | Message::Condition(_)
+            | Message::Fitness(_)
             | Message::Refused(_) => {}
             Message::Pull(DeltaRequest { id, .. })
             | Message::RejoinPull { id, .. }

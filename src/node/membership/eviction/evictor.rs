@@ -229,7 +229,7 @@ impl Evictor {
 }
 
 impl RoundMembers<'_> {
-    fn quorum(&self) -> Quorum {
+    pub(crate) fn quorum(&self) -> Quorum {
         let listed = &self.known.member_list;
         let mut quorum = self.ourselves.quorum(listed, self.alive);
         // A member whose entry cannot be read may be a hub.

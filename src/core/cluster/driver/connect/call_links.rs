@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_secret::Fingerprint;
-use grapevine_sync::{EndpointId, engine::Refusal};
+use grapevine_sync::{EndpointId, Message, engine::Refusal};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ use crate::{
         leaf::hub_choice::addresses_of_hub,
         shared::{OpenLink, Shared},
     },
-    transport::{LinkSender, Role},
+    transport::{Frame, LinkSender, Role},
 };
 
 /// Maximum number of accepted connections for leases, or of coordinators, that wait to be taken.
@@ -74,10 +74,21 @@ pub(crate) async fn dial(
 /// Hands an accepted connection to the layer above, and returns when it has ended.
 pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: EndpointId) {
     let sealed_with = handshake.sealed_with;
-    let (_, link) = handshake.into_link(endpoint);
+    let (_, mut link) = handshake.into_link(endpoint);
+    if endpoint == EndpointId::Leaves {
+        // A leaf looks for a better hub.
+        if let Ok(frame) = Frame::encode(&Message::Fitness(shared.fitness())) {
+            link.sender.send_control(frame);
+        }
+        link.sender.finish();
+        // The leaf closes the connection, because the message may be slow to arrive.
+        let closed = timeout(shared.config.handshake_timeout, link.receiver.receive());
+        let _ended = shared.stopping.run_until_cancelled(closed).await;
+        return;
+    }
     let sender = link.sender.clone();
     let queue = &shared.call_links[endpoint as usize];
-    if endpoint == EndpointId::Leaves || queue.try_send(link.into()).is_err() {
+    if queue.try_send(link.into()).is_err() {
         tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
         sender.abort();
         return;

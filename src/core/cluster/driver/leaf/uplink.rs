@@ -1,17 +1,18 @@
 //! The uplink: the one connection of a leaf. It takes the place of the dialer.
 //!
 //! The leaf tries its seeds in its own order (`hub_choice`). It stays with a hub until it finds a
-//! better one (`failback`), or until the connection fails. After that, every second attempt goes
-//! to that hub, because mostly the node's own network was down. The other attempts go to the
+//! better one (`failover`, `failback`), or until the connection fails. After that, every second
+//! attempt goes to that hub, because mostly the node's own network was down. The others go to the
 //! other addresses in turn. The pause between two attempts grows with the length of the outage.
 //!
 //! Invariant: there is at most one attempt or connection for data at a time.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
+use grapevine_util::backoff::Backoff;
 use tokio::time::{Instant, sleep_until};
 
-use super::{failback, hub_choice::RankedAddresses};
+use super::{failback, failover, hub_choice::RankedAddresses, search};
 use crate::driver::{
     connect::dialer,
     links::session::{GOOD_AFTER, SessionEnd},
@@ -78,13 +79,16 @@ fn reconnect_jitter(members: usize) -> Duration {
 /// Runs a connection to `address`, and then those to better hubs, until one ends by itself.
 async fn connect(shared: &Shared, mut address: String, refused: usize) -> SessionEnd {
     let mut moved_from = None;
+    // It outlasts a move, so the leaf returns ever later to a hub that keeps failing.
+    let mut backoff = Backoff::new(shared.config.failback_period, failback::MAX_PERIOD);
     loop {
         address = {
             let mut session = pin!(dialer::attempt(shared, &address, refused));
             let better = tokio::select! {
                 // If a move fails, the outage begins with the end of the link before it.
                 end = &mut session => return moved_from.unwrap_or(end),
-                better = failback::run(shared) => better,
+                better = failback::run(shared, &mut backoff) => better,
+                fitter = failover::run(shared) => fitter,
             };
             moved_from = Some(session.await);
             better
@@ -122,7 +126,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                         attempts: 0,
                     };
                     outage_began = Instant::now();
-                    jitter = reconnect_jitter(failback::members(&shared).await.len());
+                    jitter = reconnect_jitter(search::members(&shared).await.len());
                 }
             }
             SessionEnd::Refused => *refused = refused.wrapping_add(1),

@@ -1,7 +1,7 @@
 //! Handles the events of links in the event loop.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_sync::{Message, PeerInfo, engine::Event};
+use grapevine_sync::{HubFitness, Message, PeerInfo, engine::Event};
 
 use super::peers::Closed;
 use crate::driver::{
@@ -50,6 +50,9 @@ impl EventLoop {
             let replica = info.replica;
             let protocol = info.version;
             tracing::info!(peer = info.name, %replica, protocol, "a peer is connected");
+            if info.metered && self.fitness != HubFitness::Fit {
+                self.send(replica, &Message::Fitness(self.fitness));
+            }
             self.step(Event::PeerUp(info));
             // It follows our report, so that the peer knows our partitions when it trusts us.
             self.send(replica, &Message::Condition(self.condition));

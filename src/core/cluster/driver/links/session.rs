@@ -3,7 +3,7 @@
 use std::{
     io,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -23,6 +23,7 @@ use crate::{
         shared::{Inbound, LinkId, OpenLink, Shared, Uplink},
     },
     founding::found_cluster,
+    mutex::lock,
     transport::{AdmissionError, Connection, FrameError, LinkReceiver, Received, Role},
 };
 
@@ -125,6 +126,9 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
         shared.uplink.store(Some(Arc::new(Uplink {
             store: theirs.store,
             address: remote.clone(),
+            name: theirs.name.clone(),
+            fitness: Mutex::default(),
+            warning: Mutex::default(),
             sender: sender.clone(),
         })));
     }
@@ -268,6 +272,11 @@ async fn forward(
         if !is_accepted {
             is_accepted = true;
             shared.refusals.forget(theirs, remote);
+        }
+        if let Message::Fitness(fitness) = &message
+            && let Some(uplink) = shared.uplink.load_full()
+        {
+            *lock(&uplink.fitness) = *fitness;
         }
         // Requests for pages follow these. The link that this one replaces has ended by now.
         if matches!(

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use crate::HubFitness;
+
 /// The members by their stores, and which of them one node reaches.
 #[derive(Clone, Debug)]
 pub struct Quorum {
@@ -50,6 +52,19 @@ impl Quorum {
     #[must_use]
     pub fn may_evict(&self) -> bool {
         self.votes(self.us) && self.has_majority()
+    }
+
+    /// Returns the fitness that this hub has while its disk works.
+    #[must_use]
+    pub fn fitness(&self) -> HubFitness {
+        if self.has_majority() || !self.has_vote.values().any(|has_vote| *has_vote) {
+            return HubFitness::Fit;
+        }
+        let alive_hubs = self.alive.iter().filter(|store| self.votes(**store));
+        HubFitness::Minority {
+            hubs: alive_hubs.clone().count(),
+            tie_breaker: alive_hubs.max().copied(),
+        }
     }
 
     fn votes(&self, store: Uuid) -> bool {
