@@ -8,7 +8,9 @@ use grapevine_store::{
     bundle::{Admission, PartitionHead, PartitionImport},
     read_delta, read_entity,
 };
-use grapevine_sync::engine::{BundleMembership, BundleRelation, Event, EvictionId, KnownEvictions};
+use grapevine_sync::engine::{
+    BundleDigests, BundleMembership, BundleRelation, Event, EvictionId, KnownEvictions,
+};
 use rand::RngExt;
 
 use crate::{
@@ -43,6 +45,7 @@ pub(crate) struct ImportEnd {
     membership: BundleMembership,
     /// The evictions after which the node has rejoined.
     returned: BTreeSet<EvictionId>,
+    admission: Admission,
 }
 
 impl World {
@@ -73,7 +76,8 @@ impl World {
 
     /// Returns a token for what a node holds.
     pub(crate) fn current_token(&self, number: usize) -> Cut {
-        self.nodes[number].state.cut()
+        let node = &self.nodes[number];
+        node.engine.bundle_base(node.state.cut())
     }
 
     fn known_evictions(&self, number: usize) -> KnownEvictions {
@@ -112,7 +116,9 @@ impl World {
             reports: node.engine.export_reports(now, &view),
             cut: node.state.cut(),
             evictions,
+            digests: BundleDigests::new(&view),
         };
+        let since = &node.engine.bundle_base(since.clone());
         let mut partitions = Vec::new();
         for id in PartitionId::all() {
             let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)) else {
@@ -222,18 +228,38 @@ impl World {
                 continue;
             };
             for entity in entities {
-                jobs.push(Job::Import(
-                    import.page(vec![entity.clone()], ours, &node.rows).ok()?,
-                    head.clock,
-                ));
+                let page = vec![entity.clone()];
+                let repair = import.repair(&page, ours, &node.rows).ok()?;
+                jobs.push(Job::Import(import.page(page).ok()?, head.clock));
+                jobs.extend(repair.map(|op| Job::Import(op, head.clock)));
             }
             jobs.push(Job::Import(import.finish(ours), head.clock));
         }
         jobs.push(Job::ImportEnds(Box::new(ImportEnd {
             membership: bundle.membership.clone(),
             returned,
+            admission,
         })));
         Some(jobs)
+    }
+
+    fn compare_with_bundle(&mut self, number: usize, end: &ImportEnd) {
+        let is_returning =
+            end.admission != Admission::Merge && self.fault != Some(Fault::SendsDeltasAfterReturn);
+        let now = self.now(number);
+        let node = &mut self.nodes[number];
+        let view = NodeView(&node.state, node.incarnation, false, node.has_space);
+        if let Some(digests) = &end.membership.digests
+            && self.fault != Some(Fault::IgnoresBundleDigests)
+            && node
+                .engine
+                .compare_bundle(digests, is_returning, &view, now)
+                > 0
+            && !self.disturbed
+        {
+            self.errors
+                .push(format!("node {number} and a bundle have different digests"));
+        }
     }
 
     /// A node finishes its return, if it has rejoined, and takes the reports of the bundle.
@@ -250,6 +276,7 @@ impl World {
                 self.write(number, id, Change::Delete);
             }
         }
+        self.compare_with_bundle(number, &end);
         let ours = self.nodes[number].state.cut();
         let reports = end.membership.into_reports(&ours, &members);
         self.feed(number, Event::Reports(reports));

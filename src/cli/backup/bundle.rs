@@ -197,6 +197,12 @@ impl Import {
                  replicas too"
             );
         }
+        if result.differing > 0 {
+            eprintln!(
+                "grapevine: the two sites have different data; to repair it, exchange bundles in \
+                 both directions, and make the next token and export on this node"
+            );
+        }
         for entity in &result.omitted {
             eprintln!(
                 "grapevine: the bundle is incomplete: it lacks {}, which was damaged",

@@ -2,13 +2,14 @@
 //!
 //! For example, a ship has no network. Each month, somebody carries a bundle from the ship to the
 //! office, and another one back. The store reads and writes the data in these files. But connected
-//! nodes tell each other two more things, so this module adds them to a bundle:
+//! nodes tell each other three more things, so this module adds them to a bundle:
 //!
 //! * *Reports* say which writes each member has. The office needs the report of the ship before it
 //!   can garbage-collect a deletion.
 //! * *Evictions* say for which members garbage collection no longer waits. An evicted ship may
 //!   still have data that the office has deleted. So the office refuses its bundles, until the ship
 //!   has rejoined from a full bundle of the office.
+//! * *Digests* show if the two sites have different data although they have the same writes.
 
 use std::{
     collections::BTreeSet,
@@ -55,6 +56,7 @@ impl BundleLink {
         if let Some(driver) = &self.driver {
             membership.reports = Handle::current().block_on(self.settled_reports(driver));
             membership.cut = self.store.snapshot().state().cut();
+            membership.digests = driver.export_digests();
         }
         membership.evictions = self.member_list().read()?.known_evictions();
         Ok(codec::encode(&membership)?)
@@ -94,9 +96,12 @@ impl BundleLink {
             evictions_to_clear: None,
         };
         let mut export = None;
-        let stats = importer.import(input, &mut |header| {
+        let mut is_returning = false;
+        let mut stats = importer.import(input, &mut |header| {
             export = Some((header.store, header.unix_ms));
-            check.admit(header)
+            let admission = check.admit(header)?;
+            is_returning = matches!(admission, Admission::Rejoin | Admission::Returned);
+            Ok(admission)
         })?;
         if is_trusted
             && let Some((store, unix_ms)) = export
@@ -108,12 +113,25 @@ impl BundleLink {
             self.finish_rejoin(&evictions).map_err(to_bundle_error)?;
             tracing::info!(from = stats.from, "this node was evicted and has rejoined");
         }
-        if is_trusted && let Some(exporter) = check.exporter {
+        if is_trusted && let Some(mut exporter) = check.exporter {
             // A standalone node that exchanges bundles is no longer alone, so a cluster begins.
             if was_standalone || self.joins_standalone_node(&exporter) {
                 Handle::current().block_on(mark_founded(&self.store))?;
             }
+            if let Some(driver) = &self.driver
+                && let Some(digests) = exporter.digests.take()
+            {
+                stats.differing =
+                    Handle::current().block_on(driver.compare_bundle(digests, is_returning));
+            }
             self.import_reports(exporter)?;
+        }
+        if stats.differing > 0 {
+            tracing::warn!(
+                from = stats.from,
+                partitions = stats.differing,
+                "the data differs from a bundle with the same writes; the next exchange repairs it"
+            );
         }
         Ok(stats)
     }

@@ -334,3 +334,53 @@ async fn two_sites_that_evicted_each_other_rejoin_and_bring_nothing_back() {
     }
     close(vec![home, office, bridge, galley]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sites_that_differ_after_a_return_raise_an_alarm_and_the_next_exchange_repairs_them() {
+    let site = TestCluster::new();
+    let start = |name| {
+        let mut config = site.config(name, &[]);
+        config.advertise_peer = Some("127.0.0.1:1".to_owned());
+        TestNode::start(config)
+    };
+    let home = start("home").await;
+    let bridge = start("bridge").await;
+    let galley = start("galley").await;
+    let id = create(&home, "Ada").await;
+    carry(&bridge, &home).await.expect("the bundle is accepted");
+    forget(&home, "bridge").await;
+    for (from, to) in [(&home, &bridge), (&bridge, &galley), (&galley, &bridge)] {
+        carry(from, to).await.expect("the bundle is accepted");
+    }
+    // The edit revives the contact on the ship, while home forgets its name.
+    let patch = json!({ "organization": "Navy" });
+    let patched = client(&galley).patch_contact(&id, patch).await;
+    patched.expect("the write is acknowledged");
+    delete(&home, &id).await;
+    for (from, to) in [(&home, &bridge), (&bridge, &galley), (&galley, &bridge)] {
+        carry(from, to).await.expect("the bundle is accepted");
+    }
+    home.shutdown().await;
+    let home = TestNode::start(forgetful(site.config("home", &[]))).await;
+    eventually("the collection", async || {
+        (!holds(&home, &id)).then_some(())
+    })
+    .await;
+
+    for (differing, contact) in [(1, " Navy"), (0, "Ada Navy")] {
+        let token = client(&home)
+            .get("/v1/bundle/token")
+            .await
+            .expect("a token");
+        let bundle = export(&bridge, token["token"].as_str()).await;
+        let imported = import(&home, &bundle)
+            .await
+            .expect("the bundle is accepted");
+        assert_eq!(imported["differing"], differing);
+        assert_eq!(contacts(&home).await, [contact]);
+        let health = home.cluster().health().await;
+        assert_eq!(health.divergences.len(), differing);
+        assert_eq!(health.alarms.divergences, 1);
+    }
+    close(vec![home, bridge, galley]).await;
+}

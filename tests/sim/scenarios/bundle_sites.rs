@@ -7,7 +7,7 @@ use crate::{
     clients::client::Change,
     random::assert_seeds_pass,
     scenarios::transfers::{ids_in_one_partition, world},
-    world::World,
+    world::{World, fault::Fault},
 };
 
 const SITES: [[usize; 2]; 2] = [[0, 1], [2, 3]];
@@ -145,12 +145,19 @@ fn a_value_that_an_evicted_site_has_removed_and_collected_does_not_come_back() {
     assert!(world.all_show(&ids[0], &[("name", 3)]));
 }
 
-#[test]
-fn a_full_bundle_repairs_a_contact_that_only_one_site_has_revived() {
-    let (mut world, ids) = returned_site(1);
+/// The second site revives the first contact with all its fields. The first site has collected it.
+/// The nodes in `writers` keep writing to the same partition.
+fn revived_on_one_site(writers: &[usize], fault: Option<Fault>) -> (World, Vec<EntityId>) {
+    let (mut world, ids) = two_sites(2);
+    world.fault = fault;
+    world.evict_for_long(0, &SITES[1]);
+    assert!(world.carry(0, 2));
     // The sites differ for a while.
     world.disturbed = true;
     world.write_durably(0, &ids[0], Change::Remove);
+    for writer in writers {
+        world.write_durably(*writer, &ids[1], Change::Set("note", 0));
+    }
     // Node 2 imports the removal before it has the edit of its neighbour.
     world.network.split(vec![0, 0, 1, 2]);
     world.disconnect_both(2, 3);
@@ -162,6 +169,42 @@ fn a_full_bundle_repairs_a_contact_that_only_one_site_has_revived() {
     }
     world.cut_off(&SITES[1]);
     world.connect(2, 3);
+    (world, ids)
+}
+
+/// Returns true if bundles that are exported with tokens repair the contact.
+fn deltas_repair(writers: &[usize], fault: Option<Fault>) -> bool {
+    let (mut world, ids) = revived_on_one_site(writers, fault);
+    for (from, to) in [(2, 0), (0, 2), (2, 0)] {
+        for writer in writers {
+            world.write_durably(*writer, &ids[1], Change::Set("note", 1));
+        }
+        world.calm_down();
+        let token = world.current_token(to);
+        let bundle = world.export(from, &token);
+        assert!(world.import(to, &bundle));
+        world.calm_down();
+    }
+    assert_eq!(world.first_failure(), Ok(()));
+    world.all_show(&ids[0], &[("name", 1), ("note", 7)])
+}
+
+#[test]
+fn the_usual_exchanges_repair_a_contact_that_only_one_site_has_revived() {
+    for writers in [&[][..], &[0], &[2], &[0, 2]] {
+        assert!(deltas_repair(writers, None), "{writers:?}");
+    }
+}
+
+#[test]
+fn the_check_finds_sites_that_differ_for_ever() {
+    assert!(!deltas_repair(&[], Some(Fault::IgnoresBundleDigests)));
+    assert!(!deltas_repair(&[0, 2], Some(Fault::SendsDeltasAfterReturn)));
+}
+
+#[test]
+fn a_full_bundle_repairs_a_contact_that_only_one_site_has_revived() {
+    let (mut world, ids) = revived_on_one_site(&[], None);
     world.converge_by_bundles();
     assert!(world.all_show(&ids[0], &[("name", 1), ("note", 7)]));
 }

@@ -24,6 +24,10 @@ pub(crate) enum Fault {
     ImportsFromTheEvicted,
     /// A node imports a bundle that depends on writes which the node lacks.
     ImportsWithoutTheBase,
+    /// A node does not compare its digests with those in a bundle.
+    IgnoresBundleDigests,
+    /// After its return, a site trusts the partitions that it cannot compare.
+    SendsDeltasAfterReturn,
     /// Writes are acknowledged before they are durable.
     AcksEarly,
     /// A restarted node forgets the high-water mark of its clock.

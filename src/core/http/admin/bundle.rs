@@ -67,7 +67,7 @@ pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
 pub(crate) async fn token(request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.bundle_token(&request.caller)?)
+    ok_json(&request.state.bundle_token(&request.caller).await?)
 }
 
 /// Import a bundle

@@ -35,7 +35,8 @@ impl Service {
         let since = since.map(Cut::from_text).transpose();
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
         let header = self.bundle_header(self.bundle_link()).await?;
-        let pieces = Export::new(self.store.clone(), header, since.unwrap_or_default())?;
+        let since = self.bundle_base(since.unwrap_or_default()).await;
+        let pieces = Export::new(self.store.clone(), header, since)?;
         Ok(self
             .seal(pieces.skip_damaged(caller.skips_damaged))?
             .map(|piece| Ok(piece?)))
@@ -70,11 +71,11 @@ impl Service {
     }
 
     /// Returns a token for everything that this node holds.
-    pub fn bundle_token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
+    pub async fn bundle_token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
         caller.require(Role::Read)?;
         caller.require_everything()?;
         Ok(BundleToken {
-            token: self.current_token(),
+            token: self.current_token().await,
         })
     }
 
@@ -109,8 +110,17 @@ impl Service {
     }
 
     /// Returns the token of everything that this node holds.
-    fn current_token(&self) -> String {
-        self.store.snapshot().state().cut().to_text()
+    async fn current_token(&self) -> String {
+        let cut = self.store.snapshot().state().cut();
+        self.bundle_base(cut).await.to_text()
+    }
+
+    /// Returns `cut` without the partitions that need a repair, so that a bundle has them whole.
+    async fn bundle_base(&self, cut: Cut) -> Cut {
+        match self.cluster.driver() {
+            Some(driver) => driver.bundle_base(cut).await,
+            None => cut,
+        }
     }
 
     /// Seals a file with the secret that this node sends with.
@@ -177,9 +187,10 @@ impl BundleImport<'_> {
             entities: imported.entities,
             changes: imported.changes,
             deferred: imported.deferred,
+            differing: imported.differing,
             omitted: imported.omitted,
             skipped: imported.skipped.into_iter().map(PartitionId::get).collect(),
-            token: service.current_token(),
+            token: service.current_token().await,
         })
     }
 }

@@ -28,7 +28,8 @@ pub enum Admission {
 pub enum Plan {
     /// It merges the pages like a delta.
     Merge,
-    /// This node has the same writes. It merges the entities that differ nevertheless.
+    /// It merges the pages, and repairs the entities that differ nevertheless. The bundle has the
+    /// whole partition, and each node has all deletions that the other has collected.
     Repair,
     /// It takes over the whole state.
     Rejoin(RejoinCause),
@@ -83,6 +84,8 @@ impl PartitionHead {
         } else if self.vector.includes(&ours.frontier.vector) {
             return Ok(if admission == Admission::Returned && !is_member_list {
                 self.plan_after_return(ours)
+            } else if admission == Admission::Merge && !is_member_list && self.base.is_empty() {
+                Plan::Repair
             } else {
                 Plan::Merge
             });
@@ -103,7 +106,7 @@ impl PartitionHead {
     }
 
     /// Returns true if the bundle has the whole partition, and `ours` has exactly the same writes.
-    pub(super) fn is_comparable_with(&self, ours: &PartitionState) -> bool {
+    fn is_comparable_with(&self, ours: &PartitionState) -> bool {
         let is_complete = ours.unclaimed == 0 && ours.damaged.is_empty();
         is_complete && self.base.is_empty() && self.vector == ours.vector
     }

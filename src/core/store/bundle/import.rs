@@ -7,8 +7,7 @@ use std::{
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId,
-    PartitionSet,
+    EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId, PartitionSet,
 };
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -350,17 +349,20 @@ impl<'a> PendingOps<'a> {
         };
         let snapshot = self.store.snapshot();
         let ours = snapshot.state().partition(current.head().partition);
-        let op = current.page(entities, ours, &*snapshot)?;
+        let repair = current.repair(&entities, ours, &*snapshot)?;
         drop(snapshot);
-        if op.claim == Claim::Repair && !op.entities.is_empty() {
+        let op = current.page(entities)?;
+        let clock = current.head().clock;
+        self.enqueue(op, clock)?;
+        if let Some(repair) = repair {
             tracing::warn!(
-                partition = %op.partition,
-                entities = op.entities.len(),
+                partition = %repair.partition,
+                entities = repair.entities.len(),
                 "entities differ from a bundle that has the same writes; merging them"
             );
+            self.enqueue(repair, clock)?;
         }
-        let clock = current.head().clock;
-        self.enqueue(op, clock)
+        Ok(())
     }
 
     /// Ends the partition. Its vector may be claimed only after all its pages were stored.

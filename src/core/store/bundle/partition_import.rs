@@ -35,26 +35,66 @@ impl PartitionImport {
         &self.head
     }
 
-    /// Returns the operation that stores a page. `ours` and `rows` are from one recent snapshot.
-    pub fn page(
-        &mut self,
-        mut entities: Vec<EntityCells>,
+    /// Returns the operation that repairs the entities of a page, if any needs it. It must follow
+    /// that of [`Self::page`]. `ours` and `rows` are from one recent snapshot.
+    pub fn repair(
+        &self,
+        entities: &[EntityCells],
         ours: &PartitionState,
         rows: &dyn Rows,
-    ) -> Result<Op, BundleError> {
-        let partition = self.head.partition;
-        // A write may have arrived since the plan, and the page may have unclaimed cells.
-        let mut cells = entities.iter().flat_map(|entity| &entity.cells);
-        if self.plan == Plan::Repair
-            && self.head.is_comparable_with(ours)
-            && cells.all(|change| ours.vector.covers(change.cell.dot))
-        {
-            return Ok(Op {
-                partition,
-                entities: differing(entities, rows)?,
-                claim: Claim::Repair,
-            });
+    ) -> Result<Option<Op>, StoreError> {
+        // This node may have collected a deletion since the plan.
+        if self.plan != Plan::Repair || !self.head.vector.includes(&ours.frontier.vector) {
+            return Ok(None);
         }
+        let mut repairs = Vec::new();
+        for entity in entities {
+            if !ours.damaged.contains_key(&entity.id) && self.differs(entity, &ours.vector, rows)? {
+                let mut repair = entity.clone();
+                repair
+                    .cells
+                    .retain(|change| ours.vector.covers(change.cell.dot));
+                repairs.push(repair);
+            }
+        }
+        Ok((!repairs.is_empty()).then_some(Op {
+            partition: self.head.partition,
+            entities: repairs,
+            claim: Claim::Repair,
+        }))
+    }
+
+    /// Returns true if the bundle covers all our writes to an entity, and a merge of its new cells
+    /// still gives another hash. A hash ignores garbage, so collected cells do not come back.
+    fn differs(
+        &self,
+        entity: &EntityCells,
+        our_vector: &VersionVector,
+        rows: &dyn Rows,
+    ) -> Result<bool, StoreError> {
+        let new_cells = entity
+            .cells
+            .iter()
+            .filter(|change| !our_vector.covers(change.cell.dot));
+        if new_cells.clone().count() == entity.cells.len() {
+            return Ok(false);
+        }
+        let mut ours = read_entity(rows, &entity.id)?.unwrap_or_default();
+        if !ours
+            .cells()
+            .all(|(_, cell)| self.head.vector.covers(cell.dot))
+        {
+            return Ok(false);
+        }
+        ours.merge_under(entity.fence.as_ref(), new_cells.cloned());
+        let mut theirs = Entity::default();
+        theirs.merge_under(entity.fence.as_ref(), entity.cells.iter().cloned());
+        Ok(entity_hash(&entity.id, &ours)? != entity_hash(&entity.id, &theirs)?)
+    }
+
+    /// Returns the operation that stores a page.
+    pub fn page(&mut self, mut entities: Vec<EntityCells>) -> Result<Op, BundleError> {
+        let partition = self.head.partition;
         if let Some((builder, ours)) = &mut self.rejoin {
             entities = builder.add(entities.into_iter().map(|entity| state(entity, ours)));
             if builder.is_too_large() {
@@ -79,21 +119,6 @@ impl PartitionImport {
             None => Op::from_claim(partition, Claim::Absorb { vector, frontier }),
         }
     }
-}
-
-/// Returns the entities that have another hash in `rows`. A hash ignores garbage, so collected
-/// cells do not come back.
-fn differing(entities: Vec<EntityCells>, rows: &dyn Rows) -> Result<Vec<EntityCells>, StoreError> {
-    let mut differing = Vec::new();
-    for entity in entities {
-        let ours = read_entity(rows, &entity.id)?.unwrap_or_default();
-        let mut theirs = Entity::default();
-        theirs.merge_under(entity.fence.as_ref(), entity.cells.iter().cloned());
-        if entity_hash(&entity.id, &ours)? != entity_hash(&entity.id, &theirs)? {
-            differing.push(entity);
-        }
-    }
-    Ok(differing)
 }
 
 /// Returns what a peer would send of an entity to a node with the vector `ours`.

@@ -16,6 +16,8 @@ pub struct ImportStats {
     pub changes: u64,
     /// The number of partitions that were left out until the writer has a new bundle of this node.
     pub deferred: u64,
+    /// The number of partitions that still differ although both nodes have the same writes.
+    pub differing: u64,
     /// The partitions that the writer of the bundle has.
     pub listed: Vec<PartitionId>,
     /// The partitions with data in the bundle that this node does not have.

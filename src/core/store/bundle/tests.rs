@@ -390,8 +390,8 @@ fn the_side_that_lacks_collected_deletions_rejoins() {
         |ours: &PartitionState, theirs: &PartitionHead| theirs.plan(ours, Admission::Merge).ok();
     let rejoin = Some(Plan::Rejoin(RejoinCause::Frontier));
     assert_eq!(plan(&ours(5, 2), &theirs(5, 3)), Some(Plan::Repair));
-    assert_eq!(plan(&ours(6, 2), &theirs(5, 3)), Some(Plan::Merge));
-    assert_eq!(plan(&ours(3, 0), &theirs(5, 3)), Some(Plan::Merge));
+    assert_eq!(plan(&ours(6, 2), &theirs(5, 3)), Some(Plan::Repair));
+    assert_eq!(plan(&ours(3, 0), &theirs(5, 3)), Some(Plan::Repair));
     assert_eq!(plan(&ours(0, 0), &theirs(5, 3)), Some(Plan::Merge));
     assert_eq!(plan(&ours(2, 0), &theirs(5, 3)), rejoin);
     let delta = PartitionHead {
@@ -399,6 +399,7 @@ fn the_side_that_lacks_collected_deletions_rejoins() {
         ..theirs(5, 3)
     };
     assert_eq!(plan(&ours(2, 0), &delta), None);
+    assert_eq!(plan(&ours(3, 0), &delta), Some(Plan::Merge));
     assert_eq!(plan(&ours(9, 6), &theirs(5, 3)), Some(Plan::Skip));
     let mut edited = theirs(5, 3);
     edited

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::PartitionId;
+use grapevine_model::{Cut, PartitionId};
 use uuid::Uuid;
 
 use super::{
-    Barrier, BarrierStatus, Divergence, EngineConfig, GcProgress, Now, PeerStatus, View,
+    Barrier, BarrierStatus, BundleDigests, Divergence, EngineConfig, GcProgress, Now, PeerStatus,
+    View,
     apply_queue::ApplyQueue,
     cluster_state::ClusterState,
     gc::cycle::Gc,
@@ -82,7 +83,39 @@ impl Engine {
     /// writes.
     #[must_use]
     pub fn divergences(&self, now: Now) -> Vec<Divergence> {
-        self.transfers.repairs.divergences.list(now)
+        let mut divergences = self.transfers.repairs.divergences.list(now);
+        // A link shows more than an older bundle.
+        let by_bundles = self.transfers.repairs.bundles.divergences(now);
+        divergences.extend(by_bundles.filter(|divergence| {
+            !self
+                .cluster
+                .reports
+                .topology()
+                .is_reachable(divergence.peer)
+        }));
+        divergences
+    }
+
+    /// Compares the store with a bundle that it has just imported. `is_returning` is true if the
+    /// exporter lists this node as evicted. Returns the number of partitions that differ although
+    /// both have the same writes.
+    pub fn compare_bundle(
+        &mut self,
+        digests: &BundleDigests,
+        is_returning: bool,
+        view: &dyn View,
+        now: Now,
+    ) -> u64 {
+        self.transfers
+            .repairs
+            .bundles
+            .compare(digests, is_returning, view, now)
+    }
+
+    /// Returns `cut` without the partitions that the next bundles must have whole, for a repair.
+    #[must_use]
+    pub fn bundle_base(&self, cut: Cut) -> Cut {
+        self.transfers.repairs.bundles.base(cut)
     }
 
     /// Returns the progress of garbage collection, and the members that block it.

@@ -15,7 +15,8 @@ use super::evictions::{Evictions, Relation};
 use crate::{
     Report, ReportKind,
     engine::{
-        BundleLiveness, EvictedStores, EvictionId, Snapshot, View, cluster_state::ClusterState,
+        BundleDigests, BundleLiveness, EvictedStores, EvictionId, Snapshot, View,
+        cluster_state::ClusterState,
     },
 };
 
@@ -31,6 +32,8 @@ pub struct BundleMembership {
     pub cut: Cut,
     /// The evictions on its member list.
     pub evictions: KnownEvictions,
+    /// Its digests; `None` in a backup.
+    pub digests: Option<BundleDigests>,
 }
 
 impl BundleMembership {

@@ -5,7 +5,9 @@
 //!
 //! - `divergence` tracks the partitions that differ, and when to try again.
 //! - `session` is one repair, and `repairs` runs them in turn.
+//! - `bundles` does the same for sites without a link.
 
+pub(super) mod bundles;
 pub(super) mod divergence;
 pub(super) mod repairs;
 pub(super) mod session;

@@ -18,6 +18,7 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId, PartitionSet};
 
 use super::{
+    bundles::BundleRepairs,
     divergence::{Attempts, Divergences},
     session::{RepairPhase, RepairSession},
 };
@@ -39,6 +40,7 @@ use crate::{
 pub(crate) struct Repairs {
     running: Option<RepairSession>,
     pub(crate) divergences: Divergences,
+    pub(crate) bundles: BundleRepairs,
     /// The attempts to fetch the damaged entities of a partition from a peer.
     restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
 }
