@@ -309,7 +309,14 @@ impl Wait {
                     "; with --live, only the live members count. Replace or forget those that \
                      are lost",
                 );
-                bail!("{}{}", convergence_text(&convergence), advice.unwrap_or(""));
+                let mut lines = vec![convergence_text(&convergence) + advice.unwrap_or("")];
+                // A warning often has the reason why a live member does not catch up.
+                if !convergence.disagreeing.is_empty()
+                    && let Ok(status) = cluster.status().await
+                {
+                    lines.extend(status.warnings.iter().map(|warning| printable(warning)));
+                }
+                bail!("{}", lines.join("; "));
             }
         }
     }

@@ -54,6 +54,7 @@ async fn the_cluster_has_the_promised_shape() {
             missing: Some(30),
             remaining: Some(Duration::from_secs(4)),
             stalled: true,
+            lacks_copy: false,
             behind: Some(Duration::from_secs(200)),
         },
         ..member("beta", false)

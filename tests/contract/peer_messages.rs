@@ -133,6 +133,7 @@ fn messages() -> Vec<Message> {
         settled: true,
         kind: grapevine_sync::ReportKind::Full,
         catching_up: true,
+        lacks_copy: true,
         links: vec![replica],
         poll: Some(21),
         polls_seen: vec![(replica, 22)],

@@ -117,9 +117,7 @@ fn warnings(status: &ClusterStatus) -> Vec<Vec<String>> {
             member.stalled.then(|| why.to_owned())
         }),
         hints.into_iter().collect(),
-        damaged
-            .map(|id| format!("damaged: {id} (it waits for a copy from a peer)"))
-            .collect(),
+        damaged.map(|id| format!("damaged: {id}")).collect(),
         divergences
             .map(|member| format!("different data: {}", member.name))
             .collect(),

@@ -113,6 +113,8 @@ pub struct TransferStatus {
     pub remaining: Option<Duration>,
     /// True if it is alive, but the backlog has not shrunk for two minutes.
     pub stalled: bool,
+    /// True if it has damaged entities of which no live member has a copy.
+    pub lacks_copy: bool,
     /// If it is alive and lacks an old write of this node: a lower bound for the age of that write.
     pub behind: Option<Duration>,
 }

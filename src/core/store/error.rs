@@ -22,7 +22,11 @@ pub enum StoreError {
     #[error("data.redb is damaged ({0}); the node repairs it")]
     Corrupted(String),
     /// The disk has damaged these entities, and no peer has sent them again yet.
-    #[error("the disk of this node has damaged {}; use another node until a peer has sent a copy", list_names(.0))]
+    #[error(
+        "the disk of this node has damaged {}; use another node until a peer has sent a copy. \
+         If `grapevine cluster status` says that none has one, run `grapevine salvage`",
+        list_names(.0)
+    )]
     Damaged(Vec<EntityId>),
     /// `data.redb` is damaged, and the store cannot tell what it has lost. It serves nothing.
     #[error(

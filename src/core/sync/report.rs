@@ -89,6 +89,8 @@ pub struct Report {
     /// True if the origin had open partitions and was pulling. Its peers wait until it can claim
     /// the cells, because they would have to fetch them again after that.
     pub catching_up: bool,
+    /// True if the origin had damaged entities of which none of its peers had a copy.
+    pub lacks_copy: bool,
     /// The peers to which the origin had a connection, sorted.
     pub links: Vec<ReplicaId>,
     /// While a caller at the origin waits for new reports of all members: the number of that poll.
@@ -134,6 +136,7 @@ impl Report {
             settled: false,
             kind,
             catching_up: false,
+            lacks_copy: false,
             links: Vec::new(),
             poll: None,
             polls_seen: Vec::new(),

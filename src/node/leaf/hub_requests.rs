@@ -74,6 +74,7 @@ pub(crate) struct HubView {
 
 /// The fields of a [`MemberStatus`] that change.
 #[derive(Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 struct MemberState {
     alive: bool,
     condition: Option<Condition>,
@@ -82,6 +83,7 @@ struct MemberState {
     missing: Option<u64>,
     behind: Option<Duration>,
     stalled: bool,
+    lacks_copy: bool,
     last_heard: Option<Duration>,
     route: Route,
 }
@@ -97,6 +99,7 @@ impl HubView {
                 missing: member.transfer.missing,
                 behind: member.transfer.behind,
                 stalled: member.transfer.stalled,
+                lacks_copy: member.transfer.lacks_copy,
                 last_heard: member.last_heard,
                 route: member.route,
             };
@@ -132,6 +135,7 @@ impl HubView {
             let Some(state) = self.members.remove(&member.replica) else {
                 continue;
             };
+            member.transfer.lacks_copy = state.lacks_copy;
             member.route = match state.route {
                 Route::Local => continue,
                 Route::Direct => Route::Relayed(vec![hub.name.clone()]),

@@ -78,7 +78,14 @@ impl ClusterView for NodeView {
                 tracing::warn!(%error, "cannot read the member list; using the last known one");
             }
         }
-        self.member_statuses(&known, &self.node.driver.peers().await)
+        let mut members = self.member_statuses(&known, &self.node.driver.peers().await);
+        if let Some(ourselves) = members
+            .iter_mut()
+            .find(|member| member.route == Route::Local)
+        {
+            ourselves.transfer.lacks_copy = self.node.driver.lacks_copy().await;
+        }
+        members
     }
 
     async fn health(&self) -> Health {
@@ -256,6 +263,7 @@ impl NodeView {
                 missing: status.backlog.map(|backlog| backlog.incoming),
                 remaining: status.remaining_ms.map(Duration::from_millis),
                 stalled: status.is_stalled,
+                lacks_copy: status.lacks_copy,
                 behind: status.behind_ms.map(Duration::from_millis),
             };
         }

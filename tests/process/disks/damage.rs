@@ -178,3 +178,50 @@ async fn without_a_copy_exports_name_the_damage_and_the_operator_can_go_on() {
     text_of(&url, &["recover", &path("good")]);
     assert_eq!(client.contact(&id).await.expect("it is back")["note"], NOTE);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hub_and_leaf_name_salvage_if_only_the_leaf_had_the_damaged_value() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let hub = NodeProcess::start(Start::new("hub", directory.path(), &[]));
+    let mut start = Start::new("shop", directory.path(), &[hub.seed()]);
+    start.more.extend(["--link", "metered"].map(Into::into));
+    let shop = NodeProcess::start(start);
+    let urls = [hub.url(), shop.url()];
+    let nodes = urls.each_ref().map(NodeClient::new);
+    all_agree(&nodes).await;
+    let hub = hub.terminate();
+    nodes[1].put_kv("key", NOTE).await.expect("it is written");
+    let shop = shop.terminate();
+    damage(&shop, NOTE.as_bytes());
+    let warns = async |node: &NodeClient, words: &str| {
+        until(words, async || {
+            let status = node.get("/v1/cluster").await.expect("the node responds");
+            let warnings = status["warnings"].to_string();
+            (warnings.contains(words) && warnings.contains("grapevine salvage"))
+                .then_some(())
+                .ok_or(status)
+        })
+        .await;
+    };
+
+    let shop = NodeProcess::start(shop);
+    warns(&nodes[1], "connect hub, which may have one").await;
+    let _hub = NodeProcess::start(hub);
+    for node in nodes.iter().rev() {
+        warns(node, "no member has a copy of the damaged data of shop").await;
+    }
+    until("the reason in `cluster wait`", async || {
+        let output = run_on(&urls[0], &["cluster", "wait", "--for", "1"]);
+        error_message(&output)
+            .contains("grapevine salvage")
+            .then_some(())
+            .ok_or(output)
+    })
+    .await;
+
+    let shop = shop.terminate();
+    let salvaged = run(grapevine().args(["salvage", "--data", text(&shop.data)]));
+    assert!(stdout_of(&salvaged).contains("kv/key is lost"));
+    let _shop = NodeProcess::start(shop);
+    all_agree(&nodes).await;
+}

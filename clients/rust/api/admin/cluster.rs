@@ -28,8 +28,8 @@ pub struct ClusterStatus {
     pub collection: GarbageCollection,
     /// Partitions that differ from those of a member although both nodes hold the same writes.
     pub divergences: Vec<Divergence>,
-    /// Up to 1,000 entities that are damaged on this node, and wait for a copy from a peer. Each is
-    /// its collection, a slash, and its key.
+    /// Up to 1,000 entities that are damaged on this node. Each is its collection, a slash, and its
+    /// key. The node fetches them from a peer, or `warnings` says that none has a copy.
     pub damaged: Vec<String>,
     /// Counts of events that must never happen.
     pub alarms: Alarms,

@@ -400,6 +400,14 @@ impl Driver {
         self.shared.returned.borrow().clone()
     }
 
+    /// Returns true if this node has damaged entities of which no peer that is up has a copy.
+    pub async fn lacks_copy(&self) -> bool {
+        let is_damaged = !self.shared.store.snapshot().state().damaged().is_empty();
+        let check =
+            |driver: &mut EventLoop| driver.engine.lacks_copy(&StoreView::new(&driver.shared));
+        is_damaged && self.request(check).await
+    }
+
     /// Returns the state of the partitions. A stopped driver reports only the alarms.
     pub async fn health(&self) -> Health {
         let status = self.request(|EventLoop { engine, shared, .. }| {

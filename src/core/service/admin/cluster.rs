@@ -70,6 +70,8 @@ impl Service {
             .damaged()
             .iter()
             .filter(|id| caller.may_see(id));
+        let mut warnings = Vec::from_iter(damage_warning(&members));
+        warnings.extend(self.cluster.membership_warnings());
         let mut status = ClusterStatus {
             damaged: damaged
                 .take(MAX_DAMAGED_LISTED)
@@ -78,7 +80,7 @@ impl Service {
             node: self.node_status(),
             sharding: self.router.map().as_deref().map(count_partitions),
             refused: self.cluster.refused().into_iter().map(refused).collect(),
-            warnings: self.cluster.membership_warnings(),
+            warnings,
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
@@ -337,6 +339,24 @@ impl Service {
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }
+}
+
+/// Returns a warning if members have damaged data that no live member can replace.
+fn damage_warning(members: &[MemberStatus]) -> Option<String> {
+    let names = |selects: fn(&&MemberStatus) -> bool| {
+        let selected = members.iter().filter(selects);
+        let names: Vec<&str> = selected.map(|member| member.name.as_str()).collect();
+        (!names.is_empty()).then(|| cluster::name_list(&names))
+    };
+    let damaged = names(|member| member.transfer.lacks_copy)?;
+    let advice = format!("stop {damaged}, and run `grapevine salvage` there to give that data up");
+    Some(match names(|member| !member.alive) {
+        None => format!("no member has a copy of the damaged data of {damaged}; {advice}"),
+        Some(absent) => format!(
+            "no live member has a copy of the damaged data of {damaged}; \
+             connect {absent}, which may have one, or {advice}"
+        ),
+    })
 }
 
 fn member(mut member: MemberStatus, caller: &Caller) -> Member {

@@ -118,6 +118,12 @@ impl Engine {
         self.transfers.repairs.bundles.base(cut)
     }
 
+    /// Returns true if this node has damaged entities of which no peer that is up has a copy.
+    #[must_use]
+    pub fn lacks_copy(&self, view: &dyn View) -> bool {
+        self.transfers.repairs.lacks_copy(&self.cluster, view)
+    }
+
     /// Returns the progress of garbage collection, and the members that block it.
     #[must_use]
     pub fn gc_status(&self, view: &dyn View, now: Now) -> GcProgress {

@@ -32,6 +32,8 @@ pub struct PeerStatus {
     /// True if it is reachable, and its backlog has not shrunk for
     /// [`STALLED_AFTER_MS`](super::STALLED_AFTER_MS).
     pub is_stalled: bool,
+    /// True if it is reachable, and has damaged entities of which none of its peers has a copy.
+    pub lacks_copy: bool,
     /// If it is reachable and lacks an old write of this node: a lower bound for the age of that
     /// write, in milliseconds. A write is old when its report is overdue, after about two minutes.
     pub behind_ms: Option<u64>,
@@ -60,7 +62,7 @@ pub enum BlockCause {
     /// It is away and lacks writes. Or it has not reported its vectors since it last connected, or
     /// since this node started.
     Silent,
-    /// It has writes whose predecessors are still missing.
+    /// It has writes whose predecessors are still missing, or damaged entities.
     Open,
     /// It has writes that this node does not have yet.
     Ahead,

@@ -161,6 +161,7 @@ impl StabilityTracker {
             };
             let why = match report {
                 None if !rules.waits_for_absent => continue,
+                None if is_reachable => Some(undecoded_cause(stored)),
                 None => Some(BlockCause::Silent),
                 Some((stored, _)) if is_moving(cluster, &stored.report, partition) => Some(lagging),
                 Some((stored, _))
@@ -345,6 +346,15 @@ impl StabilityTracker {
             status.blocked_by = self.blocked.iter().map(by).collect();
         }
         status
+    }
+}
+
+/// Returns why a reachable member blocks if this node does not know its vectors.
+fn undecoded_cause(stored: Option<&StoredReport>) -> BlockCause {
+    match stored.filter(|stored| !stored.is_outdated) {
+        None => BlockCause::Silent,
+        Some(stored) if stored.report.cut.open().is_empty() => BlockCause::Behind,
+        Some(_) => BlockCause::Open,
     }
 }
 

@@ -28,6 +28,11 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
+    /// Returns true once the third attempt has begun, so that two have failed.
+    pub(crate) const fn keeps_failing(&self) -> bool {
+        self.delay_ms >= 4 * MIN_REPAIR_RETRY_MS
+    }
+
     /// Returns true if an attempt is due, and then schedules the next one.
     pub(crate) fn begin_if_due(&mut self, now_ms: u64) -> bool {
         if now_ms < self.due_ms {

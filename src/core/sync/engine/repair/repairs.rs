@@ -25,7 +25,7 @@ use super::{
 use crate::{
     PageId,
     engine::{
-        Comparison, EngineCommand, KnownVector,
+        Comparison, EngineCommand, KnownVector, View,
         apply_queue::Purpose,
         cluster_state::ClusterState,
         membership::{evictions::Relation, relation},
@@ -42,7 +42,14 @@ pub(crate) struct Repairs {
     pub(crate) divergences: Divergences,
     pub(crate) bundles: BundleRepairs,
     /// The attempts to fetch the damaged entities of a partition from a peer.
-    restore_attempts: BTreeMap<(ReplicaId, PartitionId), Attempts>,
+    restore_attempts: BTreeMap<(ReplicaId, PartitionId), RestoreAttempts>,
+}
+
+#[derive(Debug, Default)]
+struct RestoreAttempts {
+    schedule: Attempts,
+    /// True if the peer has sent all copies that it had at some attempt.
+    has_fetched: bool,
 }
 
 impl Repairs {
@@ -92,12 +99,37 @@ impl Repairs {
                     .restore_attempts
                     .entry((peer, partition))
                     .or_default()
+                    .schedule
                     .begin_if_due(now_ms)
                 {
                     self.begin_restore(step, cluster, rejoins, peer, partition);
                 }
             }
         }
+    }
+
+    /// Returns true if a partition has damaged entities of which no peer that is up has a copy. A
+    /// copy on another live member would have reached these peers.
+    pub(crate) fn lacks_copy(&self, cluster: &ClusterState, view: &dyn View) -> bool {
+        let has_no_copy = |peer: ReplicaId, partition| {
+            if !scope::accepts_from(cluster, peer, partition) {
+                return cluster
+                    .peers
+                    .get(peer)
+                    .is_some_and(|peer| peer.has_compared);
+            }
+            let Some(restore) = self.restore_attempts.get(&(peer, partition)) else {
+                return false;
+            };
+            // On a slow link, attempts also fail because the vector of the peer is still unknown.
+            restore.schedule.keeps_failing()
+                && cluster.peers.vector(peer, partition).is_some()
+                && (restore.has_fetched || restorable(view, cluster, peer, partition).is_empty())
+        };
+        view.damaged().iter().any(|partition| {
+            let mut peers = cluster.peers.all_up().into_iter();
+            peers.all(|peer| has_no_copy(peer, partition))
+        })
     }
 
     fn begin_restore(
@@ -108,7 +140,7 @@ impl Repairs {
         peer: ReplicaId,
         partition: PartitionId,
     ) {
-        let ids = restorable(step, cluster, peer, partition);
+        let ids = restorable(step.view, cluster, peer, partition);
         if ids.is_empty() {
             // A probe brings the newest vector of the peer.
             if let Some(peer) = cluster.peers.up(peer) {
@@ -222,6 +254,13 @@ impl Repairs {
             return;
         };
         if repair.ids.is_empty() && repair.is_listing_complete {
+            if repair.claim == Claim::Restore
+                && let Some(restore) = self
+                    .restore_attempts
+                    .get_mut(&(repair.peer, repair.partition))
+            {
+                restore.has_fetched = true;
+            }
             let id = repair.id;
             self.end(step, cluster, rejoins, id);
             return;
@@ -273,13 +312,13 @@ impl Repairs {
 
 /// Returns the damaged entities of which a peer is known to have all lost writes.
 fn restorable(
-    step: &Step<'_>,
+    view: &dyn View,
     cluster: &ClusterState,
     peer: ReplicaId,
     partition: PartitionId,
 ) -> Vec<EntityId> {
     let is_evicted = relation::with_peer(cluster, peer) == Relation::PeerRejoins;
-    let ours = step.view.partition(partition);
+    let ours = view.partition(partition);
     let theirs = cluster.peers.vector(peer, partition);
     let Some(theirs) = theirs.map(KnownVector::vector) else {
         return Vec::new();

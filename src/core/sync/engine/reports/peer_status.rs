@@ -73,6 +73,7 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
             None => report.is_some_and(|report| report.agrees(view)),
         },
         replicas_agree: true,
+        lacks_copy: relays.is_some() && report.is_some_and(|report| report.lacks_copy),
         behind_ms: overdue.map(|awaited| awaited.age_ms(now)),
         has_compared: connected.is_some_and(|peer| peer.has_compared),
         backlog,

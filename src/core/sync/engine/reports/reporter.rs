@@ -262,7 +262,9 @@ impl Reporter {
             (Urgency::Polled, POLLED_PERIOD_MS.min(period_ms))
         } else if has_new_status(cluster, last) {
             (Urgency::Prompt, announcements::status_pause_ms(cluster))
-        } else if self.has_pulled {
+        } else if self.has_pulled
+            || last.lacks_copy != transfers.repairs.lacks_copy(cluster, step.view)
+        {
             (Urgency::Prompt, period_ms)
         } else {
             (Urgency::Routine, crowded_period_ms(cluster))
@@ -290,6 +292,7 @@ impl Reporter {
         has_writes
             || has_new_status(cluster, last)
             || (cluster.reports.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
+            || last.lacks_copy != transfers.repairs.lacks_copy(cluster, step.view)
             || (last.catching_up && !transfers.is_fetching())
             || (!last.settled && cluster.members.is_settled(step))
             || (!last.kind.is_short()
@@ -398,6 +401,7 @@ fn with_status(
     }
     report.settled = cluster.members.is_settled(step);
     report.catching_up = transfers.is_fetching() && !report.cut.open().is_empty();
+    report.lacks_copy = transfers.repairs.lacks_copy(cluster, step.view);
     report.poll = cluster.reports.own_poll();
     report.polls_seen = cluster.reports.open_polls().take(MAX_REPORTED).collect();
     report
