@@ -65,7 +65,8 @@ impl PartitionContents {
                 self.dots()
             ));
         }
-        if self.digest() != state.digest {
+        let terms = self.log.iter().map(|(dot, id)| state.record_term(id, *dot));
+        if terms.fold(self.digest(), u128::wrapping_add) != state.digest {
             return Err("the digest does not match the held entities".to_owned());
         }
         if self.unclaimed(&state.vector) != state.unclaimed {

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::raw::{CausalContext, ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector};
 
 use crate::{
-    EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout,
+    Collection, EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout,
     replication::hash::short_hash,
 };
 
@@ -23,7 +23,7 @@ pub struct PartitionState {
     pub vector: VersionVector,
     /// The wrapping sum of [`vector_term`] over the vector's entries.
     pub vector_hash: u128,
-    /// The wrapping sum of the hashes of the partition's entities.
+    /// The wrapping sum of the hashes of the partition's entities, and of [`Self::record_term`].
     pub digest: u128,
     /// The number of dots that have a row in `log` but that the vector does not cover.
     pub unclaimed: u64,
@@ -70,6 +70,20 @@ impl PartitionState {
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.unclaimed > 0 || !self.damaged.is_empty()
+    }
+
+    /// Returns the share in the digest of the write `dot` to `id`, if it is an unclaimed
+    /// idempotency record, and otherwise 0.
+    ///
+    /// Records have no hash, because each node deletes them at its own time. But no node deletes an
+    /// unclaimed one, and no vector shows that a peer lacks it.
+    #[must_use]
+    pub fn record_term(&self, id: &EntityId, dot: Dot) -> u128 {
+        if id.collection() == Collection::IdempotencyKeys && !self.vector.covers(dot) {
+            vector_term(dot.replica, dot.seq)
+        } else {
+            0
+        }
     }
 
     /// Returns the damaged entities with a lost write that `vector` does not cover.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, ReplicaId, Seq, VersionVector};
+use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
 
 use super::{
@@ -10,7 +10,9 @@ use super::{
     origin::CellOrigin,
     replace::{PreviousRows, difference},
 };
-use crate::{Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, layout};
+use crate::{
+    Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, layout, rows::try_scan,
+};
 
 /// The reason for a refusal while the disk is nearly full.
 pub(crate) const ONLY_DELETIONS: &str =
@@ -29,8 +31,9 @@ impl WriteBatch<'_> {
     ) -> Result<(), StoreError> {
         if state.unclaimed > 0 {
             for (replica, upto) in claimed.raised_above(&state.vector) {
-                let count = self.count_log(id, replica, state.vector.get(replica), upto)?;
+                let (count, terms) = self.sum_unclaimed(id, state, Dot::new(replica, upto))?;
                 state.unclaimed = state.unclaimed.saturating_sub(count);
+                state.digest = state.digest.wrapping_sub(terms);
             }
         }
         state.join(claimed);
@@ -207,24 +210,28 @@ impl WriteBatch<'_> {
         Ok(())
     }
 
-    /// Counts the log rows of `replica` with `after < seq <= upto`, including the changes of this
-    /// batch.
-    fn count_log(
+    /// Returns the number of unclaimed log rows of a replica up to `last`, and their share in the
+    /// digest. It includes the changes of this batch.
+    fn sum_unclaimed(
         &self,
         partition: PartitionId,
-        replica: ReplicaId,
-        after: Seq,
-        upto: Seq,
-    ) -> Result<u64, StoreError> {
-        let from = layout::log_key(partition, Dot::new(replica, after));
-        let mut end = layout::log_key(partition, Dot::new(replica, upto));
+        state: &PartitionState,
+        last: Dot,
+    ) -> Result<(u64, u128), StoreError> {
+        let after = Dot::new(last.replica, state.vector.get(last.replica));
+        let from = layout::log_key(partition, after);
+        let mut end = layout::log_key(partition, last);
         end.push(0);
         let mut count: u64 = 0;
-        self.scan(Table::Log.range_after(&from, &end), &mut |_, _| {
+        let mut terms: u128 = 0;
+        let range = Table::Log.range_after(&from, &end);
+        try_scan(self, range, &mut |key, value| {
+            let id = layout::parse_log_value(partition, value)?;
             count += 1;
-            ControlFlow::Continue(())
+            terms = terms.wrapping_add(state.record_term(&id, layout::parse_log_key(key)?));
+            Ok(ControlFlow::Continue(()))
         })?;
-        Ok(count)
+        Ok((count, terms))
     }
 }
 

@@ -113,6 +113,7 @@ fn check_entity(
     for dot in stored.entity.dots() {
         sums.dots += 1;
         sums.unclaimed += u64::from(!recorded.vector.covers(dot));
+        sums.digest = sums.digest.wrapping_add(recorded.record_term(&id, dot));
         let row = rows.get(Table::Log, &layout::log_key(partition, dot))?;
         if let Some(problem) = log_problem(row.as_deref(), &id, dot) {
             find(problem);

@@ -165,7 +165,8 @@ fn read_entities(
         let mut logged = missing.get(&id).into_iter().flatten();
         if logged.all(|dot| dots.binary_search(dot).is_ok()) {
             missing.remove(&id);
-            digest = digest.wrapping_add(stored.hash);
+            let terms = dots.iter().map(|dot| state.record_term(&id, *dot));
+            digest = terms.fold(digest.wrapping_add(stored.hash), u128::wrapping_add);
             visit(Item::Entity(id, stored.entity))?;
         }
     }
