@@ -18,7 +18,8 @@ use std::{
 
 use grapevine_crdt::raw::{CausalContext, ReplicaId};
 use grapevine_model::{
-    CellName, Claim, Collection, EntityId, Frontier, ObsoleteRecords, Op, PartitionSet, Rejoin,
+    CellName, Claim, Collection, EntityCells, EntityId, Frontier, ObsoleteRecords, Op,
+    PartitionSet, Rejoin,
 };
 use grapevine_store::{
     compare_listing, read_delta_without, read_entities, read_listing, read_state,

@@ -8,6 +8,7 @@ pub(crate) mod hash;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
 pub(crate) mod rejoin_builder;
+pub(crate) mod withheld_counters;
 
 use core::fmt;
 
@@ -67,7 +68,7 @@ pub enum Claim {
         ids: Vec<EntityId>,
     },
     /// Takes over the whole state of a peer, because its vector did not include our GC frontier, or
-    /// ours did not include the peer's. The step has no other entities.
+    /// ours did not include the peer's. The entities of the step are merged first.
     Rejoin(Box<Rejoin>),
     /// Moves the partition to or from this node.
     Transition(Transition),
@@ -88,6 +89,14 @@ pub struct Op {
 }
 
 impl Op {
+    /// Returns true if the step has idempotency records. The next page of a transfer must then wait
+    /// until it is durable, because a full disk can refuse records and still accept their counter.
+    #[must_use]
+    pub fn has_records(&self) -> bool {
+        let mut entities = self.entities.iter();
+        entities.any(|entity| entity.id.collection() == Collection::IdempotencyKeys)
+    }
+
     /// Returns a step without cells.
     #[must_use]
     pub const fn from_claim(partition: PartitionId, claim: Claim) -> Self {
@@ -137,13 +146,9 @@ impl CommitRecord {
     /// Returns the approximate size of the record in memory, in bytes.
     #[must_use]
     pub fn weight(&self) -> usize {
-        /// The size of a cell without the bytes of its value.
-        const CELL_BYTES: usize = 128;
         /// The size of an entry in `needs`.
         const NEED_BYTES: usize = 24;
-        let cells = self.entities.iter().flat_map(|entity| &entity.cells);
-        let cells =
-            cells.map(|field_cell| CELL_BYTES + field_cell.cell.bytes().map_or(0, <[u8]>::len));
+        let cells = self.entities.iter().map(EntityCells::weight);
         self.needs.len() * NEED_BYTES + cells.sum::<usize>()
     }
 
@@ -190,14 +195,17 @@ impl CommitRecord {
     }
 }
 
-/// The position after which the next page of a delta starts. The log of the partition is read twice
-/// in the order of the dots, so that no data waits behind idempotency records.
+/// The position after which the next page of a delta starts. The log of the partition is read three
+/// times in the order of the dots, so that counters wait for the idempotency records, and other
+/// data does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cursor {
-    /// Among the entities that are not idempotency records.
+    /// Among the entities that are neither idempotency records nor counters.
     Data(Dot),
     /// Among the idempotency records; `None` is before the first one.
     Records(Option<Dot>),
+    /// Among the counters; `None` is before the first one.
+    Counters(Option<Dot>),
 }
 
 impl Cursor {
@@ -206,6 +214,8 @@ impl Cursor {
     pub fn at(id: &EntityId, dot: Dot) -> Self {
         if id.collection() == Collection::IdempotencyKeys {
             Self::Records(Some(dot))
+        } else if id.collection() == Collection::Counters {
+            Self::Counters(Some(dot))
         } else {
             Self::Data(dot)
         }
@@ -305,6 +315,27 @@ pub enum Invalid {
 }
 
 impl EntityCells {
+    /// Returns the approximate size of the cells in memory, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        /// The size of a cell without the bytes of its value.
+        const CELL_BYTES: usize = 128;
+        let cells = self.cells.iter();
+        cells
+            .map(|change| CELL_BYTES + change.cell.bytes().map_or(0, <[u8]>::len))
+            .sum()
+    }
+
+    /// Returns true for a counter with a write that `vector` does not cover. A node with that
+    /// vector may lack some of its idempotency records.
+    #[must_use]
+    pub fn has_counts_beyond(&self, vector: &VersionVector) -> bool {
+        self.id.collection() == Collection::Counters
+            && self
+                .cells
+                .iter()
+                .any(|change| !vector.covers(change.cell.dot))
+    }
+
     /// Returns the cells of `entity` that `base` does not cover.
     #[must_use]
     pub fn delta(id: EntityId, entity: &Entity, base: &VersionVector) -> Self {

@@ -119,7 +119,7 @@ async fn a_duplicate_does_not_end_a_wait_with_or_without_a_layout() {
             let count = || api.request("POST", "/v1/counters/n/increment");
             succeed(|| count().header("idempotency-key", "order")).await;
         }
-        // The pull from the ship never ends, so no node writes a correction.
+        // The pull from the ship never ends, so the vector does not cover its count.
         let snapshot = ship.store().snapshot();
         let state = snapshot.state().partition(partition);
         let budget = DeltaBudget {
@@ -132,13 +132,16 @@ async fn a_duplicate_does_not_end_a_wait_with_or_without_a_layout() {
         op.entities = page.expect("the rows are valid").entities;
         let applied = cluster.replica(0).store().apply_all(vec![op]).await;
         applied.expect("the page is valid");
-        assert_eq!(api.read("", "/v1/counters/n").await["value"], 2);
 
         for (query, status) in [("2", 409), ("2&wait=1ms", 409), ("1&wait=1ms", 200)] {
             let path = format!("/v1/counters/n?at-least={query}");
             let response = unless_unavailable(|| api.request("GET", &path)).await;
             assert_eq!(expect(response, status).await["value"], 1);
         }
+        eventually("the counter is corrected", async || {
+            (api.read("", "/v1/counters/n").await["value"] == 1).then_some(())
+        })
+        .await;
     }
     tokio::join!(plain.close(), sharded.close(), ship.shutdown());
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, convert::Infallible};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
-    Collection, EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash,
+    Collection, CommitRecord, EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash,
 };
 use grapevine_service::RecordPlan;
 use grapevine_store::{Rows, State, WriteBatch};
@@ -94,6 +94,20 @@ pub(crate) fn write(
     });
     let Ok(dot) = written.expect("rows in memory can be read");
     Some((id, dot?))
+}
+
+/// Puts each idempotency record into the push of its count. A real node joins all writes of a
+/// commit to one partition. Here the others stay apart, which gives more orders of arrival.
+pub(crate) fn join_counts(mut pushes: Vec<CommitRecord>) -> Vec<CommitRecord> {
+    pushes.dedup_by(|push, count| {
+        let is_record = push.entities[0].id.collection() == Collection::IdempotencyKeys;
+        if is_record {
+            count.upto = push.upto;
+            count.entities.append(&mut push.entities);
+        }
+        is_record
+    });
+    pushes
 }
 
 /// Returns the cells of the write `dot` at `time` that corrects `counter`.

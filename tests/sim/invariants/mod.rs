@@ -14,6 +14,7 @@ mod incorporation;
 mod join;
 mod moves;
 mod offline_edit;
+mod records;
 mod rejoin;
 mod time;
 
@@ -120,7 +121,9 @@ impl Invariant {
         match self {
             Self::Incorporation => incorporation::check(world, observed),
             Self::Dots => dots::check(world, observed),
-            Self::Together => atomicity::check(world, observed),
+            Self::Together => {
+                atomicity::check(world, observed).and_then(|()| records::check(world, observed))
+            }
             Self::ExactDelta => exact_delta::check(world, observed),
             Self::Join => join::check(world, observed),
             Self::Durable => durable::check(world, observed),

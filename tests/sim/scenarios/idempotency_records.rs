@@ -1,4 +1,4 @@
-//! Catch-ups with idempotency records: they come last, and obsolete ones do not come at all.
+//! Catch-ups with idempotency records: only counters wait for them, and obsolete ones do not come.
 
 use grapevine_model::{Collection, Cut, EntityId};
 use grapevine_sync::{Message, engine::Request};
@@ -81,7 +81,7 @@ impl World {
 }
 
 #[test]
-fn the_first_page_has_the_counter_and_none_of_its_many_records() {
+fn a_counter_comes_after_its_many_records() {
     let mut world = fleet(1, None);
     world.cut_off(&[SHIP]);
     for _ in 0..10 {
@@ -90,17 +90,14 @@ fn the_first_page_has_the_counter_and_none_of_its_many_records() {
     world.agree();
     world.network.join();
     world.begin_pull(HUB, SHIP);
-    assert_eq!(
-        world.entity(SHIP, &counter()),
-        world.entity(HUB, &counter())
-    );
-    assert_eq!(world.records(SHIP), [0; 0]);
+    assert!(!world.holds(SHIP, &counter()));
+    assert_eq!(world.records(SHIP), [1; 3]);
     world.converge();
     assert_eq!(world.records(SHIP), [1; 10]);
 }
 
 #[test]
-fn a_leaf_gets_the_counters_of_all_partitions_before_any_record() {
+fn a_leaf_gets_the_other_data_of_all_partitions_before_any_record() {
     let mut settings = Settings::directed(NODES);
     settings.leaves = [SHIP].into();
     settings.budget.entities = 3;
@@ -112,12 +109,21 @@ fn a_leaf_gets_the_counters_of_all_partitions_before_any_record() {
     for (request, id) in (0..30).zip(counters.iter().cycle()) {
         world.write_durably(HUB, id, Change::CountOnce(request));
     }
+    let values = counters.map(|counter| {
+        (0..u32::MAX)
+            .filter_map(|key| EntityId::new(Collection::Kv, key.to_string()).ok())
+            .find(|id| id.partition() == counter.partition())
+            .expect("each partition has keys")
+    });
+    for id in &values {
+        world.write_durably(HUB, id, Change::Put(1));
+    }
     world.network.join();
     world.connect(HUB, SHIP);
     world.settle_but(|event| {
         matches!(event, SimEvent::Serves(.., Request::Page(request)) if request.cursor.is_some())
     });
-    for id in &counters {
+    for id in &values {
         assert_eq!(world.entity(SHIP, id), world.entity(HUB, id));
     }
     world.gather();

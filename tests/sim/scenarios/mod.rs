@@ -12,6 +12,7 @@ mod idempotency_records;
 mod leaves;
 mod links;
 mod lost_past;
+mod lost_writers;
 mod offline_edits;
 mod positions;
 mod quorum;

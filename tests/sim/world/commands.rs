@@ -221,6 +221,16 @@ impl World {
             request,
             page: &page,
         });
+        if self.fault == Some(Fault::SendsCountersEarly) {
+            let stored =
+                PartitionContents::from_rows(&self.nodes[number].rows, request.id.partition);
+            let deltas = stored
+                .entities
+                .into_iter()
+                .map(|(id, entity)| EntityCells::delta(id, &entity, &request.base));
+            page.entities
+                .extend(deltas.filter(|delta| delta.has_counts_beyond(&request.base)));
+        }
         if self.fault == Some(Fault::HidesStamps) {
             page.stamp = 0;
         }

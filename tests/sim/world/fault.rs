@@ -16,6 +16,8 @@ pub(crate) enum Fault {
     OmitsUnclaimed,
     /// A hub sends no expired idempotency record to a leaf.
     OmitsExpiredRecords,
+    /// Each page of a pull has all counters, although their idempotency records may follow.
+    SendsCountersEarly,
     /// Cells of a peer overwrite the held ones.
     Overwrites,
     /// A deletion on the member list counts before the write has completely arrived.

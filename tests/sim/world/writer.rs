@@ -11,7 +11,10 @@ use grapevine_sync::engine::Event;
 use rand::RngExt;
 
 use crate::{
-    clients::client::{Change, LocalEdit},
+    clients::{
+        client::{Change, LocalEdit},
+        records::join_counts,
+    },
     invariants::Observation,
     reference::{history::is_local, partition_contents::PartitionContents},
     world::{
@@ -207,7 +210,7 @@ impl World {
         if self.commits.is_multiple_of(self.settings.full_check_period) {
             self.check(&Observation::Everything);
         }
-        let records: Arc<[_]> = self.nodes[number].records(&commit).into();
+        let records: Arc<[_]> = join_counts(self.nodes[number].records(&commit)).into();
         self.complete(number, completions);
         if !records.is_empty() {
             self.feed(number, Event::Committed(records));

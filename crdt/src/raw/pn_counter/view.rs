@@ -1,7 +1,7 @@
 //! Reads a counter.
 
 use crate::raw::{
-    Entity, FieldKey, OrMapView, Origin,
+    Dot, Entity, FieldKey, OrMapView, Origin,
     or_map::{Content, Correction, Corrections, Generation, Slot, content},
 };
 
@@ -97,6 +97,14 @@ impl<'a> PnCounterView<'a> {
     #[must_use]
     pub fn tally(&self, writer: &str) -> Option<TallyCount<'a>> {
         self.tallies().find(|tally| tally.writer == writer)
+    }
+
+    /// Returns true if the slot of its replica includes the count `dot`, even if a reset has
+    /// cancelled it.
+    #[must_use]
+    pub fn has_count(&self, dot: Dot) -> bool {
+        let stored = self.map.slot("", dot.replica.into());
+        stored.is_some_and(|stored| stored.slot.end().last >= dot.seq)
     }
 
     pub(super) fn external_slots(&self) -> impl Iterator<Item = (&'a str, &Slot)> {

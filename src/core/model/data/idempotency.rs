@@ -2,10 +2,12 @@
 //!
 //! The records of one key are an entity of their own, in the partition of the counter. Each
 //! replica that accepts the request writes the count first, and then its record. So a node whose
-//! vector covers a record has the count too.
+//! vector covers a record has the count too. A transfer has the opposite order, so that no node
+//! stores a count without its record. A record has no effect until its count arrives.
 //!
 //! Records are replicated like all data. But each node deletes its own copies, without a write, so
-//! that an absent member cannot keep their space in use. For that reason they are in no digest.
+//! that an absent member cannot keep their space in use. For that reason a record is in the
+//! digest only while it is unclaimed.
 
 use std::collections::BTreeSet;
 

@@ -47,10 +47,7 @@ pub enum CounterCommand {
     /// Returns the counter, and changes nothing. With a layout, a replica adds up the slots.
     Read,
     /// Like [`Self::Read`], and subtracts the duplicates that no correction has removed yet.
-    ReadCorrected {
-        /// If true, the reply is [`Reply::Done`] while the records of some counts may be missing.
-        needs_all_records: bool,
-    },
+    ReadCorrected,
 }
 
 impl CounterCommand {
@@ -59,7 +56,7 @@ impl CounterCommand {
             Self::Count { .. } => "counters count",
             Self::Expire(_) => "counters expire",
             Self::Reset => "counters reset",
-            Self::Read | Self::ReadCorrected { .. } => "counters read",
+            Self::Read | Self::ReadCorrected => "counters read",
             Self::Delete => "counters delete",
             Self::Purge => "counters purge",
             Self::RaiseTally { .. } => "counters raise",
@@ -137,7 +134,7 @@ impl CounterCommand {
                 Ok(Reply::Counter(after))
             }
             Self::Read => change(writer, &|_, _| Ok(Vec::new())),
-            Self::ReadCorrected { .. } => Err(ServiceError::internal("this is not a write")),
+            Self::ReadCorrected => Err(ServiceError::internal("this is not a write")),
             Self::Reset => change(writer, &|counter, edit| {
                 Ok(counter.reset(edit.dot, edit.time))
             }),

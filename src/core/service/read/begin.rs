@@ -179,31 +179,27 @@ impl Service {
         &self,
         caller: &Caller,
         id: &EntityId,
-        needs_all_records: bool,
-    ) -> Result<Option<Counter>, ServiceError> {
+    ) -> Result<Counter, ServiceError> {
         let id = id.clone();
         if let view @ DataView::Local(_) = self.view()? {
             let reader = self.reader(caller, view);
-            let read = run_blocking(move || reader.corrected_counter(&id, needs_all_records));
+            let read = run_blocking(move || reader.corrected_counter(&id));
             return read.await.map_err(ServiceError::internal)?;
         }
-        let read = Write::new(id, CounterCommand::ReadCorrected { needs_all_records });
+        let read = Write::new(id, CounterCommand::ReadCorrected);
         let needs = RequiredWrites::default();
         let mut outcomes = self
             .forward(caller, &needs, vec![Ok(read)], Commits::None)
             .await;
         match outcomes.pop().flatten().transpose()? {
-            Some((Reply::Counter(counter), _)) => Ok(Some(counter)),
-            Some((Reply::Done, _)) => Ok(None),
+            Some((Reply::Counter(counter), _)) => Ok(counter),
             _ => Err(ServiceError::internal("the replica has sent no counter")),
         }
     }
 
     /// Waits until a counter stands at `least` or higher, at most for `wait`, and returns it.
     ///
-    /// A request that two nodes have accepted counts once. For that, the wait also lasts until the
-    /// records of all counts are here. A pull can break off, so at the deadline the records that
-    /// have arrived decide.
+    /// A request that two nodes have accepted counts once.
     pub async fn wait_for_counter(
         &self,
         caller: &Caller,
@@ -232,11 +228,11 @@ impl Service {
             }
             let mut value = self.counter(caller, &Session::default(), id).await?.value;
             if value >= least {
-                match self.corrected_counter(caller, id, can_wait).await? {
-                    Some(counter) if counter.value >= least => return Ok(counter),
-                    Some(counter) => value = counter.value,
-                    None => {}
+                let counter = self.corrected_counter(caller, id).await?;
+                if counter.value >= least {
+                    return Ok(counter);
                 }
+                value = counter.value;
             }
             if !can_wait {
                 let expected = least;

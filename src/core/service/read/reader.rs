@@ -6,10 +6,8 @@ use grapevine_model::{Collection, EntityId};
 use grapevine_store::break_if;
 
 use crate::{
-    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError,
-    data::to_api,
-    long_read,
-    write::idempotency::{has_all_records, with_corrections},
+    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError, data::to_api, long_read,
+    write::idempotency::with_corrections,
 };
 
 /// The number of rows that a page fetches in advance beside those of its items.
@@ -80,23 +78,15 @@ impl Reader {
         Ok(to_api::counter(id.key(), &counter))
     }
 
-    /// Returns a counter of this node without the duplicates that its records show. With
-    /// `needs_all_records`, it returns `None` while some of them may still be on their way.
-    pub(crate) fn corrected_counter(
-        &self,
-        id: &EntityId,
-        needs_all_records: bool,
-    ) -> Result<Option<Counter>, ServiceError> {
+    /// Returns a counter of this node without the duplicates that its records show.
+    pub(crate) fn corrected_counter(&self, id: &EntityId) -> Result<Counter, ServiceError> {
         let DataView::Local(snapshot) = &self.view else {
             return Err(ServiceError::internal("only a replica has the records"));
         };
         let entity = self.entity(id)?;
-        if needs_all_records && !has_all_records(snapshot.state(), id, &entity) {
-            return Ok(None);
-        }
         let entity = with_corrections((&**snapshot, snapshot.state()), id, &entity)?;
         let counter = PnCounterView::new(&entity, self.now_ms);
-        Ok(Some(to_api::counter(id.key(), &counter)))
+        Ok(to_api::counter(id.key(), &counter))
     }
 
     /// Lists counters.

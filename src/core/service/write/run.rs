@@ -79,9 +79,9 @@ impl Write {
     pub(crate) fn read(&self, reader: &Reader, bytes: &mut usize) -> Result<Reply, ServiceError> {
         let reply = match &self.command {
             Command::Counter(CounterCommand::Read) => Reply::Counter(reader.counter(&self.id)?),
-            Command::Counter(CounterCommand::ReadCorrected { needs_all_records }) => reader
-                .corrected_counter(&self.id, *needs_all_records)?
-                .map_or(Reply::Done, Reply::Counter),
+            Command::Counter(CounterCommand::ReadCorrected) => {
+                Reply::Counter(reader.corrected_counter(&self.id)?)
+            }
             Command::Feature(command) => command.read(reader, bytes)?,
             _ => return Err(ServiceError::internal("this command is not a read")),
         };

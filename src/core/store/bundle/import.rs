@@ -353,6 +353,7 @@ impl<'a> PendingOps<'a> {
         drop(snapshot);
         let op = current.page(entities)?;
         let clock = current.head().clock;
+        let has_records = op.has_records();
         self.enqueue(op, clock)?;
         if let Some(repair) = repair {
             tracing::warn!(
@@ -361,6 +362,9 @@ impl<'a> PendingOps<'a> {
                 "entities differ from a bundle that has the same writes; merging them"
             );
             self.enqueue(repair, clock)?;
+        }
+        if has_records {
+            self.settle(0)?;
         }
         Ok(())
     }

@@ -8,10 +8,10 @@
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.
 //!
-//! Idempotency records come after all other entities. In the order of the dots, a counter would
-//! come after all its records, because it has only the dot of its last count.
+//! Counters come last, after the idempotency records. So wherever a transfer ends, the receiver has
+//! the record of each count that it has stored.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{collections::BTreeSet, mem::discriminant, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, VersionVector};
 use grapevine_model::{
@@ -207,14 +207,16 @@ impl<'a> UncoveredLog<'a> {
         position: &mut Option<Cursor>,
         sent: &BTreeSet<EntityId>,
     ) -> Result<Option<(Dot, EntityId)>, StoreError> {
-        let (after, reads_records) = match *position {
-            None => (None, false),
-            Some(Cursor::Data(dot)) => (Some(dot), false),
-            Some(Cursor::Records(dot)) => (dot, true),
+        let (after, next_phase) = match *position {
+            None => (None, Some(Cursor::Records(None))),
+            Some(Cursor::Data(dot)) => (Some(dot), Some(Cursor::Records(None))),
+            Some(Cursor::Records(dot)) => (dot, Some(Cursor::Counters(None))),
+            Some(Cursor::Counters(dot)) => (dot, None),
         };
         let mut first = None;
         self.scan(rows, after, &mut |dot, id| {
-            if is_record(&id) != reads_records {
+            let phase = position.unwrap_or(Cursor::Data(dot));
+            if discriminant(&Cursor::at(&id, dot)) != discriminant(&phase) {
                 return ControlFlow::Continue(());
             }
             if sent.contains(&id) {
@@ -224,8 +226,8 @@ impl<'a> UncoveredLog<'a> {
             first = Some((dot, id));
             ControlFlow::Break(())
         })?;
-        if first.is_none() && !reads_records {
-            return self.next(rows, &mut Some(Cursor::Records(None)), sent);
+        if let (None, Some(phase)) = (&first, next_phase) {
+            return self.next(rows, &mut Some(phase), sent);
         }
         Ok(first)
     }
@@ -263,18 +265,17 @@ impl<'a> UncoveredLog<'a> {
     }
 }
 
-/// Only idempotency records are deleted by each node on its own.
-fn is_record(id: &EntityId) -> bool {
-    id.collection().rules().deletions == Deletions::Local
-}
-
-/// Ends a page that is full at `position`. If it has both data and records, the records move to the
-/// next page, because the receiver applies only whole pages.
+/// Ends a page that is full at `position`. If it has data and ends among the records, these move to
+/// the next page, because the receiver applies only whole pages.
 fn end_full_page(mut page: DeltaPage, position: Option<Cursor>) -> DeltaPage {
     page.next = position;
-    let data = page.entities.partition_point(|cells| !is_record(&cells.id));
-    if (1..page.entities.len()).contains(&data) {
-        page.entities.truncate(data);
+    // Only idempotency records are deleted by each node on its own.
+    let is_record =
+        |cells: &EntityCells| cells.id.collection().rules().deletions == Deletions::Local;
+    if let Some(Cursor::Records(_)) = position
+        && let Some(first @ 1..) = page.entities.iter().position(is_record)
+    {
+        page.entities.truncate(first);
         page.next = Some(Cursor::Records(None));
     }
     page

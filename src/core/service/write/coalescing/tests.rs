@@ -10,8 +10,7 @@ use super::hot_keys::HotKeys;
 use crate::{
     CounterCommand, Features, IdempotencyKeys, Lifetime, WriteReceipt,
     write::{
-        CommitContext, Outcome, Reply, RequestContext, Write,
-        idempotency::{has_all_records, with_corrections},
+        CommitContext, Outcome, Reply, RequestContext, Write, idempotency::with_corrections,
         run_all,
     },
 };
@@ -100,13 +99,12 @@ impl Node {
         self.batch.apply(op, state.clock()).expect("a valid delta");
     }
 
-    /// Returns the corrected value, and true if all records are here.
-    fn read(&self) -> (i128, bool) {
+    /// Returns the corrected value.
+    fn read(&self) -> i128 {
         let state = self.batch.state();
         let stored = self.batch.entity(&id()).expect("a valid row");
         let entity = with_corrections((&self.batch, state), &id(), &stored).expect("valid rows");
-        let value = PnCounterView::new(&entity, 1).value();
-        (value, has_all_records(state, &id(), &stored))
+        PnCounterView::new(&entity, 1).value()
     }
 }
 
@@ -159,26 +157,23 @@ fn only_the_duplicates_in_a_shared_write_are_subtracted_also_after_a_reset() {
     cy.pull(&ann, None);
     cy.commit(&[CounterCommand::Reset]);
     ann.pull(&bob, None);
-    assert_eq!(ann.read(), (63, true));
+    assert_eq!(ann.read(), 63);
     ann.pull(&cy, None);
-    assert_eq!(ann.read(), (48, true));
+    assert_eq!(ann.read(), 48);
 }
 
 #[test]
 fn a_duplicate_is_subtracted_in_whichever_order_its_count_and_its_record_arrive() {
     use Collection::{Counters, IdempotencyKeys as Records};
-    for (first, second, between) in [
-        (Counters, Records, (10, false)),
-        (Records, Counters, (5, true)),
-    ] {
+    for (first, second, between) in [(Counters, Records, 10), (Records, Counters, 5)] {
         let [mut ann, mut bob] = [1, 2].map(Node::new);
         ann.commit(&[count(1, 5)]);
         bob.commit(&[count(1, 5)]);
         ann.pull(&bob, Some(first));
         assert_eq!(ann.read(), between);
         ann.pull(&bob, Some(second));
-        assert_eq!(ann.read(), (5, false));
+        assert_eq!(ann.read(), 5);
         ann.pull(&bob, None);
-        assert_eq!(ann.read(), (5, true));
+        assert_eq!(ann.read(), 5);
     }
 }

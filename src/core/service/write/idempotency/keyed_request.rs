@@ -163,7 +163,8 @@ fn find_record(
     Ok(writer.batch.write(id, |edit| {
         let latest = IdempotencyRecord::requests(edit.entity).pop();
         let latest = latest.filter(|records| records[0].is_valid_at(new.requested_ms));
-        // The count of a record that the vector does not cover may never arrive.
+        // The count of a record that the vector does not cover may never arrive, and no write
+        // concern could confirm it. So the retry counts, and is corrected if both counts are here.
         let records = latest.into_iter().flatten().filter(|record| {
             record
                 .acceptance()

@@ -10,6 +10,6 @@ pub(crate) mod keyed_request;
 mod keys;
 mod plan;
 
-pub(crate) use corrected::{has_all_records, with_corrections};
+pub(crate) use corrected::with_corrections;
 pub use keys::{IdempotencyKeys, StableVectors};
 pub use plan::RecordPlan;

@@ -9,6 +9,8 @@ use grapevine_model::{
 };
 use grapevine_store::{Rows, State, StoreError, Table, read_entity};
 
+use super::corrected::arrived_counts;
+
 /// Maximum number of requests of one pool that a plan deletes.
 const MAX_DELETIONS: u64 = 10_000;
 /// Maximum number of requests that one operation deletes. Other writes wait meanwhile.
@@ -91,7 +93,7 @@ impl RecordPlan {
         let [from, to] = [[DuplicateRow::TAG], [DuplicateRow::TAG + 1]];
         let range = Table::Search.range(&from, &to);
         source.rows.scan(range, &mut |row, _| {
-            if let Some(mut row) = DuplicateRow::read(row)
+            if let Some(row) = DuplicateRow::read(row)
                 && let Ok(id) = EntityId::new(Collection::Counters, row.counter)
             {
                 let partition = id.partition();
@@ -104,10 +106,6 @@ impl RecordPlan {
                     .map(|acceptance| acceptance.time)
                     .chain(duplicates.unstable_from);
                 duplicates.unstable_from = times.min();
-                // A record can arrive before its count.
-                let vector = &source.state.partition(partition).vector;
-                row.acceptances
-                    .retain(|acceptance| vector.covers(acceptance.dot));
                 duplicates.requests.push(row.acceptances);
             }
             ControlFlow::Continue(())
@@ -170,7 +168,12 @@ impl RecordPlan {
             None => Timestamp::from_unix_ms(record.requested_ms),
         });
         let time = times.max()?;
-        let count = records.get(1).and_then(|record| record.count.as_ref());
+        // The store retains an unclaimed record, and its count may still arrive. So it settles
+        // nothing.
+        let vector = &source.state.partition(partition).vector;
+        let is_claimed = entity.cells().all(|(_, cell)| vector.covers(cell.dot));
+        let duplicate = records.get(1).filter(|_| is_claimed);
+        let count = duplicate.and_then(|record| record.count.as_ref());
         let counter =
             count.and_then(|count| EntityId::new(Collection::Counters, &count.counter).ok());
         let duplicates = counter.as_ref().and_then(|id| self.duplicates.get(id));
@@ -190,19 +193,17 @@ impl RecordPlan {
     pub fn corrections(&mut self, rows: &dyn Rows, state: &State) -> Vec<(EntityId, FieldCell)> {
         let mut corrections = Vec::new();
         for (id, duplicates) in &self.duplicates {
-            let requests = &duplicates.requests;
             let settle_until = duplicates.settle_until;
             let vector = &state.partition(id.partition()).vector;
-            // A cell beyond the vector may correct counts that have not arrived.
-            let entity = read_entity(rows, id).map(Option::unwrap_or_default).ok();
-            let entity =
-                entity.filter(|entity| entity.cells().all(|(_, cell)| vector.covers(cell.dot)));
-            let (Some(entity), Some(any)) = (entity, requests.iter().flatten().next()) else {
+            let entity = read_entity(rows, id).map(Option::unwrap_or_default);
+            let (Ok(entity), Some(any)) = (entity, duplicates.requests.iter().flatten().next())
+            else {
                 self.deletions.remove(&id.partition());
                 continue;
             };
-            let cells =
-                PnCounterView::new(&entity, 0).correct(requests, settle_until, any.dot, any.time);
+            let counter = PnCounterView::new(&entity, 0);
+            let requests = arrived_counts(duplicates.requests.clone(), &counter, vector);
+            let cells = counter.correct(&requests, settle_until, any.dot, any.time);
             corrections.extend(cells.into_iter().map(|cell| (id.clone(), cell)));
         }
         corrections

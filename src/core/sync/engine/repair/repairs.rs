@@ -211,7 +211,7 @@ impl Repairs {
         rejoins: &Rejoins,
         (sender, page_id): (ReplicaId, PageId),
         announced: Timestamp,
-        (handled, entities): (u32, Vec<EntityCells>),
+        (handled, mut entities): (u32, Vec<EntityCells>),
     ) -> Result<(), Violation> {
         let repair = self.running.as_mut();
         let Some(repair) =
@@ -222,6 +222,11 @@ impl Repairs {
         let handled = usize::try_from(handled).unwrap_or(usize::MAX);
         repair.check_cells(handled, &entities, announced, step)?;
         repair.ids.drain(..handled);
+        if repair.claim == Claim::Repair {
+            // New counts must come with their idempotency records, so a pull brings them.
+            let ours = step.view.partition(repair.partition);
+            entities.retain(|entity| !entity.has_counts_beyond(&ours.vector));
+        }
         if entities.is_empty() {
             self.advance(step, cluster, rejoins);
             return Ok(());

@@ -13,7 +13,7 @@
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
-    Presence, Transition,
+    Presence, Transition, WithheldCounters,
 };
 
 use super::request_encoding::RequestEncoding;
@@ -84,6 +84,9 @@ pub(crate) struct Pull {
     awaiting: bool,
     passes: u32,
     applying: usize,
+    /// The next page is requested when fewer pages than this wait to be committed.
+    max_applying: usize,
+    withheld: WithheldCounters,
     last: Option<FinalPage>,
     claiming: bool,
 }
@@ -115,6 +118,8 @@ impl Pull {
             awaiting: false,
             passes: 1,
             applying: 0,
+            max_applying: MAX_PAGES_APPLYING,
+            withheld: WithheldCounters::default(),
             last: None,
             claiming: false,
         }
@@ -147,6 +152,10 @@ impl Pull {
         self.cursor
     }
 
+    pub(crate) const fn reads_records(&self) -> bool {
+        matches!(self.cursor, Some(Cursor::Records(_)))
+    }
+
     pub(crate) const fn newest(&self) -> &HashedVector {
         &self.newest
     }
@@ -174,7 +183,7 @@ impl Pull {
     /// [`Claim::Nothing`], if there are any.
     pub(crate) fn take(
         &mut self,
-        page: DeltaPage,
+        mut page: DeltaPage,
         vector: HashedVector,
         announced: Timestamp,
     ) -> Option<Op> {
@@ -185,6 +194,16 @@ impl Pull {
             .first
             .get_or_insert_with(|| (self.newest.clone(), page.stamp));
         let clean = *stamp == page.stamp && *vector == self.newest;
+        // A counter that has changed during a pass can have records that the cursor had already
+        // passed. So it waits until the next pass has brought its records.
+        let ends_records = !matches!(self.cursor, Some(Cursor::Counters(_)))
+            && matches!(page.next, None | Some(Cursor::Counters(_)));
+        let released = ends_records.then(|| self.withheld.release());
+        if !clean {
+            let has_changed = |entity: &EntityCells| entity.has_counts_beyond(vector.vector());
+            self.withheld.withhold(&mut page.entities, has_changed);
+        }
+        page.entities.extend(released.into_iter().flatten());
         self.cursor = page.next;
         if page.next.is_none() && clean {
             self.last = Some(FinalPage {
@@ -204,7 +223,7 @@ impl Pull {
             return None;
         }
         self.applying += 1;
-        Some(Op {
+        let op = Op {
             partition: self.partition,
             entities: page.entities,
             claim: if self.is_bootstrap {
@@ -212,7 +231,13 @@ impl Pull {
             } else {
                 Claim::Nothing
             },
-        })
+        };
+        self.max_applying = if op.has_records() {
+            1
+        } else {
+            MAX_PAGES_APPLYING
+        };
+        Some(op)
     }
 
     /// Records that a page is durable.
@@ -228,7 +253,7 @@ impl Pull {
         if self.passes > MAX_PASSES {
             return Action::GiveUp;
         }
-        if self.last.is_none() && self.applying < MAX_PAGES_APPLYING {
+        if self.last.is_none() && self.applying < self.max_applying {
             return Action::Request;
         }
         let Some(last) = self.last.take_if(|_| self.applying == 0) else {

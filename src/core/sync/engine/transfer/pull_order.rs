@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_model::{Cursor, PARTITIONS, PartitionId};
+use grapevine_model::{PARTITIONS, PartitionId};
 use uuid::Uuid;
 
 use super::pull::Pull;
@@ -45,7 +45,7 @@ pub(super) fn next(
         let interrupted = interrupted.get(partition);
         let is_new = interrupted.is_none();
         // But idempotency records come after the data of all partitions.
-        let reads_records = matches!(interrupted.and_then(Pull::cursor), Some(Cursor::Records(_)));
+        let reads_records = interrupted.is_some_and(Pull::reads_records);
         let rank = partition
             .get()
             .wrapping_mul(factor | 1)

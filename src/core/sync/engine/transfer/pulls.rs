@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CompactVector, Cursor, Frontier, HashedVector, PartitionId, Table};
+use grapevine_model::{CompactVector, Frontier, HashedVector, PartitionId, Table};
 
 use super::{
     probes,
@@ -260,12 +260,16 @@ impl Pulls {
             self.give_up(cluster, id);
             return Ok(PullOutcome::BehindFrontier);
         }
+        let was_in_records = pull.reads_records();
         let op = pull.take(page, vector.clone(), announced);
+        let reaches_records = pull.reads_records() && !was_in_records;
         cluster.peers.record_vector(step, sender, partition, vector);
         if let Some(op) = op {
             step.apply(Purpose::Page(id), op, announced);
         }
-        self.postpone_records(cluster, id);
+        if reaches_records {
+            self.postpone_records(cluster, id);
+        }
         self.advance(step, cluster, rejoins, id);
         Ok(PullOutcome::Handled)
     }
@@ -334,17 +338,17 @@ impl Pulls {
     }
 
     /// Interrupts a pull of a leaf that has reached the idempotency records, if other partitions
-    /// wait. Their counters must not wait behind these records.
+    /// wait. Their data must not wait behind these records.
     fn postpone_records(&mut self, cluster: &mut ClusterState, id: u64) {
         if cluster.config.metered
             && let Some(pull) = self.in_flight.get(&id)
-            && pull.cursor() == Some(Cursor::Records(None))
             && let Some(peer) = cluster.peers.up(pull.peer)
             && !peer.pending.is_empty()
         {
             peer.pulls.remove(&pull.partition);
             peer.parked.take(pull.partition);
-            peer.schedule_pull(pull.partition, PullReason::Ahead);
+            // The rest may be unclaimed cells, which the peer's vector does not show.
+            peer.schedule_pull(pull.partition, PullReason::Open);
             self.interrupt(|pull| pull.id == id);
         }
     }

@@ -1,0 +1,210 @@
+//! A node with keyed counts is lost for ever during a transfer, and the client repeats its requests
+//! on the other nodes. A page has one entity.
+
+use grapevine_model::{Collection, Cut, EntityId};
+use grapevine_sync::{Message, engine::Request};
+
+use crate::{
+    clients::client::Change,
+    invariants::Invariant,
+    reference::partition_contents::PartitionContents,
+    scenarios::transfers::{ids_in_one_partition, world},
+    world::{SimEvent, World, fault::Fault},
+};
+
+const WRITER: usize = 0;
+const RECEIVER: usize = 1;
+const OTHER: usize = 2;
+
+struct Scenario {
+    world: World,
+    counters: Vec<EntityId>,
+    requests: Vec<(EntityId, u32)>,
+}
+
+impl Scenario {
+    /// The writer is alone, and has accepted one request for each of three counters.
+    fn new(mut world: World) -> Self {
+        world.cut_off(&[WRITER]);
+        let mut scenario = Self {
+            world,
+            counters: ids_in_one_partition(Collection::Counters, 3),
+            requests: Vec::new(),
+        };
+        for index in 0..3 {
+            scenario.count(index, 1);
+        }
+        scenario
+    }
+
+    /// The writer accepts a request, and its push is lost.
+    fn count(&mut self, index: usize, request: u32) {
+        let id = self.counters[index].clone();
+        self.world
+            .write_durably(WRITER, &id, Change::CountOnce(request));
+        self.world
+            .take_packets(|packet| matches!(packet.message, Message::Push { .. }));
+        self.requests.push((id, request));
+    }
+
+    /// Lets the writer send so many pages of the partition of the counters.
+    fn send_pages(&mut self, to: usize, pages: usize) {
+        let partition = self.counters[0].partition();
+        let is_page = |event: &SimEvent| {
+            matches!(event, SimEvent::Serves(WRITER, .., request)
+                if request.partition() == partition)
+        };
+        let world = &mut self.world;
+        world.network.join();
+        if world.nodes[to].sees.is_empty() {
+            world.connect(WRITER, to);
+        }
+        world.settle_but(is_page);
+        for _ in 0..pages {
+            world.pick(is_page);
+            world.settle_but(is_page);
+        }
+    }
+
+    /// The writer is lost, the receiver crashes, and the client repeats all requests on `node`.
+    /// Returns true if both remaining nodes then have the values that the writer had.
+    fn is_exact_after_retries(&mut self, node: usize) -> bool {
+        let values = |world: &World, node| -> Vec<i128> {
+            self.counters
+                .iter()
+                .map(|id| world.value(node, id))
+                .collect()
+        };
+        let world = &mut self.world;
+        let expected = values(world, WRITER);
+        world.cut_off(&[WRITER]);
+        world.crash(RECEIVER);
+        world.restart(RECEIVER);
+        for (id, request) in &self.requests {
+            world.write_durably(node, id, Change::CountOnce(*request));
+        }
+        world.connect(RECEIVER, OTHER);
+        world.settle();
+        for id in &self.counters {
+            world.write_durably(node, id, Change::Correct);
+        }
+        world.agree_but(|_| false);
+        [RECEIVER, OTHER]
+            .iter()
+            .all(|node| values(world, *node) == expected)
+    }
+
+    fn assert_exact(mut self, node: usize, pages: usize) {
+        assert!(self.is_exact_after_retries(node), "after {pages} pages");
+        assert_eq!(self.world.first_failure(), Ok(()), "after {pages} pages");
+    }
+}
+
+#[test]
+fn retries_count_once_wherever_a_pull_ends() {
+    for pages in 1..=6 {
+        for node in [RECEIVER, OTHER] {
+            let mut scenario = Scenario::new(world(3, None));
+            scenario.send_pages(RECEIVER, pages);
+            scenario.assert_exact(node, pages);
+        }
+    }
+}
+
+#[test]
+fn retries_count_once_if_counters_change_after_the_records_of_a_pull() {
+    for pages in 1..=6 {
+        let mut scenario = Scenario::new(world(3, None));
+        scenario.send_pages(RECEIVER, 4);
+        scenario.count(1, 2);
+        scenario.count(2, 2);
+        scenario.send_pages(RECEIVER, pages);
+        scenario.assert_exact(RECEIVER, pages);
+    }
+}
+
+#[test]
+fn retries_count_once_wherever_the_import_of_a_bundle_ends() {
+    for pages in 1..=6 {
+        let mut scenario = Scenario::new(world(3, None));
+        let world = &mut scenario.world;
+        let bundle = world.export(WRITER, &Cut::default());
+        // This write keeps the store busy, so all pages wait in its queue.
+        let other = ids_in_one_partition(Collection::Kv, 1).remove(0);
+        world.write(RECEIVER, other, Change::Put(1));
+        assert!(world.import(RECEIVER, &bundle));
+        world.nodes[RECEIVER].jobs.truncate(pages);
+        world.sync(RECEIVER);
+        assert!(world.open(RECEIVER, scenario.counters[0].partition()));
+        scenario.assert_exact(RECEIVER, pages);
+    }
+}
+
+#[test]
+fn a_rejoin_stores_no_count_before_its_record() {
+    let mut world = world(3, None);
+    // A node without any data of the partition would pull it.
+    let earlier = ids_in_one_partition(Collection::Counters, 4).remove(3);
+    world.write_durably(RECEIVER, &earlier, Change::Increment(1));
+    world.gather();
+    let mut scenario = Scenario::new(world);
+    let world = &mut scenario.world;
+    world.cut_off(&[RECEIVER]);
+    world.evict_for_long(WRITER, &[RECEIVER]);
+    world.read_member_lists();
+    world.network.join();
+    world.connect(WRITER, RECEIVER);
+    let is_late_page = |event: &SimEvent| {
+        matches!(event, SimEvent::Serves(.., Request::State(request))
+            if request.cursor.as_ref().map(EntityId::collection)
+                == Some(Collection::IdempotencyKeys))
+    };
+    for _ in 0..3 {
+        world.agree_but(is_late_page);
+        world.keep_member_list(RECEIVER);
+    }
+    assert!(
+        scenario
+            .counters
+            .iter()
+            .all(|id| !world.holds(RECEIVER, id))
+    );
+    assert!(
+        world.pick(is_late_page),
+        "the rejoin has reached the records"
+    );
+    world.reunite();
+    world.converge();
+}
+
+#[test]
+fn the_check_finds_a_count_that_arrives_before_its_record() {
+    let mut scenario = Scenario::new(world(3, Some(Fault::SendsCountersEarly)));
+    scenario.send_pages(RECEIVER, 1);
+    assert_eq!(scenario.world.violations[0].0, Invariant::Together);
+    assert!(!scenario.is_exact_after_retries(RECEIVER));
+}
+
+#[test]
+fn nodes_that_differ_only_in_the_records_of_a_lost_writer_exchange_them() {
+    let mut scenario = Scenario::new(world(3, None));
+    for (node, pages) in [(RECEIVER, 1), (OTHER, 2)] {
+        scenario.send_pages(node, pages);
+        scenario.world.cut_off(&[WRITER]);
+        scenario.world.settle();
+    }
+    let partition = scenario.counters[0].partition();
+    let records = |world: &World| {
+        [RECEIVER, OTHER].map(|node| {
+            PartitionContents::from_rows(&world.nodes[node].rows, partition)
+                .log
+                .len()
+        })
+    };
+    let world = &mut scenario.world;
+    assert_eq!(records(world), [1, 2]);
+    world.connect(RECEIVER, OTHER);
+    world.agree();
+    assert_eq!(records(world), [2, 2]);
+    assert_eq!(world.first_failure(), Ok(()));
+}
