@@ -5,10 +5,10 @@
 use grapevine_crdt::raw::{Dot, FieldKey, Value};
 use grapevine_model::{CellName, Claim, Collection, Rejoin};
 
-use super::{Invariant, Observation, fault_test::assert_finds};
+use super::{Invariant, Observation};
 use crate::{
     reference::partition_contents::PartitionContents,
-    scenarios::rules::deleted_meanwhile,
+    scenarios::rules::{deleted_meanwhile, edited_before_it_was_deleted},
     world::{World, fault::Fault},
 };
 
@@ -89,5 +89,7 @@ fn the_check_finds_a_rejoin_that_keeps_what_the_other_side_dropped() {
 
 #[test]
 fn the_check_finds_a_rejoin_that_does_not_write_unseen_edits_again() {
-    assert_finds(Invariant::Rejoin, Fault::RejoinsWithoutIssuing);
+    let (world, _) = edited_before_it_was_deleted(Some(Fault::RejoinsWithoutIssuing));
+    let mut violated = world.violations.iter().map(|(invariant, _)| invariant);
+    assert!(violated.any(|invariant| *invariant == Invariant::Rejoin));
 }

@@ -277,7 +277,7 @@ fn a_new_report_has_to_replace_the_old_one() {
 
 /// Node 2 comes back to node 0 with an edit. Node 0 has collected the later tombstone, and node 1
 /// still holds it.
-fn edited_before_it_was_deleted(fault: Option<Fault>) -> (World, EntityId) {
+pub(crate) fn edited_before_it_was_deleted(fault: Option<Fault>) -> (World, EntityId) {
     let mut world = world(3, fault);
     world.gather();
     let id = ids_in_one_partition(Collection::Kv, 1).remove(0);

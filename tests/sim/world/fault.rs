@@ -156,8 +156,7 @@ impl Fault {
     const fn known_seed(self) -> u64 {
         match self {
             Self::CountsRetries => 7,
-            Self::CollectsWithoutTheAbsent => 4,
-            Self::RejoinsWithoutIssuing => 60,
+            Self::CollectsWithoutTheAbsent => 5,
             _ => 0,
         }
     }
