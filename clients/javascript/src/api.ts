@@ -450,6 +450,11 @@ export interface BundleImported {
    */
   deferred: number;
   /**
+   * How many partitions still differ although both nodes have the same writes. The next bundle
+   * of this node, and the bundle for its next token, repair them.
+   */
+  differing: number;
+  /**
    * The number of entities in the bundle.
    */
   entities: number;
@@ -683,8 +688,8 @@ export interface ClusterStatus {
    */
   collection: GarbageCollection;
   /**
-   * Up to 1,000 entities that are damaged on this node, and wait for a copy from a peer. Each is
-   * its collection, a slash, and its key.
+   * Up to 1,000 entities that are damaged on this node. Each is its collection, a slash, and its
+   * key. The node fetches them from a peer, or `warnings` says that none has a copy.
    */
   damaged: string[];
   /**
