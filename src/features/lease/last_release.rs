@@ -2,9 +2,15 @@
 //!
 //! Invariant: a release that the voters cannot report is an error, and never an empty token.
 
+use std::time::Duration;
+
 use grapevine_lease_consensus::{LeaseError, Leasing};
 use grapevine_model::SessionToken;
 use grapevine_service::ServiceError;
+
+/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
+/// and writes of the next holder wait for them.
+pub(crate) const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 
 /// Asks the voters. Without a lease or a release, the token is empty.
 pub(crate) async fn fetch(

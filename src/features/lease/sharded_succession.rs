@@ -16,7 +16,7 @@ use grapevine_model::{PartitionSet, SessionToken};
 use grapevine_service::{Caller, Coordinator, RequiredWrites, Service, ServiceError};
 use tokio::time::timeout;
 
-use crate::{last_release, succession::ARRIVAL_WAIT};
+use crate::last_release::{self, ARRIVAL_WAIT};
 
 /// Asks all connected replicas for their writes, so that the next session token of this node covers
 /// them. Returns the writes of the other live members, as far as the last release names them.

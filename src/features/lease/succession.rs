@@ -30,14 +30,10 @@ use uuid::Uuid;
 
 use crate::{
     floors,
-    last_release::{self, no_majority},
+    last_release::{self, ARRIVAL_WAIT, no_majority},
     member_records::MemberRecords,
     sharded_succession::{gather_for_new_holder, writes_of_earlier_holders},
 };
-
-/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
-/// and writes of the next holder wait for them.
-pub(crate) const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a proposal of voters waits for the members without leases.
 const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
