@@ -91,9 +91,11 @@ impl Service {
 
     /// Returns what the writer thread must know of a request.
     pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
+        let driver = self.cluster.driver();
+        let is_leaf = driver.is_some_and(|driver| driver.local().metered);
         let request = RequestContext {
             now_ms: self.clock.unix_ms(),
-            uncertainty: self.store.confirmed_clock().uncertainty(),
+            uncertainty: self.store.confirmed_clock().uncertainty(is_leaf),
             region: self.settings.region.clone(),
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),

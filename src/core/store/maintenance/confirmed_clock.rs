@@ -87,11 +87,12 @@ impl ConfirmedClock {
         }
     }
 
-    /// Returns how far the true time may be from that of a [`RequestClock`].
+    /// Returns how far the true time may be from that of a [`RequestClock`]. The clock of a leaf
+    /// may stand still while the machine is off.
     #[must_use]
-    pub fn uncertainty(&self) -> TimeUncertainty {
+    pub fn uncertainty(&self, is_leaf: bool) -> TimeUncertainty {
         self.time().map_or_else(TimeUncertainty::default, |time| {
-            time.uncertainty(self.wall.unix_ms(), self.monotonic_ms())
+            time.uncertainty(self.wall.unix_ms(), self.monotonic_ms(), is_leaf)
         })
     }
 

@@ -12,6 +12,8 @@
 const DRIFT_DIVISOR: u64 = 10_000;
 /// A wall clock this close to confirmed time counts as right.
 const TOLERANCE_MS: u64 = 60_000;
+/// A clock without a battery gains at most this much on confirmed time, while its machine boots.
+const MAX_BOOT_MS: u64 = 60 * 60 * 1_000;
 /// The longest time for which a node is assumed to have been off.
 const MAX_DOWNTIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
@@ -68,14 +70,23 @@ impl ConfirmedTime {
         wall_ms.max(self.unix_ms(monotonic_ms))
     }
 
-    /// Returns how far the true time may be from [`Self::request_ms`].
+    /// Returns how far the true time may be from [`Self::request_ms`]. With `may_stand_still`, the
+    /// machine may have no clock battery, and continue with the time at which it stopped.
     #[must_use]
-    pub fn uncertainty(self, wall_ms: u64, monotonic_ms: u64) -> TimeUncertainty {
-        let ahead_ms = wall_ms.saturating_sub(self.unix_ms(monotonic_ms));
+    pub fn uncertainty(
+        self,
+        wall_ms: u64,
+        monotonic_ms: u64,
+        may_stand_still: bool,
+    ) -> TimeUncertainty {
+        let confirmed_ms = self.unix_ms(monotonic_ms);
+        let ahead_ms = wall_ms.saturating_sub(confirmed_ms);
+        let has_fallen_back = confirmed_ms.saturating_sub(wall_ms) > TOLERANCE_MS;
+        let has_stood_still = may_stand_still && ahead_ms < MAX_BOOT_MS;
+        let has_lost_time = !self.is_exact && (has_fallen_back || has_stood_still);
         TimeUncertainty {
             earlier_ms: if ahead_ms > TOLERANCE_MS { ahead_ms } else { 0 },
-            // A clock without a battery stands still while the node is off, and then looks right.
-            later_ms: if self.is_exact { 0 } else { MAX_DOWNTIME_MS },
+            later_ms: if has_lost_time { MAX_DOWNTIME_MS } else { 0 },
         }
     }
 }
