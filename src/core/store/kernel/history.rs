@@ -1,7 +1,7 @@
 //! Stores the earlier versions of entities, for collections that have a history. These rows exist
 //! only on this node. They are written together with the row that changes.
 //!
-//! The operations and the limits alone determine these rows, so a replay creates the same ones.
+//! A replay creates the same rows. It does not know confirmed time, so it may delete more old ones.
 //! They are in no digest and no peer gets them, so nodes may store different versions. Two limits
 //! apply: the number of versions of an entity, and their age. Each new version deletes up to
 //! [`MAX_SWEPT_VERSIONS`] versions that are too old, so old versions disappear faster than new ones

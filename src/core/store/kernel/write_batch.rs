@@ -37,7 +37,7 @@ pub struct WriteBatch<'a> {
     pub(crate) collected: GcStats,
     /// The limits of the history of entities.
     pub(super) history: HistoryLimits,
-    /// The clock before the first operation.
+    /// The clock before the first operation, or confirmed time if that is earlier.
     pub(super) start_time: Timestamp,
     /// The last row of the history that this batch has deleted because of its age.
     pub(super) history_cursor: Vec<u8>,
@@ -95,6 +95,12 @@ impl<'a> WriteBatch<'a> {
         self.history = limits;
         self.start_time = self.state.clock();
         self
+    }
+
+    /// Retains the versions that are not too old at `confirmed`, even if a write with a wrong clock
+    /// has moved the logical clock beyond that time.
+    pub(crate) fn limit_history_time(&mut self, confirmed: Timestamp) {
+        self.start_time = self.start_time.min(confirmed);
     }
 
     /// Returns true if no operation has changed anything.

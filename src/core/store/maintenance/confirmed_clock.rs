@@ -108,6 +108,12 @@ impl ConfirmedClock {
         self.unix_ms().min(self.wall.unix_ms())
     }
 
+    /// Returns the latest time from which an age may be measured; `None` if any time is trusted.
+    pub(crate) fn age_limit(&self) -> Option<Timestamp> {
+        let unix_ms = self.time()?.unix_ms(self.monotonic_ms());
+        Some(Timestamp::from_unix_ms(unix_ms))
+    }
+
     fn time(&self) -> Option<ConfirmedTime> {
         *lock(&self.time)
     }

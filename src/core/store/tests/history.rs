@@ -89,6 +89,24 @@ async fn writes_to_other_contacts_delete_expired_versions() -> TestResult {
 }
 
 #[tokio::test]
+async fn writes_with_a_clock_that_is_ahead_delete_no_fresh_versions() -> TestResult {
+    const DAY_MS: u64 = 86_400_000;
+    let directory = tempdir()?;
+    let options = limited(options(directory.path()), 20, DAY_MS);
+    let store = open(options.clone())?;
+    name(&store, "ada", "once").await?;
+    name(&store, "ada", "twice").await?;
+    store.close().await;
+    let store = Store::open(options, SetClock::at(NOW_MS + 2 * DAY_MS))?;
+    store.confirmed_clock().set_self_confirming(false);
+    store.confirmed_clock().confirm(NOW_MS);
+    name(&store, "bob", "once").await?;
+    name(&store, "bob", "twice").await?;
+    assert_eq!(count(&*store.snapshot(), Table::History), 2);
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_history_is_the_same_after_a_crash() -> TestResult {
     let directory = tempdir()?;
     let copy = tempdir()?;

@@ -129,6 +129,9 @@ impl Writer {
         let options = &self.opener.options;
         let mut batch = WriteBatch::new(&*snapshot, snapshot.state().clone(), options.schema)
             .with_history(options.history);
+        if let Some(confirmed) = self.confirmed_clock.age_limit() {
+            batch.limit_history_time(confirmed);
+        }
         batch.has_space = self.has_space;
 
         let decided = self.fill_batch(&mut batch, iter::once(first).chain(queue));
