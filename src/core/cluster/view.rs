@@ -173,6 +173,14 @@ pub trait ClusterView: Send + Sync + 'static {
         self.members().await
     }
 
+    /// Returns the members that are not known to be down. A leaf whose hub does not respond knows
+    /// that of no member.
+    async fn possibly_live_members(&self) -> Vec<MemberStatus> {
+        let mut members = self.members().await;
+        members.retain(|member| member.alive);
+        members
+    }
+
     /// Returns the state of the partitions.
     async fn health(&self) -> Health;
 

@@ -18,15 +18,15 @@ use tokio::time::timeout;
 
 use crate::last_release::{self, ARRIVAL_WAIT};
 
-/// Asks all connected replicas for their writes, so that the next session token of this node covers
-/// them. Returns the writes of the other live members, as far as the last release names them.
-pub(crate) async fn gather_for_new_holder(
+/// Returns the writes of the live members other than `responders`, as far as the last release names
+/// them.
+pub(crate) async fn unreported_writes(
     service: &Service,
     caller: &Caller,
     released: &SessionToken,
+    responders: &BTreeSet<String>,
 ) -> SessionToken {
-    let responders = Coordinator::new(service).raise_known_cut().await;
-    let members = LiveMembers::new(service, &responders).await;
+    let members = LiveMembers::new(service, responders).await;
     if members.silent.is_empty() {
         return SessionToken::default();
     }
@@ -69,8 +69,7 @@ struct LiveMembers {
 
 impl LiveMembers {
     async fn new(service: &Service, responders: &BTreeSet<String>) -> Self {
-        let mut members = service.cluster().members().await;
-        members.retain(|member| member.alive);
+        let mut members = service.cluster().possibly_live_members().await;
         let all = members.iter().map(|member| member.replica.into()).collect();
         members.retain(|member| !responders.contains(&member.name));
         let silent = members.iter().map(|member| member.replica.into()).collect();

@@ -20,8 +20,10 @@ use grapevine_cluster::Route;
 use grapevine_crdt::raw::{Dot, Fence, ReplicaId, VersionVector};
 use grapevine_lease_consensus::{Fences, FencingToken, Leasing, LocalData, ProposalRecords, Voter};
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
-use grapevine_service::{Caller, Checkpoints, LeaseHook, Service, ServiceError, Session, behind};
-use grapevine_store::{Store, run_blocking};
+use grapevine_service::{
+    Caller, Checkpoints, Coordinator, LeaseHook, Service, ServiceError, Session, behind,
+};
+use grapevine_store::{Snapshot, Store, run_blocking};
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -32,7 +34,7 @@ use crate::{
     floors,
     last_release::{self, ARRIVAL_WAIT, no_majority},
     member_records::MemberRecords,
-    sharded_succession::{gather_for_new_holder, writes_of_earlier_holders},
+    sharded_succession::{unreported_writes, writes_of_earlier_holders},
 };
 
 /// How long a proposal of voters waits for the members without leases.
@@ -144,6 +146,11 @@ struct EarlierWrites {
 }
 
 impl EarlierWrites {
+    fn responders(&self) -> BTreeSet<String> {
+        let neighbours = self.neighbours.iter();
+        neighbours.map(|(member, _)| member.name.clone()).collect()
+    }
+
     fn all(&self) -> SessionToken {
         let mut all = self.released.clone();
         self.neighbours
@@ -221,10 +228,26 @@ impl Succession<'_> {
         Session { token: session, .. }: Session,
         released: &SessionToken,
     ) -> Result<String, ServiceError> {
+        let session = session.unwrap_or_default();
+        let (token, _) = self.gather(caller, session, released).await;
+        short_text(&token)
+    }
+
+    /// Returns a token that covers `session`, `released` and the writes of the members that
+    /// respond, and the names of these members.
+    async fn gather(
+        &self,
+        caller: &Caller,
+        session: SessionToken,
+        released: &SessionToken,
+    ) -> (SessionToken, BTreeSet<String>) {
         if self.service.is_sharded() {
-            let mut token = Box::pin(gather_for_new_holder(self.service, caller, released)).await;
-            token.join(&session.unwrap_or_default());
-            return short_text(&self.with_local_writes(token).await);
+            let coordinator = Coordinator::new(self.service);
+            let responders = Box::pin(coordinator.raise_known_cut()).await;
+            let writes = unreported_writes(self.service, caller, released, &responders);
+            let mut token = Box::pin(writes).await;
+            token.join(&session);
+            return (self.with_local_writes(token).await, responders);
         }
 
         let mut earlier = self.ask_neighbours(PartitionSet::USER).await;
@@ -237,10 +260,11 @@ impl Succession<'_> {
             .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
         // After a timeout, the token still names the missing writes.
         let _timed_out = timeout(ARRIVAL_WAIT, arrival).await;
-        let session = session.unwrap_or_default();
+        let responders = earlier.responders();
         token.join(&session);
-        if let Some(text) = self.with_local_writes(token).await.to_short_text() {
-            return Ok(text);
+        let token = self.with_local_writes(token).await;
+        if token.to_short_text().is_some() {
+            return (token, responders);
         }
         // This node lacks so many writes that a token which lists them is too long. So each
         // neighbour that is ahead is asked for a short token that covers all its writes.
@@ -253,7 +277,7 @@ impl Succession<'_> {
                 token.join(theirs.as_ref().unwrap_or(writes));
             }
         }
-        short_text(&self.with_local_writes(token).await)
+        (self.with_local_writes(token).await, responders)
     }
 
     /// Returns the session token that a release records. It covers `session` and all writes that
@@ -271,10 +295,13 @@ impl Succession<'_> {
         let session = &self.without_future_moment(session.clone());
         if !self.has_arrived(caller, session).await {
             let released = last_release::fetch(self.leasing, Some(lease.to_owned())).await?;
-            self.refuse_unverifiable_writes(session.clone(), &released)
+            // `verified` may not cover the writes that arrive after this snapshot.
+            let snapshot = self.service.store().snapshot();
+            let gathering = self.gather(caller, SessionToken::default(), &released);
+            let (verified, responders) = Box::pin(gathering).await;
+            self.refuse_unverifiable_writes(session.clone(), &released, &responders, &snapshot)
                 .await?;
-            let verified = self.session_of_new_holder(caller, Session::default(), &released);
-            return Box::pin(verified).await;
+            return short_text(&verified);
         }
         let covering = self.with_local_writes(session.clone()).await;
         // `covering` replaces single writes by one moment (a commit) of this node. If this node is
@@ -301,34 +328,26 @@ impl Succession<'_> {
         session
     }
 
-    /// `session` may name missing writes of a live member that has no direct connection to this
-    /// node. This node cannot check that they exist. So it fails with `behind`, and the client must
-    /// release through a node that has them. Writes that the last release recorded cause no error.
+    /// `session` may name missing writes of a live member that is not among the `responders`. This
+    /// node cannot check that they exist. So it fails with `behind`, and the client must release
+    /// through a node that has them. Writes that the last release recorded cause no error.
     async fn refuse_unverifiable_writes(
         &self,
         mut session: SessionToken,
         released: &SessionToken,
+        responders: &BTreeSet<String>,
+        snapshot: &Snapshot,
     ) -> Result<(), ServiceError> {
-        let store = self.service.store();
         // A leaf would have to ask its hub for the members.
-        if !self.lacks(&session) {
+        if self.service.lacking(&session, snapshot) == 0 {
             return Ok(());
         }
-        let connected = self.leasing.connected().await;
-        let mut unconnected = self.service.cluster().members().await;
-        unconnected.retain(|member| {
-            member.alive
-                && !connected.contains_key(&member.replica)
-                && Some(member.replica) != store.replica()
-        });
-        session.retain(|origin| {
-            unconnected
-                .iter()
-                .any(|member| origin == member.replica.into())
-        });
-        let snapshot = store.snapshot();
+        let ours = self.service.store().replica();
+        let mut silent = self.service.cluster().possibly_live_members().await;
+        silent.retain(|member| !responders.contains(&member.name) && Some(member.replica) != ours);
+        session.retain(|origin| silent.iter().any(|member| origin == member.replica.into()));
         session.forget(|partition| &snapshot.state().partition(partition).vector);
-        let is_missing = self.service.lacking(&session, &snapshot) > 0;
+        let is_missing = self.service.lacking(&session, snapshot) > 0;
         session.join(released);
         if is_missing && session != *released {
             let detail = "writes of this session have not reached this node yet; release the \
@@ -415,15 +434,15 @@ impl Succession<'_> {
     /// release can name its writes.
     async fn has_other_members(&self, earlier: &EarlierWrites) -> bool {
         let members = self.service.cluster().known_members().await;
+        let responders = earlier.responders();
         members.iter().any(|member| {
             if member.route == Route::Local {
                 // A leaf does not know which members its hub reaches.
                 return member.leaf && !earlier.neighbours.is_empty();
             }
-            let mut responders = earlier.neighbours.iter();
             member.alive
                 && !earlier.silent.contains(&member.replica)
-                && !responders.any(|(responder, _)| responder.name == member.name)
+                && !responders.contains(&member.name)
         })
     }
 
@@ -435,8 +454,10 @@ impl Succession<'_> {
         silent: &BTreeSet<ReplicaId>,
     ) -> SessionToken {
         if self.lacks(&token) {
-            let members = self.service.cluster().members().await.into_iter();
-            let alive = members.filter(|member| member.alive && !silent.contains(&member.replica));
+            let members = self.service.cluster().possibly_live_members().await;
+            let alive = members
+                .iter()
+                .filter(|member| !silent.contains(&member.replica));
             let alive: BTreeSet<Origin> = alive.map(|member| member.replica.into()).collect();
             let before = token.clone();
             token.retain(|origin| alive.contains(&origin));

@@ -60,12 +60,14 @@ impl ClusterView for NodeView {
 
     async fn members(&self) -> Vec<MemberStatus> {
         let mut members = self.known_members().await;
-        let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
-        if self.node.driver.local().metered
-            && !members.iter().all(is_known)
-            && let Some(view) = fetch_hub_view(&self.node.driver).await
-        {
-            view.apply(self.node().root, &mut members);
+        self.complete_from_hub(&mut members).await;
+        members
+    }
+
+    async fn possibly_live_members(&self) -> Vec<MemberStatus> {
+        let mut members = self.known_members().await;
+        if self.complete_from_hub(&mut members).await {
+            members.retain(|member| member.alive);
         }
         members
     }
@@ -205,6 +207,20 @@ impl ClusterView for NodeView {
 }
 
 impl NodeView {
+    /// At a leaf, adds the state of the members that only its hub knows. Returns false if their
+    /// state stays unknown.
+    async fn complete_from_hub(&self, members: &mut [MemberStatus]) -> bool {
+        let is_known = |member: &MemberStatus| matches!(member.route, Route::Local | Route::Direct);
+        if !self.node.driver.local().metered || members.iter().all(is_known) {
+            return true;
+        }
+        let Some(view) = fetch_hub_view(&self.node.driver).await else {
+            return false;
+        };
+        view.apply(self.node().root, members);
+        true
+    }
+
     /// Combines the member list and the reports into one list, sorted by name. It includes
     /// connected nodes that are not on the member list yet.
     fn member_statuses(&self, known: &KnownMembers, reports: &[PeerReport]) -> Vec<MemberStatus> {

@@ -1,10 +1,15 @@
 //! A node that cannot read or resolve the last release of a lease does not treat it as empty.
 
+use grapevine_config::LinkKind;
 use grapevine_model::{Moment, SessionToken};
 
 use super::{
-    sessions::{count_as_alive, release},
+    sessions::{count_as_alive, release, try_release},
     sites::{Response, Sites},
+};
+use crate::support::{
+    nodes::{TestCluster, TestNode, all_equal},
+    wait::eventually,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,4 +60,47 @@ async fn a_release_with_an_invented_moment_of_its_own_node_delays_no_later_holde
     Response::fetch(list.header("grapevine-token", &second.session))
         .await
         .assert_success();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_is_behind_while_the_live_member_with_its_writes_is_silent() {
+    let sites = Sites::start(2, 1).await;
+    let [voter, silent] = [&sites.nodes[0], &sites.nodes[1]];
+    count_as_alive(voter, silent);
+    let lease = voter.acquire("job", 600, 0).await.assert_success();
+    sites.cut(&[0], &[1]);
+    let written = Response::fetch(silent.request("PUT", "/v1/kv/k"))
+        .await
+        .assert_success();
+    let response = try_release(voter, &lease, Some(&written.session)).await;
+    assert_eq!(response.body["type"], "urn:problem-type:grapevine:behind");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leaf_counts_a_member_as_lost_only_if_its_hub_says_so() {
+    let site = TestCluster::new();
+    let hub = site.start("hub", &[]).await;
+    let start_leaf = |name| {
+        let mut config = site.config(name, &[&hub]);
+        config.link = LinkKind::Metered;
+        TestNode::start(config)
+    };
+    let shop = start_leaf("shop").await;
+    let other = start_leaf("other").await;
+    all_equal(&[&hub, &shop, &other]).await;
+    let is_lost = async || {
+        let members = shop.cluster().possibly_live_members().await;
+        members.iter().all(|member| member.name != "other")
+    };
+    other.shutdown().await;
+    eventually("the hub reports the loss", async || {
+        is_lost().await.then_some(())
+    })
+    .await;
+    hub.shutdown().await;
+    eventually("the state is unknown", async || {
+        (!is_lost().await).then_some(())
+    })
+    .await;
+    shop.shutdown().await;
 }

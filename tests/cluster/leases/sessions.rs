@@ -18,11 +18,15 @@ use crate::support::{nodes::invented_session, wait::until};
 const MAP: &str = "/v1/maps/state";
 
 pub(super) async fn release(node: &Site, lease: &Response, session: Option<&str>) {
+    try_release(node, lease, session).await.assert_success();
+}
+
+pub(super) async fn try_release(node: &Site, lease: &Response, session: Option<&str>) -> Response {
     let mut request = node.lease("job/release", &json!({ "token": lease.token() }));
     if let Some(session) = session {
         request = request.header("grapevine-token", session);
     }
-    Response::fetch(request).await.assert_success();
+    Response::fetch(request).await
 }
 
 async fn patch(node: &Site, lease: &Response, fields: Value) -> Response {
@@ -312,11 +316,12 @@ async fn a_release_with_an_invented_session_delays_no_later_holder() {
     count_as_alive(node, member);
     let first = node.acquire("job", 60, 0).await.assert_success();
     patch(member, &first, json!({"first": 1})).await;
-    release(
-        node,
-        &first,
-        Some(&invented_session(member.peer.store(), "state")),
-    )
+    let invented = invented_session(member.peer.store(), "state");
+    // The release gets `behind` while the member is too slow to respond.
+    until("the release", async || {
+        let response = try_release(node, &first, Some(&invented)).await;
+        (response.status < 300).then_some(()).ok_or(response)
+    })
     .await;
     let second = node.acquire("job", 60, 0).await.assert_success();
     assert_eq!(read(node, &second.session).await, json!({"first": 1}));
