@@ -1,7 +1,10 @@
 //! A node with keyed counts is lost for ever during a transfer, and the client repeats its requests
 //! on the other nodes. A page has one entity.
 
-use grapevine_model::{Collection, Cut, EntityId};
+use std::collections::BTreeMap;
+
+use grapevine_model::{Collection, Cut, EntityId, RecordPool};
+use grapevine_service::RecordPlan;
 use grapevine_sync::{Message, engine::Request};
 
 use crate::{
@@ -207,4 +210,19 @@ fn nodes_that_differ_only_in_the_records_of_a_lost_writer_exchange_them() {
     world.agree();
     assert_eq!(records(world), [2, 2]);
     assert_eq!(world.first_failure(), Ok(()));
+}
+
+#[test]
+fn a_full_pool_plans_only_deletions_that_the_store_makes() {
+    let mut scenario = Scenario::new(world(3, None));
+    scenario.send_pages(RECEIVER, 2);
+    let excess = BTreeMap::from([(RecordPool::REQUESTS, u64::MAX)]);
+    let operations = [WRITER, RECEIVER].map(|node| {
+        let node = &scenario.world.nodes[node];
+        let plan = RecordPlan::new((&node.rows, &node.state), &BTreeMap::new(), 0, &excess);
+        plan.expect("the rows are intact")
+            .deletions(&node.state)
+            .len()
+    });
+    assert_eq!(operations, [1, 0]);
 }

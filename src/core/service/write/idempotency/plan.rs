@@ -120,9 +120,10 @@ impl RecordPlan {
     ) -> Result<(), StoreError> {
         let mut plan = PoolPlan::default();
         let mut waiting = PartitionSet::EMPTY;
+        let mut unclaimed_bytes = 0;
         scan_requests(source.rows, pool, |row| {
             let has_expired = row.expires_ms <= source.now_ms;
-            let needs_space = plan.deleted_bytes < excess_bytes;
+            let needs_space = plan.deleted_bytes + unclaimed_bytes < excess_bytes;
             if row.pool != pool {
                 return ControlFlow::Break(());
             }
@@ -139,6 +140,11 @@ impl RecordPlan {
                 let is_obsolete = has_expired && request.is_stable;
                 if !is_obsolete && !needs_space {
                     waiting = waiting.union(partition.into());
+                    return ControlFlow::Continue(());
+                }
+                // The store retains it. It must neither fill the plan, nor push newer records out.
+                if !request.is_claimed {
+                    unclaimed_bytes += row.bytes;
                     return ControlFlow::Continue(());
                 }
                 plan.evicted += u64::from(!is_obsolete);
@@ -182,6 +188,7 @@ impl RecordPlan {
         let mut dots = entity.cells().map(|(_, cell)| cell.dot);
         Some(StoredRequest {
             time,
+            is_claimed,
             is_stable: can_settle && dots.all(|dot| source.is_stable(partition, dot)),
             counter,
         })
@@ -231,6 +238,8 @@ impl RecordPlan {
 struct StoredRequest {
     /// The time of its last count.
     time: Timestamp,
+    /// True if the vector covers all its records.
+    is_claimed: bool,
     /// True if no member can count it again, or reset only some of its counts.
     is_stable: bool,
     /// Its counter, if several replicas have counted it.
