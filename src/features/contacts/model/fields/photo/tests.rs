@@ -225,7 +225,7 @@ fn a_photo_that_cannot_be_read_is_shown_with_the_reason() {
 }
 
 #[test]
-fn the_photo_of_a_client_or_else_the_first_readable_one_is_shown() {
+fn the_first_readable_photo_is_visible_and_a_concurrent_import_gives_a_conflict() {
     let mut entity = with_card(
         "PHOTO;ENCODING=b:broken*\nPHOTO;ENCODING=b;TYPE=GIF:AAAA\nPHOTO:https://a.example/",
     );
@@ -233,13 +233,14 @@ fn the_photo_of_a_client_or_else_the_first_readable_one_is_shown() {
     let mut other = entity.clone();
     set_on(&mut other, "image/png", PNG, stamp(2, 1));
     assert_eq!(photos(&other).collect::<Vec<_>>(), [PHOTO]);
-    // A card that is imported at the same time brings another photo, which is exported too.
+    // A card that is imported at the same time brings a later photo.
     let text = card("NOTE:new\nPHOTO;ENCODING=b;TYPE=JPEG:BBBB");
     import_on(&mut entity, &text, stamp(1, 2));
     let both = merged(&entity, &other);
     assert_eq!(both, merged(&other, &entity));
-    assert_eq!(visible_photo(&both)["media_type"], "image/png");
-    assert_eq!(photos(&both).count(), 2);
+    assert_eq!(visible_photo(&both)["media_type"], "image/jpeg");
+    assert_eq!(photos(&both).count(), 1);
+    assert_eq!(conflicts(&both).len(), 1);
     let text = export_card(ID, &both, CardVersion::V3).expect("the contact is visible");
     let mut back = Entity::default();
     import_on(&mut back, &text, stamp(3, 1));
