@@ -203,7 +203,10 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
 #[tokio::test]
 async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> TestResult {
     let directory = tempdir()?;
-    let store = open(options(directory.path()))?;
+    // The test measures the memtable, so a pause must not flush it.
+    let mut without_flush = options(directory.path());
+    without_flush.idle_apply_after_ms = 3_600_000;
+    let store = open(without_flush)?;
     let id = EntityId::new(Collection::Counters, "a")?;
     let empty = Entity::default();
     let mut cells = Vec::new();
