@@ -453,6 +453,8 @@ impl Cluster {
             // An offline count is a count at the time of its arrival.
             let event = match data_type {
                 DataType::Counter => Event {
+                    // Its idempotency record has taken the last tick of the clock.
+                    arrival: event.arrival - 1,
                     now_ms: event.arrival_ms,
                     observed: node.known.clone(),
                     offline: None,

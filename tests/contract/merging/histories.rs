@@ -266,6 +266,18 @@ histories! {
     contacts: DataType::Contact
 }
 
+/// Nodes 0 and 2 each begin a generation. After two idle steps, they do so at the same time.
+#[test]
+fn a_count_joins_the_newer_generation_also_if_both_began_in_one_millisecond() {
+    for idle_steps in 1..=3 {
+        let mut steps = vec![Step::EditOffline(0, false, vec![Add("")]), run(2, Add(""))];
+        steps.extend(vec![Step::Pull(1, 1); idle_steps]);
+        steps.extend([Step::Merge(0), Step::Pull(2, 0)]);
+        steps.extend([run(2, Add("")), run(0, Expire(LONG_MS))]);
+        check_random_history(DataType::Counter, &steps);
+    }
+}
+
 /// Returns a step of a counter without a lifetime, to which a few requests are sent many times.
 fn retrying_step() -> impl Strategy<Value = Step> {
     let other = random_step(DataType::Counter);
