@@ -170,7 +170,7 @@ impl World {
         let checkpoint = Checkpoint::new(&writes, is_active);
         let horizon = &node.checkpointed.horizon;
         let preimages = missing_preimages(&node.rows, &writes, horizon, checkpoint.hashes());
-        let writer = node.incarnation;
+        let replica = node.incarnation;
         let key = CheckpointKey {
             commit: node.disk.number(),
             unix_ms: now_ms,
@@ -186,7 +186,7 @@ impl World {
         if self.fault != Some(Fault::OmitsPreimages) {
             for (hash, preimage) in preimages.expect("rows can be read") {
                 let change = Change::Checkpoint(Arc::new(preimage));
-                self.write(number, Checkpoint::preimage_id(hash, writer), change);
+                self.write(number, Checkpoint::preimage_id(hash, replica), change);
             }
         }
         self.write(number, id, Change::Checkpoint(Arc::new(checkpoint)));
