@@ -450,7 +450,7 @@ export interface BundleImported {
    */
   deferred: number;
   /**
-   * How many partitions still differ although both nodes have the same writes. The next bundle
+   * Number of partitions that differ although both nodes have the same writes. The next bundle
    * of this node, and the bundle for its next token, repair them.
    */
   differing: number;

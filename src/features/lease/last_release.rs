@@ -8,7 +8,7 @@ use grapevine_lease_consensus::{LeaseError, Leasing};
 use grapevine_model::SessionToken;
 use grapevine_service::ServiceError;
 
-/// How long `acquire` and `release` wait for writes that are on their way. After that, the reads
+/// The longest wait of `acquire` and `release` for writes on their way. After that, the reads
 /// and writes of the next holder wait for them.
 pub(crate) const ARRIVAL_WAIT: Duration = Duration::from_secs(1);
 

@@ -39,7 +39,7 @@ pub struct BundleImported {
     /// garbage-collected here, or does not know yet that this node has rejoined. Their data comes
     /// after it has imported a new bundle of this node.
     pub deferred: u64,
-    /// How many partitions still differ although both nodes have the same writes. The next bundle
+    /// Number of partitions that differ although both nodes have the same writes. The next bundle
     /// of this node, and the bundle for its next token, repair them.
     pub differing: u64,
     /// The partitions of the bundle that this node does not have. Import it on their replicas too.

@@ -11,7 +11,7 @@ counters! {
         pub traffic: TrafficTotals,
         /// Successful handshakes with peers.
         pub handshakes: u64 => "grapevine_sync_handshakes",
-        /// How often this leaf has left a hub that could not store or pass on its writes.
+        /// Moves of this leaf away from a hub that could not store or pass on its writes.
         pub failovers: u64 => "grapevine_leaf_failovers",
         /// Refused handshakes with peers. Strangers count too.
         pub refusals: u64 => "grapevine_sync_refusals",
