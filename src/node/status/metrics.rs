@@ -149,10 +149,7 @@ async fn export_traffic(node: &NodeContext, out: &mut Exposition) {
 fn export_members(node: &NodeContext, members: &[MemberStatus], out: &mut Exposition) {
     let help = "Nodes on the member list or alive, including this node";
     out.gauge("grapevine_members", help, to_f64(members.len()));
-    let ourselves = node.store.replica();
-    let others = members
-        .iter()
-        .filter(|member| Some(member.replica) != ourselves);
+    let others = members.iter().filter(|member| member.route != Route::Local);
     // A leaf knows only the state of its hub. Without a link, it reaches none of the hubs.
     let is_leaf = node.driver.local().metered;
     let has_link = others.clone().any(|member| member.alive);

@@ -283,7 +283,15 @@ impl NodeView {
                 behind: status.behind_ms.map(Duration::from_millis),
             };
         }
-        if let Some(replica) = self.node.store.replica() {
+        // A failed commit ends the incarnation. Until a write succeeds, the member list still has
+        // the entry of that one.
+        let store_id = self.node.store.identity().store_id;
+        let last_entry = || {
+            let mut entries = known.member_list.iter();
+            let (replica, _) = entries.rfind(|(_, member)| member.store_id == store_id)?;
+            Some(*replica)
+        };
+        if let Some(replica) = self.node.store.replica().or_else(last_entry) {
             let local = self.node.driver.local();
             let listed = members.remove(&replica);
             let ourselves = MemberStatus {
@@ -295,9 +303,7 @@ impl NodeView {
                 leaf: local.metered,
                 ephemeral: local.ephemeral,
                 alive: true,
-                condition: conditions
-                    .get(&self.node.store.identity().store_id)
-                    .copied(),
+                condition: conditions.get(&store_id).copied(),
                 agrees: true,
                 lag: Some(0),
                 last_heard: Some(Duration::ZERO),

@@ -7,6 +7,7 @@ use std::{
 
 use rand::{RngExt as _, distr::Alphanumeric};
 use reqwest::Method;
+use serde_json::json;
 
 use super::{
     cluster::{Cluster, Fault, SICK},
@@ -57,6 +58,18 @@ async fn an_idle_cluster_notices_a_sick_disk_and_uses_the_other_replicas_until_i
         cluster.until_condition(SICK, "healthy").await;
         cluster.assert_values(SICK, &value).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_commit_failed_still_lists_itself_as_alive() {
+    let cluster = Cluster::unsharded(&[""; 2]).await;
+    cluster.begin(Fault::Fails);
+    // The write arrives by sync, usually before the node tests its idle disk.
+    cluster.write("PUT", "/v1/kv/k", "1", &json!(1)).await;
+    cluster.until_condition(SICK, "disk_failed").await;
+    let status = cluster.client(SICK).get("/v1/cluster").await;
+    let ourselves = &status.expect("a status")["members"][SICK];
+    assert_eq!(ourselves["alive"], true, "{ourselves}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,6 +11,7 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use grapevine_api::WriteConcern;
+use grapevine_cluster::Route;
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::RequiredWrites;
@@ -226,7 +227,7 @@ impl Service {
     /// members, for at most `within`.
     pub async fn is_replicated(&self, within: Duration) -> bool {
         let mut others = self.cluster.known_members().await;
-        others.retain(|member| member.alive && Some(member.replica) != self.store.replica());
+        others.retain(|member| member.alive && member.route != Route::Local);
         if others.is_empty() || self.cluster.unmet().is_some() || !self.hints.is_empty() {
             return false;
         }

@@ -59,7 +59,7 @@ export default function ClusterView() {
           </tr>
         </thead>
         <tbody>
-          ${visible.map((member) => html`<${Row} key=${member.replica} hasLeaves=${leaves > 0} member=${member} dataLabel=${dataLabel} isHere=${member.replica === node.replica} remove=${() => run(() => remove(member))} />`)}
+          ${visible.map((member) => html`<${Row} key=${member.replica} hasLeaves=${leaves > 0} member=${member} dataLabel=${dataLabel} isHere=${member.route === "local"} remove=${() => run(() => remove(member))} />`)}
         </tbody>
       </table>
     </div>
