@@ -27,6 +27,7 @@ pub use access::right_template::RightTemplate;
 pub use access::role::Role;
 pub use access::scope::{Limit, MAX_RIGHTS, Right, Scope};
 pub use access::token_epoch::AccessTokenEpoch;
+pub use access::user_rule::UserRule;
 pub use collections::collection::{
     Collection, CollectionRules, Deletions, FAMILY_SEPARATOR, Partitioning,
 };

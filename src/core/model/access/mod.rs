@@ -9,3 +9,4 @@ pub(crate) mod right_template;
 pub(crate) mod role;
 pub(crate) mod scope;
 pub(crate) mod token_epoch;
+pub(crate) mod user_rule;
