@@ -34,10 +34,18 @@ export class GrapevineError extends Error {
     this.mayHaveHappened = details.mayHaveHappened ?? false;
     /** The whole problem document. */
     this.problem = details.problem;
+    /** The pause that `Retry-After` asks for, or 0. */
+    this.retryAfterMs = 0;
+  }
+
+  /** True if the client must slow down. Waiting does not correct a bad access token. */
+  get isThrottled() {
+    return this.status === 429 && this.kind !== "too-many-attempts";
   }
 
   /** Whether another node, or the same one later, may give another response. */
   get isTemporary() {
+    if (this.isThrottled) return true;
     return (this.status === 0 || this.status >= 500) && !HAS_WAITED.includes(this.kind);
   }
 }
@@ -49,7 +57,9 @@ export async function readProblem(node, response) {
     .text()
     .then((text) => /** @type {Problem} */ (readJson(text)))
     .catch(() => ({}));
-  return problemError(node, { status: response.status, ...problem });
+  const error = problemError(node, { status: response.status, ...problem });
+  error.retryAfterMs = Number(response.headers.get("Retry-After")) * 1_000 || 0;
+  return error;
 }
 
 /** @param {string} node @param {Problem} problem */

@@ -19,6 +19,9 @@ const UPLOAD_BYTES_PER_MS = 8;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How often the client asks all nodes before it gives up, with a pause between two rounds. */
 const ROUNDS = 3;
+/** The shortest pause after a 429, and the limit for all such pauses of a request. */
+const MIN_THROTTLE_MS = 1_000;
+const MAX_THROTTLE_MS = 60_000;
 /**
  * A node that responded this recently gets a write that must not be repeated. Others get a ping
  * first.
@@ -319,10 +322,12 @@ export class Grapevine {
       const skip = (call.skip ?? 0) % nodes.length;
       for (const node of [...nodes.slice(skip), ...nodes.slice(0, skip)]) {
         try {
-          const isFresh = Date.now() - (this.#respondedAt.get(node) ?? 0) < FRESH_MS;
-          if (!repeatable && !isFresh)
-            await this.#sendTo(node, "GET", "/ping", {}, (response) => response.text());
-          const result = await this.#sendTo(node, method, path, call, read);
+          const result = await retryThrottled(async () => {
+            const isFresh = Date.now() - (this.#respondedAt.get(node) ?? 0) < FRESH_MS;
+            if (!repeatable && !isFresh)
+              await this.#sendTo(node, "GET", "/ping", {}, (response) => response.text());
+            return this.#sendTo(node, method, path, call, read);
+          }, call.signal);
           this.#preferred = node;
           if (Date.now() >= this.#discoverAt) {
             this.#discoverAt = Date.now() + DISCOVERY_PERIOD_MS;
@@ -338,7 +343,7 @@ export class Grapevine {
           }
           const isWrite = method !== "GET" && error.mayHaveHappened;
           error.mayHaveHappened ||= inDoubt;
-          if (!error.isTemporary || (isWrite && !repeatable)) throw error;
+          if (!error.isTemporary || error.isThrottled || (isWrite && !repeatable)) throw error;
           inDoubt ||= isWrite;
           isBehind ||= error.kind === "behind" && error.field === "Grapevine-Token";
           lastError = error;
@@ -435,6 +440,25 @@ export class Grapevine {
       });
     } finally {
       clearTimeout(timer);
+    }
+  }
+}
+
+/**
+ * After a 429, waits and calls `send` again. Such a request has stored nothing.
+ * @template T
+ * @param {() => Promise<T>} send
+ * @param {AbortSignal} [signal]
+ */
+async function retryThrottled(send, signal) {
+  for (let budgetMs = MAX_THROTTLE_MS; ; ) {
+    try {
+      return await send();
+    } catch (error) {
+      if (!(error instanceof GrapevineError && error.isThrottled && budgetMs)) throw error;
+      const pauseMs = Math.min(Math.max(error.retryAfterMs, MIN_THROTTLE_MS), budgetMs);
+      budgetMs -= pauseMs;
+      await sleep(pauseMs, signal);
     }
   }
 }

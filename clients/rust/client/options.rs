@@ -79,7 +79,8 @@ impl ClientOptions {
         self
     }
 
-    /// Sets how often the client tries all nodes, at least once. Default: 3.
+    /// Sets how often the client tries all nodes, at least once. Default: 3. Apart from that, a
+    /// request waits for up to a minute while a node responds with 429.
     #[must_use]
     pub fn rounds(mut self, rounds: u32) -> Self {
         self.rounds = rounds.max(1);

@@ -64,7 +64,12 @@ impl Problem {
     pub(super) fn is_retryable(&self) -> bool {
         // The node has already waited for the other members.
         let has_waited = [ProblemKind::NotConverged, ProblemKind::Unconfirmed].map(Some);
-        self.status >= 500 && !has_waited.contains(&self.kind)
+        self.is_throttled() || (self.status >= 500 && !has_waited.contains(&self.kind))
+    }
+
+    /// Returns true if the client must slow down. Waiting does not correct a bad access token.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.status == 429 && self.kind != Some(ProblemKind::TooManyAttempts)
     }
 }
 

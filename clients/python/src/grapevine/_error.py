@@ -15,7 +15,11 @@ class GrapevineError(Exception):
         super().__init__(message)
         self.kind = kind
         self.status = status
-        self.is_retryable = (kind == "unreachable" or status >= 500) and kind not in _HAS_WAITED
+        # Waiting does not correct a bad access token.
+        self.is_throttled = status == 429 and kind != "too-many-attempts"
+        self.retry_after_s = 0
+        is_outage = kind == "unreachable" or status >= 500
+        self.is_retryable = self.is_throttled or (is_outage and kind not in _HAS_WAITED)
         self.may_have_happened = status >= 500 and kind not in _NOTHING_WRITTEN
 
 
@@ -43,7 +47,11 @@ def from_response(response: httpx.Response) -> GrapevineError:
     if "problem+json" not in response.headers.get("Content-Type", ""):
         # A 404 from a proxy without a route does not mean that the key is missing.
         kind = "unreachable" if status == 404 or status >= 500 else "unknown"
-        return GrapevineError(f"{response.url} responded with status {status}", kind, status)
-    problem = response.json()
-    kind = problem.get("type", "unknown").rpartition(":")[2]
-    return GrapevineError(problem.get("detail", kind), kind, status)
+        error = GrapevineError(f"{response.url} responded with status {status}", kind, status)
+    else:
+        problem = response.json()
+        kind = problem.get("type", "unknown").rpartition(":")[2]
+        error = GrapevineError(problem.get("detail", kind), kind, status)
+    if (seconds := response.headers.get("Retry-After", "")).isdecimal():
+        error.retry_after_s = int(seconds)
+    return error

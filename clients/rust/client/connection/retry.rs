@@ -3,7 +3,8 @@
 //! The decision depends on whether a request may have happened. If it certainly did not (no
 //! connection, or the node says so), the next node gets it. If it may have happened, it is repeated
 //! only if it is idempotent; otherwise the error says that the result is unknown. The number of
-//! rounds over all nodes is limited, with pauses between them.
+//! rounds over all nodes is limited, with pauses between them. After a 429, the client waits and
+//! asks the same node again, which counts as no new attempt.
 
 use std::time::Duration;
 
@@ -22,6 +23,10 @@ use crate::{
 const FIRST_ROUND_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between two rounds.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(2);
+/// The shortest pause after a 429.
+const MIN_THROTTLE_PAUSE: Duration = Duration::from_secs(1);
+/// The limit for all such pauses of one request together.
+const MAX_THROTTLE_TIME: Duration = Duration::from_secs(60);
 
 /// Why a request to one node failed.
 #[derive(Debug)]
@@ -56,6 +61,9 @@ pub(crate) struct RetryState<'a> {
     first: usize,
     attempt: usize,
     backoff: Backoff,
+    /// The pause that the last response has asked for, if that was a 429.
+    throttle_pause: Option<Duration>,
+    throttle_budget: Duration,
     unreached: Vec<(String, String)>,
     /// The nodes on which an earlier attempt may have happened.
     in_doubt: Vec<usize>,
@@ -72,6 +80,8 @@ impl<'a> RetryState<'a> {
             first,
             attempt: 0,
             backoff: Backoff::new(FIRST_ROUND_PAUSE, MAX_ROUND_PAUSE),
+            throttle_pause: None,
+            throttle_budget: MAX_THROTTLE_TIME,
             unreached: Vec::new(),
             in_doubt: Vec::new(),
             last: None,
@@ -91,6 +101,10 @@ impl<'a> RetryState<'a> {
 
     /// Returns the next node, or `None` after the last round. Waits between two rounds.
     pub(crate) async fn next(&mut self) -> Option<&'a NodeAddress> {
+        if let Some(pause) = self.throttle_pause.take() {
+            sleep(pause).await;
+            return Some(&self.options.nodes[self.node()]);
+        }
         let nodes = self.options.nodes.len();
         if self.attempt >= nodes.saturating_mul(self.options.rounds as usize) {
             return None;
@@ -126,6 +140,13 @@ impl<'a> RetryState<'a> {
             }
             Failure::Fatal(error) => (error, false, false),
             Failure::NoResponse(why) => (ClientError::NoResponse { node, why, write }, write, true),
+            Failure::Refused(problem) if problem.is_throttled() => {
+                let pause = problem.retry_after.unwrap_or_default();
+                let pause = pause.max(MIN_THROTTLE_PAUSE).min(self.throttle_budget);
+                self.throttle_budget = self.throttle_budget.saturating_sub(pause);
+                self.throttle_pause = Some(pause);
+                (ClientError::Problem(problem), false, !pause.is_zero())
+            }
             Failure::Refused(problem) => {
                 self.backoff
                     .raise_to(problem.retry_after.unwrap_or_default());
@@ -155,5 +176,24 @@ impl<'a> RetryState<'a> {
         self.last.unwrap_or(ClientError::Unreachable {
             tried: self.unreached,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pauses_after_429_follow_retry_after_for_one_minute() {
+        let options = ClientOptions::default().node("http://one:1");
+        let options = options.expect("the address is valid");
+        let call = Call::post("/v1/batch");
+        let mut retry = RetryState::new(&options, &call, 0);
+        let pauses = [0, 7, 3_600, 1].map(|seconds| {
+            let problem = Problem::read(429, b"", Some(Duration::from_secs(seconds)));
+            retry.failed(Failure::Refused(Box::new(problem))).ok()?;
+            retry.throttle_pause.map(|pause| pause.as_secs())
+        });
+        assert_eq!(pauses, [Some(1), Some(7), Some(52), None]);
     }
 }

@@ -17,6 +17,8 @@ Json = dict[str, Any]
 _CLOSE_TIMEOUT_S = 5
 # The pause before each round over all nodes.
 _ROUND_PAUSES_S = (0, 0.2, 1)
+# The limit for all pauses of a request while a node responds with 429.
+_MAX_THROTTLE_S = 60
 # The lease and the write concern of a client do not apply to these paths.
 _SYSTEM_PATHS = ("/v1/admin", "/v1/bundle", "/v1/cluster", "/v1/leases", "/v1/tickets", "/v1/token")
 _NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
@@ -62,17 +64,33 @@ class Transport:
             await sleep(pause)
             for index in range(first, first + len(self.nodes)):
                 try:
-                    return await self.send_to(index, method, url, **options)
+                    return await self._send_throttled(index, method, url, **options)
                 except GrapevineError as error:
                     in_doubt |= method != "GET" and error.may_have_happened
                     error.may_have_happened = in_doubt
-                    if not error.is_retryable or (in_doubt and not repeatable):
+                    is_final = not error.is_retryable or error.is_throttled
+                    if is_final or (in_doubt and not repeatable):
                         raise
                     errors.append(error)
         # A node's response explains more than a failed connection.
         last = max(reversed(errors), key=lambda error: error.kind != "unreachable")
         last.may_have_happened = in_doubt
         raise last
+
+    async def _send_throttled(
+        self, index: int, method: str, url: str, **options: Any
+    ) -> httpx.Response:
+        """After a 429, waits and asks the same node again. Such a request has stored nothing."""
+        budget_s = _MAX_THROTTLE_S
+        while True:
+            try:
+                return await self.send_to(index, method, url, **options)
+            except GrapevineError as error:
+                if not error.is_throttled or not budget_s:
+                    raise
+                pause_s = min(max(error.retry_after_s, 1), budget_s)
+            budget_s -= pause_s
+            await sleep(pause_s)
 
     async def send_to(
         self, index: int, method: str, url: str, *, stream: bool = False, **options: Any
@@ -101,7 +119,7 @@ class Transport:
         except httpx.RequestError as cause:
             error = GrapevineError(f"{node} did not respond: {cause}")
             error.may_have_happened = not isinstance(cause, _NOT_SENT)
-        if error.is_retryable and self.preferred == index:
+        if error.is_retryable and not error.is_throttled and self.preferred == index:
             self.preferred = (index + 1) % len(self.nodes)
         raise error
 
