@@ -11,13 +11,14 @@
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
+use grapevine_api::WriteConcern;
 use grapevine_crdt::raw::{Dot, Timestamp};
-use grapevine_model::{Moment, PartitionId, PartitionSet, SessionToken};
+use grapevine_model::{Moment, PartitionId, PartitionSet, Role, Scope, SessionToken};
 use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
 use super::limits::SYNC_REQUEST_PERIOD;
-use crate::{Caller, Service, ServiceError, Writes};
+use crate::{Caller, Service, ServiceError, WriteTracker, Writes};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
@@ -181,14 +182,45 @@ impl Service {
         u64::from(token.moments().any(lacks))
     }
 
-    /// Makes the next writes through this node later than those of `session`. A client can forge
-    /// the time, so it counts only as far as the clocks of two members may differ.
-    pub(crate) fn observe_session(&self, caller: &Caller, session: &Session) {
+    /// Returns true if the clock of this node has not reached `time`, but that of a member may have.
+    pub(crate) fn is_near_future(&self, time: Timestamp) -> bool {
+        time > self
+            .store
+            .clock()
+            .max(Timestamp::from_unix_ms(self.now_ms()))
+            && time <= self.latest_member_time()
+    }
+
+    fn latest_member_time(&self) -> Timestamp {
+        Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms)
+    }
+
+    /// Orders the writes of a request that allows hints after those of `session`. A hint has no
+    /// dot, so only the time of the token can do that.
+    ///
+    /// A client can invent that time, and the clock decides between the writes of all clients. So
+    /// only a client that may write all data moves the clock. Any other waits for it.
+    pub(crate) async fn reach_session_time(
+        &self,
+        caller: &Caller,
+        session: &Session,
+    ) -> Result<(), ServiceError> {
+        let allows_hints = caller.tracker().map(WriteTracker::concern) == Some(WriteConcern::Any);
         let time = session.token.as_ref().and_then(SessionToken::time);
-        if let Some(time) = time.filter(|_| !caller.is_public()) {
-            let limit = Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms);
-            self.store.observe(time.min(limit));
+        let Some(time) = time.filter(|_| allows_hints) else {
+            return Ok(());
+        };
+        let is_writer = caller
+            .grant()
+            .is_none_or(|grant| grant.role() >= Role::Write);
+        if is_writer && matches!(caller.scope(), Scope::All) {
+            self.store.observe(time.min(self.latest_member_time()));
+            return Ok(());
         }
+        // Hints are ordered by whole milliseconds.
+        let time = Timestamp::from_unix_ms(time.unix_ms());
+        self.wait_until(caller, |_| u64::from(self.is_near_future(time)))
+            .await
     }
 
     /// Returns the token of the session after `writes`. If it gets too long, one moment stands for

@@ -79,7 +79,7 @@ impl Service {
         partitions: PartitionSet,
     ) -> Result<Destination, ServiceError> {
         if self.is_sharded() {
-            self.observe_session(caller, session);
+            Box::pin(self.reach_session_time(caller, session)).await?;
             let required =
                 Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
                     .await?;

@@ -22,6 +22,10 @@ use uuid::Uuid;
 
 use super::id::HintId;
 
+/// Each hint of one entity takes a later millisecond, and the clock follows. A hint that would be
+/// further ahead than this is refused.
+const MAX_LEAD_MS: u64 = 2_000;
+
 /// For each id: the partition, the entity, and the write as CBOR with a checksum over all.
 const HINTS: TableDefinition<'static, u128, (u8, &str, &[u8])> = TableDefinition::new("hints_v2");
 /// For each entity with hints: the time of its latest one, in milliseconds since 1970.
@@ -141,7 +145,7 @@ impl HintFile {
                 write,
             );
             let bytes = size(&entity, &write);
-            if self.totals.bytes + bytes > max_bytes {
+            if self.totals.bytes + bytes > max_bytes || id.unix_ms() > after_ms + MAX_LEAD_MS {
                 ids.push(None);
                 continue;
             }
@@ -342,6 +346,14 @@ mod tests {
             .insert(&writes, after_ms, 1_000)
             .expect("it is written");
         ids.into_iter().map(|id| id.map(HintId::unix_ms)).collect()
+    }
+
+    #[test]
+    fn the_hints_of_one_entity_stay_close_to_the_clock() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let mut file = HintFile::open(&directory.path().join("hints.redb")).expect("it is created");
+        times(&mut file, &["a"], MAX_LEAD_MS - 1);
+        assert_eq!(times(&mut file, &["a", "b"], 0), [None, Some(1)]);
     }
 
     #[test]

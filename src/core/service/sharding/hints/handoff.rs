@@ -15,9 +15,6 @@ use crate::{
     data::to_api,
 };
 
-/// The longest wait for the time of a new hint to pass.
-const MAX_CLOCK_WAIT: Duration = Duration::from_secs(2);
-
 /// The index of each write in its request, with its hint or the reason why it cannot be one.
 type HintCandidates = Vec<(usize, Result<HintedWrite, &'static str>)>;
 
@@ -101,7 +98,7 @@ impl Service {
         // moving the clock faster than time.
         if let Some(next_ms) = ids.iter().flatten().map(|id| id.unix_ms() + 1).max() {
             let ahead = Duration::from_millis(next_ms - clock_ms);
-            sleep_until(began + ahead.min(MAX_CLOCK_WAIT)).await;
+            sleep_until(began + ahead).await;
             self.store.observe(Timestamp::from_unix_ms(next_ms));
         }
         Ok(ids)
@@ -174,7 +171,7 @@ impl Service {
 
 fn no_space() -> ServiceError {
     let detail = "no replica can be reached, and this node has no space for another hint; see the \
-                  setting `hints_max_mib`";
+                  setting `hints_max_mib`. One key can get 1,000 hints a second";
     ServiceError::NoSpace(detail.to_owned())
 }
 
