@@ -4,6 +4,7 @@
 //! The edits are commands. They run in their order, in as many commits as they need.
 
 pub(crate) mod command;
+mod edit_ids;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +16,9 @@ use grapevine_crdt::raw::{Dot, Rank, Timestamp};
 use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
 use grapevine_store::Snapshot;
 use serde_json::Value;
+use uuid::Uuid;
 
+use self::edit_ids::with_user_ids;
 use super::{
     Caller, Command, EditSource, Features, OfflineCommand, PendingWrites, Reply, Service,
     ServiceError, Session, Write, Writes,
@@ -70,6 +73,26 @@ impl Service {
         })
     }
 
+    /// Refuses `edits` if their client has just read writes of a node with a faster clock, which
+    /// this node lacks. An edit cancels no write that is later than its arrival.
+    pub(crate) fn refuse_early_edits<'e>(
+        &self,
+        mut edits: impl Iterator<Item = &'e OfflineEdit>,
+    ) -> Result<(), ServiceError> {
+        let snapshot = self.store.snapshot();
+        if edits.any(|edit| {
+            self.is_near_future(edit.version.latest_time()) && lacking(edit, &snapshot) > 0
+        }) {
+            return Err(ServiceError::Behind {
+                field: "edits".to_owned(),
+                detail: "a version is later than the clock of this node, and its writes have not \
+                         arrived; try again, or ask another node"
+                    .to_owned(),
+            });
+        }
+        Ok(())
+    }
+
     /// Merges the edits of an offline client, whose clock is `ahead_ms` ahead of ours. Returns
     /// their results, and the new session token.
     pub async fn merge_offline(
@@ -95,8 +118,11 @@ impl Service {
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
         if let Destination::Local = destination {
-            let lacking = |snapshot: &Snapshot| lacking(&edits, snapshot);
-            let _not_here = self.wait_until(caller, lacking).await;
+            let missing =
+                |snapshot: &Snapshot| edits.iter().map(|(_, edit)| lacking(edit, snapshot)).sum();
+            if self.wait_until(caller, missing).await.is_err() {
+                self.refuse_early_edits(edits.iter().map(|(_, edit)| edit))?;
+            }
         }
         let window = self.offline_window()?;
         let mut indices = Vec::new();
@@ -105,7 +131,7 @@ impl Service {
         for (index, edit) in edits {
             let id = edit.target.clone();
             let time = edit.adjusted_time(ahead_ms, now_ms);
-            let source = EditSource::Client(given[index].clone());
+            let source = EditSource::Client(with_user_ids(caller, &given[index]));
             let own = Arc::clone(own.entry(id.clone()).or_default());
             if let Some(write) = window.write(edit, source, time, own) {
                 indices.push(index);
@@ -154,12 +180,13 @@ fn read_edits(
     let mut edits = Vec::new();
     let mut ids = BTreeSet::new();
     for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
-        let refused = match features.read_client_edit(json) {
+        let refused = match features.read_client_edit(&with_user_ids(caller, json)) {
             Ok(edit) if caller.check_for(Role::Write, &edit.target).is_err() => {
                 "the token does not allow this edit".to_owned()
             }
             Ok(edit) if ids.insert(edit.id) => {
-                result.id = edit.id.to_string().into();
+                let id = json["id"].as_str().and_then(|id| Uuid::try_parse(id).ok());
+                result.id = id.unwrap_or(edit.id).to_string().into();
                 result.key = Some(edit.target.display_key().to_owned());
                 edits.push((index, edit));
                 continue;
@@ -173,14 +200,10 @@ fn read_edits(
     (results, edits)
 }
 
-/// Counts the writes that the client had read before its edits and that this node does not hold
-/// yet.
-fn lacking(edits: &[(usize, OfflineEdit)], snapshot: &Snapshot) -> u64 {
-    let lacking = edits.iter().map(|(_, edit)| {
-        let partition = snapshot.state().partition(edit.target.partition());
-        edit.version.lacking(&partition.vector)
-    });
-    lacking.fold(0, u64::saturating_add)
+/// Counts the writes that the client had read before `edit` and that this node does not have yet.
+fn lacking(edit: &OfflineEdit, snapshot: &Snapshot) -> u64 {
+    let partition = snapshot.state().partition(edit.target.partition());
+    edit.version.lacking(&partition.vector)
 }
 
 /// Completes the result of an edit. `later_bytes` is the size of the later edits in the results so

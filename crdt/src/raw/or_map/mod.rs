@@ -32,6 +32,7 @@ mod corrections;
 mod creation;
 mod entry;
 mod further_slots;
+mod invented;
 mod keys;
 mod lazy;
 mod lifetimes;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::raw::{CausalContext, Dot, Entity, OrMapView, Origin, Seq, observation::Observation};
+use crate::raw::{
+    CausalContext, Dot, Entity, OrMapView, Origin, Seq, Timestamp, observation::Observation,
+};
 
 /// Maximum number of slots whose counts an observation has. Of a further slot, an edit cancels
 /// nothing that its replica has added to since.
@@ -32,6 +34,13 @@ impl Observation {
         }
     }
 
+    /// Returns the latest time of a write that the client had read.
+    #[must_use]
+    pub fn latest_time(&self) -> Timestamp {
+        let start = self.generation.map(|generation| generation.id.time);
+        self.time.max(start.unwrap_or_default())
+    }
+
     /// Returns true if the client had observed all values and increments of `entity`.
     #[must_use]
     pub fn covers_all(&self, entity: &Entity) -> bool {
@@ -41,7 +50,8 @@ impl Observation {
                 .all(|count| self.counts.contains(&count))
     }
 
-    /// Returns what the client had read, for the replicas that `entity` still names.
+    /// Returns what the client had read, up to the writes that `entity` still names. A removal
+    /// with an invented sequence number would otherwise cover all later writes.
     #[must_use]
     pub fn context(&self, entity: &Entity) -> CausalContext {
         let dots = entity
@@ -50,7 +60,7 @@ impl Observation {
         let read = |dot: Dot| {
             Some(Dot::new(
                 dot.replica,
-                *self.context.get(&dot.replica.into())?,
+                dot.seq.min(*self.context.get(&dot.replica.into())?),
             ))
         };
         dots.filter_map(read).collect()

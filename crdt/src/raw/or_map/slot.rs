@@ -68,11 +68,18 @@ impl Slot {
         let runs = self.prefix(|run| {
             run.time <= observation.time && observation.covers_seq(self.owner, run.end.last)
         });
+        // An invented count beyond the end would cancel the increments of the future.
+        let count = self
+            .count_in(observation)
+            .filter(|count| *count <= self.end());
+        count.map_or(runs, |count| runs.max(count))
+    }
+
+    /// Returns the count that `observation` has for the current epoch of this slot.
+    pub(super) fn count_in(&self, observation: &Observation) -> Option<Count> {
         let start = Count::start(self.baseline.epoch);
-        let count = observation.counts.range((self.owner, start)..).next();
-        let count =
-            count.filter(|(owner, count)| (*owner, count.epoch) == (self.owner, start.epoch));
-        count.map_or(runs, |(_, count)| runs.max(*count))
+        let (owner, count) = observation.counts.range((self.owner, start)..).next()?;
+        ((*owner, count.epoch) == (self.owner, start.epoch)).then_some(*count)
     }
 
     /// Adds `by`, as the owner's write `seq` at `time`.

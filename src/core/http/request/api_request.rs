@@ -76,7 +76,12 @@ impl<Q> ApiRequest<Q> {
 
     /// Returns the idempotency key, if there is one.
     pub fn idempotency_key(&self) -> Result<Option<String>, Problem> {
-        idempotency::key(&self.parts.headers)
+        let key = idempotency::key(&self.parts.headers)?;
+        // Otherwise one user could take the key of another's next message.
+        Ok(key.map(|key| match self.caller.principal().grant() {
+            Some(grant) if grant.scope().is_limited() => format!("{}\r{key}", grant.id()),
+            Some(_) | None => key,
+        }))
     }
 
     /// Returns a reader for lists, which shows the writes of the session.

@@ -6,7 +6,7 @@
 //! same version.
 
 use grapevine_consistency::session::token_text::{self, InvalidOpaqueToken};
-use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, VersionVector};
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
 /// `set_aside.js` of the JavaScript client reads the first two lists of this format.
@@ -69,6 +69,12 @@ impl EntityVersion {
     #[must_use]
     pub fn is_of(&self, entity: &Entity) -> bool {
         self.0.is_empty() || entity.is_empty() || !self.seen(entity).is_empty()
+    }
+
+    /// Returns the latest time that the version names.
+    #[must_use]
+    pub fn latest_time(&self) -> Timestamp {
+        self.0.latest_time()
     }
 
     /// Counts the named writes that `stored`, the vector of the entity's partition, does not cover.

@@ -182,7 +182,7 @@ impl Service {
         u64::from(token.moments().any(lacks))
     }
 
-    /// Returns true if the clock of this node has not reached `time`, but that of a member may have.
+    /// Returns true if this node's clock has not reached `time`, but that of a member may have.
     pub(crate) fn is_near_future(&self, time: Timestamp) -> bool {
         time > self
             .store
