@@ -1,7 +1,7 @@
 //! `/v1/conflicts` and `/v1/maps/{key}/conflicts`: lists and settles conflicts.
 
 use grapevine_api::{Conflict, ConflictCounts, Nothing, Page};
-use grapevine_model::{Collection, EntityId, conflict::Settlement};
+use grapevine_model::{Collection, EntityId, Role, conflict::Settlement};
 use grapevine_service::{MapCommand, PageRequest};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -172,6 +172,7 @@ async fn settle(
 ) -> ApiResult {
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     let command = MapCommand::Settle(conflict, settlement);
     request.write(id, command, preconditions).await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_api::{AddBody, Counter, Nothing, Page};
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Role};
 use grapevine_service::CounterCommand;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -126,6 +126,7 @@ pub(crate) async fn increment(
     let key = request
         .idempotency_key()?
         .map(|key| idempotency::count_key(&key, ttl, initial_ttl));
+    request.caller.check_for(Role::Add, &id)?;
     let AddBody { by } = request.json_or_default().await?;
     let lifetime = request.lifetime()?;
     let command = CounterCommand::Count { by, key, lifetime };
@@ -151,6 +152,7 @@ pub(crate) async fn patch(
     let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
     let command = CounterCommand::Expire(request.lifetime()?);
+    request.caller.check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }
@@ -167,6 +169,7 @@ pub(crate) async fn patch(
 pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = EntityId::new(Collection::Counters, name)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request
         .write(id, CounterCommand::Reset, preconditions)

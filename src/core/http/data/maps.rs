@@ -1,7 +1,7 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
 use grapevine_api::{AddBody, FieldNumber, MapEntry, Page};
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Role};
 use grapevine_service::{MapCommand, no_field};
 use serde_json::{Map, Value};
 
@@ -77,6 +77,7 @@ pub(crate) async fn put(
     let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?.or_remove();
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let fields = object(request.any_json().await?)?;
     let put = MapCommand::Put { fields, lifetime };
     request.write(id, put, preconditions).await
@@ -109,6 +110,7 @@ pub(crate) async fn patch(
     let id = EntityId::new(Collection::Maps, key)?;
     let lifetime = request.lifetime()?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let patch = request
         .optional_any_json()
         .await?
@@ -140,6 +142,7 @@ pub(crate) async fn put_fields(
 ) -> ApiResult {
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let fields = object(request.any_json().await?)?;
     let command = MapCommand::PutFields(fields, request.lifetime()?);
     request.write(id, command, preconditions).await
@@ -193,6 +196,7 @@ pub(crate) async fn put_field(
 ) -> ApiResult {
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let value = request.any_json().await?;
     let command = MapCommand::PutField(field, value, request.lifetime()?);
     request.write(id, command, preconditions).await
@@ -238,6 +242,7 @@ pub(crate) async fn increment(
 ) -> ApiResult {
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let AddBody { by } = request.json_or_default().await?;
     let command = MapCommand::Add(field, amount(by)?, request.lifetime()?);
     request.write(id, command, preconditions).await

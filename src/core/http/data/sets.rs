@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::http::StatusCode;
 use grapevine_api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry, SetPatch};
 use grapevine_model::{
-    Collection,
+    Collection, Role,
     set::{SetKey, member_json, member_of_json},
 };
 use grapevine_service::{Lifetime, ServiceError, SetCommand};
@@ -147,6 +147,7 @@ pub(crate) async fn put(
     let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let MembersBody { members } = request.json().await?;
     let command = put_command(key, members, request.lifetime()?)?;
     request.write(id, command, preconditions).await
@@ -176,6 +177,7 @@ pub(crate) async fn patch(
     let key = SetKey::new(key)?;
     let id = key.id();
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let patch = request.json_or_default().await?;
     let command = patch_command(key, patch, request.lifetime()?)?;
     request.write(id, command, preconditions).await

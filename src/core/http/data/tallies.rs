@@ -6,7 +6,7 @@
 
 use grapevine_api::{Page, Tally, TallyBody};
 use grapevine_crdt::raw::MAX_WRITER_BYTES;
-use grapevine_model::{Collection, EntityId, counter};
+use grapevine_model::{Collection, EntityId, Role, counter};
 use grapevine_service::CounterCommand;
 
 use crate::{
@@ -81,6 +81,7 @@ pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
 pub(crate) async fn put(Path(path): Path<(String, String)>, mut request: ApiRequest) -> ApiResult {
     let (id, writer) = read_path(path)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let TallyBody { value } = request.json().await?;
     let command = CounterCommand::RaiseTally { writer, value };
     request.write(id, command, preconditions).await

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use grapevine_api::{Page, RetentionBody, TopicSettings};
-use grapevine_model::Topic;
+use grapevine_model::{Collection, Role, Topic};
 use grapevine_service::TopicCommand;
 
 use crate::{
@@ -62,6 +62,9 @@ pub(crate) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiRe
 pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
+    request
+        .caller
+        .check_all_for(Role::Write, Collection::Topics, &topic.prefix())?;
     let mut body = object(request.any_json().await?)?;
     // A client may send the topic back as it has read it.
     body.retain(|name, value| name != "key" || *value != topic.name());
@@ -90,6 +93,9 @@ pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> A
 pub(crate) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) -> ApiResult {
     let topic = Topic::new(topic)?;
     let preconditions = request.preconditions()?;
+    request
+        .caller
+        .check_all_for(Role::Write, Collection::Topics, &topic.prefix())?;
     let patch = object(request.any_json().await?)?;
     let command = TopicCommand::SetRetention {
         keeps_count: !patch.contains_key("retain_count"),

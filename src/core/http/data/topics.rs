@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use grapevine_api::{Message, MessageBody, MessageOrder, Page};
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Collection, MessageId, Topic, read_instant};
+use grapevine_model::{Collection, MessageId, Role, Topic, read_instant};
 use grapevine_service::{Command, Reply, TopicCommand, message_tag};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -56,6 +56,9 @@ pub(crate) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> 
     let topic = Topic::new(topic)?;
     let key = request.idempotency_key()?;
     let key = key.map(|key| idempotency::message_request(topic.name(), &key));
+    request
+        .caller
+        .check_all_for(Role::Add, Collection::Topics, &topic.prefix())?;
     let message = request.json().await?;
     let write = request.state.post_message(&topic, message, key)?;
     let written = request.state.write(&request.caller, request.session, write);

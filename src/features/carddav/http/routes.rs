@@ -13,7 +13,7 @@ use grapevine_http::{
     problem::{Problem, ProblemKind},
     request::{ApiRequest, ApiResult, empty, with_location},
 };
-use grapevine_model::FeatureName;
+use grapevine_model::{Collection, FeatureName};
 
 use super::{
     handler::{READ_METHODS, handle},
@@ -97,6 +97,7 @@ async fn serve(State(service): State<Arc<CardDav>>, mut request: ApiRequest) -> 
 }
 
 async fn respond(service: &CardDav, request: &mut ApiRequest) -> ApiResult {
+    request.caller.narrow(Collection::Contacts, "")?;
     let body = request.bytes(request.state.limits.max_body_bytes).await?;
     let parts = request.parts();
     let dav_request = Request {

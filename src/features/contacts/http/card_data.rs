@@ -8,6 +8,7 @@ use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Path, ok_json},
 };
+use grapevine_model::Role;
 
 use super::contact::{ContactPath, contact_id};
 use crate::{ContactCommand, Contacts};
@@ -54,6 +55,7 @@ pub(crate) async fn get(
 pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let command = ContactCommand::PutCardData(request.json().await?);
     request.write(id, command, preconditions).await
 }

@@ -9,7 +9,7 @@ use grapevine_http::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Path, idempotency, read_response, to_json, with_location},
 };
-use grapevine_model::{Collection, EntityId};
+use grapevine_model::{Collection, EntityId, Role};
 use grapevine_service::{Preconditions, ServiceError};
 use serde_json::{Value, json};
 use utoipa::IntoParams;
@@ -59,6 +59,9 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let key = request.idempotency_key()?;
     let id = new_id(key.as_deref())?;
     let has_key = key.is_some();
+    request
+        .caller
+        .check_all_for(Role::Write, Collection::Contacts, "")?;
     let body: ContactBody = request.json().await?;
     let hash = has_key.then(|| to_json(&body).map(|json| blake3::hash(&json).into()));
     let command = ContactCommand::Create {
@@ -109,6 +112,7 @@ pub(crate) async fn get(
 pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let draft = ContactDraft::new(Some(id.key()), request.json().await?)?;
     let command = ContactCommand::Put(Box::new(draft));
     request.write(id, command, preconditions).await
@@ -134,6 +138,7 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
 pub(crate) async fn patch(Path(id): Path<String>, mut request: ApiRequest) -> ApiResult {
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let patch = request.any_json().await?;
     request
         .write(id, ContactCommand::Patch(patch), preconditions)
@@ -168,6 +173,7 @@ pub(super) async fn change_without_body(
 ) -> ApiResult {
     let id = contact_id(id)?;
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &id)?;
     let Nothing {} = request.json_or_default().await?;
     request.write(id, command, preconditions).await
 }

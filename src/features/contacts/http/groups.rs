@@ -8,6 +8,7 @@ use grapevine_http::{
     openapi::describe::SessionTokenHeader,
     request::{ApiRequest, ApiResult, with_token},
 };
+use grapevine_model::{Collection, Role};
 
 use crate::Contacts;
 
@@ -31,6 +32,9 @@ pub(crate) async fn rename(
     State(contacts): State<Arc<Contacts>>,
     mut request: ApiRequest,
 ) -> ApiResult {
+    request
+        .caller
+        .check_all_for(Role::Write, Collection::Contacts, "")?;
     let rename = request.json().await?;
     let token = contacts
         .rename_group(&request.caller, request.session, rename)

@@ -8,6 +8,7 @@ use grapevine_http::{
     openapi::describe::SessionTokenHeader,
     request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, ok_json, page, with_token},
 };
+use grapevine_model::{Collection, Role};
 
 use crate::Contacts;
 
@@ -57,6 +58,9 @@ pub(crate) async fn undo(
     Path(id): Path<String>,
     mut request: ApiRequest,
 ) -> ApiResult {
+    request
+        .caller
+        .check_all_for(Role::Write, Collection::Contacts, "")?;
     let Nothing {} = request.json_or_default().await?;
     let (report, token) = contacts
         .undo_import(&request.caller, request.session, &id)

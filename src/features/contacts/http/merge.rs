@@ -8,6 +8,7 @@ use grapevine_http::{
     openapi::describe::{ConditionalHeaders, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Path, ok_json},
 };
+use grapevine_model::Role;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -41,6 +42,7 @@ pub(crate) async fn post(
 ) -> ApiResult {
     let ids = [contact_id(&id)?, contact_id(&other)?];
     let preconditions = request.preconditions()?;
+    request.caller.check_for(Role::Write, &ids[0])?;
     let Nothing {} = request.json_or_default().await?;
     let caller = &request.caller;
     let session = request.session;

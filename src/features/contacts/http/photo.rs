@@ -22,6 +22,7 @@ use grapevine_http::{
     problem::{Problem, ProblemKind},
     request::{ApiRequest, ApiResult, Path, body::media_type, tagged_response},
 };
+use grapevine_model::Role;
 
 use super::contact::{ContactPath, change, contact_id};
 use crate::{ContactCommand, Contacts, photo_tag};
@@ -111,6 +112,7 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
     let preconditions = request.preconditions()?;
     let media_type = media_type(request.headers())?.unwrap_or_default();
     let max_bytes = request.state.limits.max_body_bytes.min(MAX_PHOTO_BYTES);
+    request.caller.check_for(Role::Write, &id)?;
     let bytes = request.bytes(max_bytes).await?;
     let detected = sniffed_image(&bytes).filter(|_| media_type == "application/octet-stream");
     let photo = NewPhoto::new(detected.unwrap_or(&media_type), &bytes);

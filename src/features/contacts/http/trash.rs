@@ -14,7 +14,7 @@ use grapevine_http::{
         ok_json, with_token,
     },
 };
-use grapevine_model::read_instant;
+use grapevine_model::{Collection, read_instant};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -84,6 +84,7 @@ pub(crate) async fn restore(
     State(contacts): State<Arc<Contacts>>,
     mut request: ApiRequest,
 ) -> ApiResult {
+    request.caller.narrow(Collection::Contacts, "")?;
     let selection = selection(request.json().await?)?;
     let restored = contacts.restore_from_trash(&request.caller, request.session, selection);
     let (mut result, token) = restored.await?;
