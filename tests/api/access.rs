@@ -10,6 +10,7 @@ mod limits;
 mod pages;
 mod public;
 mod rights;
+mod shares;
 mod side_channels;
 mod tokens;
 mod undo;

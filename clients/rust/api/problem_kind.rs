@@ -70,6 +70,8 @@ problem_kinds! {
     TooLarge: PAYLOAD_TOO_LARGE, "too-large", "The request is too large", false;
     /// The client sent too many wrong access tokens.
     TooManyAttempts: TOO_MANY_REQUESTS, "too-many-attempts", "Too many attempts have failed", false;
+    /// The user has exceeded its rate, or its share of the node. Nothing was stored.
+    RateLimited: TOO_MANY_REQUESTS, "rate-limited", "The user sends too much", false;
     /// The path does not support this content type.
     UnsupportedMediaType: UNSUPPORTED_MEDIA_TYPE, "unsupported-media-type", "This content type is not supported here", false;
     /// The node had an internal error. A write may have happened.

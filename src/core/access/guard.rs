@@ -23,6 +23,7 @@ use crate::{
     InvalidJwt, Issuer, User,
     attempts::Attempts,
     grants::{MAX_GRANTS, find},
+    limits::refusals::Refusals,
     tickets::{TICKET_VALID_FOR_MS, Tickets},
 };
 
@@ -48,6 +49,16 @@ impl Principal {
         match self {
             Self::By(grant) => Some(grant),
             Self::User(user) => Some(user.grant()),
+            Self::Open | Self::Owner => None,
+        }
+    }
+
+    /// Returns the claim `sub` of a JWT, or the id of an access token.
+    #[must_use]
+    pub fn user_name(&self) -> Option<String> {
+        match self {
+            Self::By(grant) => Some(grant.id().to_string()),
+            Self::User(user) => Some(user.grant().name().to_owned()),
             Self::Open | Self::Owner => None,
         }
     }
@@ -116,6 +127,7 @@ pub struct Guard {
     known: RwLock<BTreeMap<GrantId, CachedGrant>>,
     attempts: Mutex<Attempts>,
     tickets: Tickets,
+    refusals: Arc<Refusals>,
     issuer: Option<Arc<Issuer>>,
 }
 
@@ -134,6 +146,7 @@ impl Guard {
             open_at,
             known: RwLock::default(),
             attempts: Mutex::default(),
+            refusals: Arc::default(),
             tickets: Tickets::new(keyring),
             issuer: None,
         }
@@ -145,6 +158,12 @@ impl Guard {
         self.open_until_first_token &= issuer.is_none();
         self.issuer = issuer;
         self
+    }
+
+    /// Returns the counts of the requests that a limit has refused.
+    #[must_use]
+    pub const fn refusals(&self) -> &Arc<Refusals> {
+        &self.refusals
     }
 
     /// Returns the issuer whose JWTs are accepted.

@@ -1,5 +1,5 @@
 //! Access control: the grants behind access tokens, and the guard that checks the token of a
-//! request. A fair semaphore gives each client its share of the requests that wait.
+//! request. `limits` gives each user a rate, shares and turns.
 //!
 //! Grants are ordinary replicated data. They are created, listed and revoked here. The guard reads
 //! them from snapshots of the store, so a change applies to every request that comes after this
@@ -13,15 +13,21 @@
 //! This crate must not know HTTP: it gets the text of a token and the address of a client.
 
 mod attempts;
-mod fair_semaphore;
 mod grants;
 mod guard;
 mod jwt;
+mod limits;
 mod request;
 mod tickets;
 
-pub use fair_semaphore::{FairPermit, FairSemaphore, pause_for};
 pub use grants::{AccessEnded, GrantError, Grants, first_grant, random_first_token};
 pub use guard::{Guard, Principal, Refusal};
 pub use jwt::{InvalidJwt, Issuer, KeySet, User};
+pub use limits::{
+    account::{Account, SharePermit},
+    fair_semaphore::{FairPermit, FairSemaphore, pause_for},
+    refusals::{LimitExceeded, LimitKind, Refusals},
+    turns::Turns,
+    users::{UserLimits, UserRequests, Users},
+};
 pub use request::{ClientAddress, RequestId, RequestSource};

@@ -205,7 +205,7 @@ fn file_values(setting: &Setting, value: &Value) -> Result<Vec<String>, &'static
             return texts.map_err(|_| ", given as a list of strings");
         }
         "bool" => (value.is_boolean(), ", without quotes"),
-        "u16" | "u64" | "usize" => (value.is_number(), ", given as a whole number"),
+        "u16" | "u32" | "u64" | "usize" => (value.is_number(), ", given as a whole number"),
         "WriteConcern" if value.is_number() => (true, ""),
         _ => (value.is_string(), ", given as a string"),
     };

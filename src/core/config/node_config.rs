@@ -186,6 +186,9 @@ settings! {
     ["Clients"]
     /// Maximum number of clients that are subscribed at the same time, to topics or to all changes
     max_listeners: usize = 10_000, "COUNT", number(0..=15_000, "clients");
+    /// Requests per second that a node accepts from each user: a JWT's subject, a limited token, or
+    /// a public token at one address. Ten times as many may come at once; 0 means no limit
+    user_requests_per_s: u32 = 1_000, "COUNT", number(0..=1_000_000, "requests");
     /// Time between two heartbeats to subscribed clients
     heartbeat_ms: u64 = 15_000, "MS", number(100..=600_000, "milliseconds");
 

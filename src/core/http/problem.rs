@@ -18,7 +18,7 @@ use crate::server::request_id;
 pub use grapevine_api::ProblemKind;
 
 const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/problem+json");
-/// The seconds after which a client should retry after a 503.
+/// The seconds after which a client should retry after a 429 or a 503.
 const RETRY_AFTER_S: HeaderValue = HeaderValue::from_static("1");
 
 /// RFC 6750, section 3.
@@ -163,7 +163,10 @@ impl IntoResponse for Problem {
         }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, MEDIA_TYPE);
-        if status == StatusCode::SERVICE_UNAVAILABLE {
+        if matches!(
+            status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+        ) {
             headers.insert(header::RETRY_AFTER, RETRY_AFTER_S);
         }
         headers.extend(own_headers);
@@ -208,6 +211,7 @@ impl From<ServiceError> for Problem {
             }
             ServiceError::TooLarge { field, .. } => Self::too_large(detail).about_any(field),
             ServiceError::Damaged(_) => Self::new(ProblemKind::Damaged, detail),
+            ServiceError::RateLimited(_) => Self::new(ProblemKind::RateLimited, detail),
             ServiceError::Overloaded(_) => Self::new(ProblemKind::Overloaded, detail),
             ServiceError::Unavailable(_) => {
                 tracing::warn!(

@@ -30,8 +30,7 @@ use super::{
     tls::{Tls, is_http2},
 };
 
-/// The maximum number of open connections of clients. To accept one more, the connection that has
-/// been idle longest is closed.
+/// The maximum number of open connections of clients. To accept one more, an idle one is closed.
 const MAX_CONNECTIONS: usize = 16_384;
 /// The least number of open files that a node keeps for itself. It needs about 20 without any peer.
 const MIN_OWN_FILES: usize = 48;
@@ -155,7 +154,9 @@ impl Server {
         loop {
             let accepted = async {
                 let (stream, client) = listener.accept().await?;
-                let permit = connections.acquire(abort_token.child_token()).await;
+                let permit = connections
+                    .acquire(client.ip(), abort_token.child_token())
+                    .await;
                 Ok::<_, io::Error>((Arc::new(permit), stream, client))
             };
             let (permit, stream, client) = tokio::select! {

@@ -1,10 +1,13 @@
 //! The connections of clients, up to a limit.
 //!
-//! When the limit is reached, the connection that has waited longest for a request, or for the rest
-//! of one, is closed. So idle clients cannot block new ones.
+//! When the limit is reached, a connection that waits for a request, or for the rest of one, is
+//! closed: the longest idle one of the address that has the most. So idle clients cannot block new
+//! ones, and a flood from one address closes only its own connections.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
+    net::IpAddr,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
@@ -12,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_util::mutex::lock;
+use grapevine_util::{mutex::lock, network::client_prefix, warnings::Warnings};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -26,12 +29,14 @@ const RETRY_PERIOD: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Connections {
     began: Instant,
+    warnings: Arc<Warnings>,
     slots: Arc<Semaphore>,
     registry: Arc<Mutex<BTreeMap<u64, Arc<Idle>>>>,
 }
 
 /// Since when a connection waits for its client.
 struct Idle {
+    address: IpAddr,
     /// Milliseconds since the start of the node, plus one; 0 if the connection is not waiting.
     since_ms: AtomicU64,
     abort_token: CancellationToken,
@@ -49,6 +54,7 @@ impl Connections {
     pub(crate) fn new(max_connections: usize) -> Self {
         Self {
             began: Instant::now(),
+            warnings: Arc::default(),
             slots: Arc::new(Semaphore::new(max_connections)),
             registry: Arc::default(),
         }
@@ -56,7 +62,11 @@ impl Connections {
 
     /// Returns a slot for a connection that `abort_token` closes. Waits only if all other
     /// connections are busy with a request.
-    pub(crate) async fn acquire(&self, abort_token: CancellationToken) -> ConnectionPermit {
+    pub(crate) async fn acquire(
+        &self,
+        client: IpAddr,
+        abort_token: CancellationToken,
+    ) -> ConnectionPermit {
         let slot = loop {
             if self.slots.available_permits() == 0 {
                 self.abort_idlest();
@@ -66,6 +76,7 @@ impl Connections {
             }
         };
         let idle = Arc::new(Idle {
+            address: client_prefix(client),
             since_ms: AtomicU64::new(self.now_ms()),
             abort_token,
         });
@@ -86,7 +97,17 @@ impl Connections {
         let waiting = registry
             .values()
             .filter(|idle| since(idle) > 0 && !idle.abort_token.is_cancelled());
-        if let Some(idlest) = waiting.min_by_key(|idle| since(idle)) {
+        let mut counts = BTreeMap::<IpAddr, usize>::new();
+        for idle in waiting.clone() {
+            *counts.entry(idle.address).or_default() += 1;
+        }
+        if let Some(idlest) =
+            waiting.min_by_key(|idle| (Reverse(counts.get(&idle.address)), since(idle)))
+        {
+            if let Some(repeated) = self.warnings.due("full") {
+                let client = idlest.address;
+                tracing::warn!(%client, repeated, "too many connections; an idle one is closed");
+            }
             idlest.abort_token.cancel();
         }
     }
@@ -125,18 +146,32 @@ impl Drop for ConnectionPermit {
 mod tests {
     use super::*;
 
+    const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    #[tokio::test]
+    async fn a_flood_from_one_address_closes_only_its_own_connections() {
+        let connections = Connections::new(3);
+        let mut permits = Vec::new();
+        for client in [[192, 0, 2, 1].into(), CLIENT, CLIENT] {
+            permits.push(connections.acquire(client, CancellationToken::new()).await);
+        }
+        connections.abort_idlest();
+        assert!(!permits[0].abort_token().is_cancelled());
+        assert!(permits[1].abort_token().is_cancelled());
+    }
+
     #[tokio::test]
     async fn the_connection_that_is_idle_longest_is_closed() {
         let connections = Connections::new(2);
         let tokens: Vec<_> = (0..3).map(|_| CancellationToken::new()).collect();
-        let busy = connections.acquire(tokens[0].clone()).await;
+        let busy = connections.acquire(CLIENT, tokens[0].clone()).await;
         busy.mark_busy();
-        let silent = connections.acquire(tokens[1].clone()).await;
+        let silent = connections.acquire(CLIENT, tokens[1].clone()).await;
         let ended = async {
             tokens[1].cancelled().await;
             drop(silent);
         };
-        let (new, ()) = tokio::join!(connections.acquire(tokens[2].clone()), ended);
+        let (new, ()) = tokio::join!(connections.acquire(CLIENT, tokens[2].clone()), ended);
         assert!(!tokens[0].is_cancelled() && !tokens[2].is_cancelled());
         drop((busy, new));
         assert!(lock(&connections.registry).is_empty());
@@ -145,13 +180,13 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_becomes_idle_makes_space_for_one_that_waits() {
         let connections = Connections::new(1);
-        let busy = connections.acquire(CancellationToken::new()).await;
+        let busy = connections.acquire(CLIENT, CancellationToken::new()).await;
         busy.mark_busy();
         let ends = async move {
             busy.mark_idle();
             let closed = timeout(Duration::from_secs(30), busy.abort_token().cancelled());
             closed.await.expect("the idle connection is closed");
         };
-        tokio::join!(connections.acquire(CancellationToken::new()), ends);
+        tokio::join!(connections.acquire(CLIENT, CancellationToken::new()), ends);
     }
 }

@@ -20,9 +20,8 @@ use tokio::{
 /// The maximum size in bytes of all requests of a server: 256 MiB.
 const MAX_REQUESTS_BYTES: usize = 256 * 1024 * 1024;
 
-/// The same for clients without an access token or with a public one. They cannot take the memory
-/// of the others.
-const MAX_PUBLIC_BYTES: usize = 32 * 1024 * 1024;
+/// The same for clients without an access token. They cannot take the memory of the others.
+const MAX_ANONYMOUS_BYTES: usize = 32 * 1024 * 1024;
 
 /// How long a request waits for memory.
 const MEMORY_WAIT: Duration = Duration::from_secs(1);
@@ -39,8 +38,8 @@ pub type AcquireFuture =
 /// The memory budget. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestMemory {
-    private: Arc<Semaphore>,
-    public: Arc<Semaphore>,
+    admitted: Arc<Semaphore>,
+    anonymous: Arc<Semaphore>,
 }
 
 impl Default for RequestMemory {
@@ -54,18 +53,18 @@ impl RequestMemory {
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self {
-            private: Arc::new(Semaphore::new(bytes)),
-            public: Arc::new(Semaphore::new(MAX_PUBLIC_BYTES)),
+            admitted: Arc::new(Semaphore::new(bytes)),
+            anonymous: Arc::new(Semaphore::new(MAX_ANONYMOUS_BYTES)),
         }
     }
 
     /// Returns the reservation of a new request. It holds nothing yet.
     #[must_use]
-    pub fn reservation(&self, is_public: bool) -> Reservation {
-        let budget = if is_public {
-            &self.public
+    pub fn reservation(&self, is_anonymous: bool) -> Reservation {
+        let budget = if is_anonymous {
+            &self.anonymous
         } else {
-            &self.private
+            &self.admitted
         };
         Reservation {
             budget: budget.clone(),

@@ -3,6 +3,7 @@
 
 use std::{convert::Infallible, io};
 
+use grapevine_access::LimitExceeded;
 use grapevine_api::{InvalidField, Lease};
 use grapevine_crdt::raw::CounterError;
 use grapevine_model::{
@@ -96,6 +97,9 @@ pub enum ServiceError {
     /// The node has too much to do. The same request may succeed in a moment.
     #[error("{0}")]
     Overloaded(String),
+    /// The user has exceeded its rate or a share. The same request may succeed in a moment.
+    #[error("{0}")]
+    RateLimited(String),
     /// The node cannot do this now. Another node may.
     #[error("{0}")]
     Unavailable(String),
@@ -169,6 +173,12 @@ pub enum ServiceError {
     /// The node had an internal error. Its log has the details.
     #[error("the node had an internal error: {0}")]
     Internal(String),
+}
+
+impl From<LimitExceeded> for ServiceError {
+    fn from(error: LimitExceeded) -> Self {
+        Self::RateLimited(error.to_string())
+    }
 }
 
 impl ServiceError {

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
     ServiceError, SharedCommits, TombstoneRetention,
-    access::{Grants, Guard, Issuer, Principal, Refusal},
+    access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
     audit,
     calls::Router,
     request::limits::Limits,
@@ -82,6 +82,8 @@ pub struct ServiceOptions {
     pub max_listeners: usize,
     /// The time between two heartbeats to them.
     pub heartbeat: Duration,
+    /// The rate of each user, and the budgets that users share.
+    pub user_limits: UserLimits,
     /// The write concern of requests that name none.
     pub write_concern: WriteConcern,
     /// The time that a write waits for the replicas that its concern needs.
@@ -117,6 +119,11 @@ impl From<&NodeConfig> for ServiceOptions {
             token_wait: Duration::from_millis(config.token_wait_ms),
             max_clock_skew_ms: config.max_clock_skew_ms,
             max_listeners: config.max_listeners,
+            user_limits: UserLimits {
+                requests_per_s: config.user_requests_per_s,
+                max_connections: usize::MAX,
+                max_body_bytes: config.max_body_bytes,
+            },
             heartbeat: Duration::from_millis(config.heartbeat_ms),
             write_concern: config.write_concern,
             write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
@@ -156,6 +163,7 @@ pub struct Service {
     audit: AuditLog,
     pub(crate) settings: Settings,
     pub(crate) limits: Limits,
+    users: Users,
     /// Chooses the replicas of partitions, and calls them.
     pub(crate) router: Router,
     /// The default write concern, and the metrics of confirmations.
@@ -190,6 +198,8 @@ impl Service {
         let peers = options.peers;
         let keyring = peers.clone().unwrap_or_else(Keyring::without_secret);
         options.hints.resume_clock(&store);
+        let guard = Guard::new(store.clone(), keyring.clone(), options.is_open)
+            .with_issuer(options.issuer.clone());
         Self {
             features: Features::new(store.schema(), &options.features),
             router: Router::new(
@@ -200,10 +210,12 @@ impl Service {
             hints: options.hints,
             idempotency: Arc::new(options.idempotency),
             checkpoints,
-            guard: Arc::new(
-                Guard::new(store.clone(), keyring.clone(), options.is_open)
-                    .with_issuer(options.issuer.clone()),
+            users: Users::new(
+                options.user_limits,
+                options.max_listeners,
+                Arc::clone(guard.refusals()),
             ),
+            guard: Arc::new(guard),
             grants: Grants::for_node(store.clone(), peers),
             keyring,
             audit: options.audit,
@@ -276,6 +288,12 @@ impl Service {
         self.router.is_sharded()
     }
 
+    /// Returns the accounts of the recent users. It checks no access rights.
+    #[must_use]
+    pub const fn users(&self) -> &Users {
+        &self.users
+    }
+
     /// Returns the feed, which counts the listeners.
     #[must_use]
     pub const fn feed(&self) -> &Feed {
@@ -323,8 +341,11 @@ impl Service {
         if let Err(Refusal::BadToken | Refusal::BadJwt(_) | Refusal::Expired) = principal {
             audit::refused(self.audit, &source, None, None);
         }
+        let principal = principal?;
         Ok(Caller {
-            principal: principal?,
+            account: self.users.account(&principal, &source),
+            connection: None,
+            principal,
             source,
             guard: self.guard.clone(),
             clock: self.clock.clone(),

@@ -371,6 +371,9 @@ impl Client {
             },
         };
         // The first read finds out whether the position is still valid.
-        long_read(move || cards.read_some().map(|()| cards)).await
+        long_read(self.caller.account(), move || {
+            cards.read_some().map(|()| cards)
+        })
+        .await
     }
 }

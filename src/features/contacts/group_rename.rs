@@ -26,7 +26,8 @@ impl Contacts {
         // The background loop may update some members before this request does.
         self.confirm_later(caller, PartitionSet::USER)?;
         let reader = self.read(caller, &session).await?;
-        let writes = long_read(move || card_writes(&reader.view, &rename)).await?;
+        let writes =
+            long_read(caller.account(), move || card_writes(&reader.view, &rename)).await?;
         let mut written = Writes::default();
         for reply in self
             .write_all(caller, &session, writes, &mut written)

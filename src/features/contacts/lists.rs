@@ -132,7 +132,7 @@ impl Contacts {
     ) -> Result<ContactsSummary, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(move || Ok(summarize(&reader.view)?)).await
+        long_read(caller.account(), move || Ok(summarize(&reader.view)?)).await
     }
 
     /// Lists groups of contacts that may be the same person.

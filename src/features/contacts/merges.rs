@@ -28,7 +28,7 @@ impl Contacts {
         }
         let reader = self.read(caller, session).await?;
         let region = self.region().and_then(Region::from_name);
-        long_read(move || {
+        long_read(caller.account(), move || {
             let mut entity = reader.entity(&id)?;
             let current = read_contact(id.key(), &entity).ok_or_else(no_contact)?;
             for (seq, other) in (1..).zip(&others) {

@@ -70,7 +70,7 @@ impl Contacts {
         let names = NodeNames::read(self).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.store().history_limits().forgotten_before(now);
-        long_read(move || {
+        long_read(caller.account(), move || {
             let entity = reader.entity(&id)?;
             let mut versions = read_history(&reader.view, &id)?;
             versions.retain(|(at, _)| *at >= forgotten);

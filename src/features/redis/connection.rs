@@ -9,6 +9,7 @@ pub(crate) mod transaction;
 use std::{io, pin::pin, sync::Arc};
 
 use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
+use grapevine_service::access::{LimitKind, SharePermit};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     time::{Duration, Instant, sleep_until, timeout},
@@ -43,7 +44,7 @@ pub(super) struct Connection<S> {
     out: Vec<u8>,
     permit: Arc<ConnectionPermit>,
     /// The memory of a large command that has begun to arrive, and its size.
-    reserved: Option<(Reservation, usize)>,
+    reserved: Option<(Reservation, SharePermit, usize)>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -121,6 +122,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
+    /// Notes that a budget of the whole node is used up.
+    fn note_refusal(&self, kind: LimitKind) {
+        self.client.service.users().refusals().note(kind, None);
+    }
+
     /// Ends the connection with an error.
     fn end(&mut self, error: String) {
         self.put((None, Reply::Error(error.into())));
@@ -134,15 +140,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return;
         }
         let memory = &self.client.service.memory;
-        let (reservation, reserved) = self
-            .reserved
-            .get_or_insert_with(|| (memory.reservation(self.client.is_public()), 0));
+        let (reservation, share, reserved) = self.reserved.get_or_insert_with(|| {
+            (
+                memory.reservation(self.client.caller().is_err()),
+                self.client.share(LimitKind::RequestMemory),
+                0,
+            )
+        });
+        if let Err(error) = share.resize(buffered) {
+            self.end(format!("ERR {error}"));
+            return;
+        }
         let more = u32::try_from(buffered.saturating_sub(*reserved)).unwrap_or(u32::MAX);
         *reserved = buffered.max(*reserved);
         if !reservation.try_take(more) {
             match reservation.wait(more).await {
                 Ok(more) => reservation.keep(more),
-                Err(full) => self.end(format!("ERR {full}")),
+                Err(full) => {
+                    self.note_refusal(LimitKind::RequestMemory);
+                    self.end(format!("ERR {full}"));
+                }
             }
         }
     }
@@ -165,9 +182,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 }
             };
             has_replied = true;
+            let account = self.client.account();
+            if let Some(account) = &account {
+                account.wait_for_rate().await;
+            }
             if let Some((index, arguments)) = take(&mut self.client, arguments, &mut pipeline) {
                 self.run(&mut pipeline).await?;
-                let reply = alone(&mut self.client, index, &arguments, &mut pipeline).await;
+                let reply = alone(&mut self.client, index, &arguments, &mut pipeline);
+                let reply = match account {
+                    Some(account) => account.handlers.run(Box::pin(reply)).await,
+                    None => reply.await,
+                };
                 self.put((Some(index), reply));
                 if self.out.len() > SMALL_BYTES {
                     self.flush().await?;
@@ -190,7 +215,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     async fn run(&mut self, pipeline: &mut Pipeline) -> io::Result<()> {
         while pipeline.len() > 0 {
             let caller = self.client.caller();
-            let replies = pipeline.run_some(&self.client.service, caller).await;
+            let replies = pipeline.run_some(&self.client.service, caller);
+            let replies = match self.client.account() {
+                Some(account) => account.handlers.run(Box::pin(replies)).await,
+                None => replies.await,
+            };
             for reply in replies {
                 self.put(reply);
             }
@@ -221,8 +250,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(_) => &self.client.service.response_memory,
                 Err(_) => &self.client.service.anonymous_response_memory,
             };
+            let mut share = self.client.share(LimitKind::ResponseMemory);
+            share.resize(out.len()).map_err(io::Error::other)?;
             let pending = response_memory.reserve(out.len(), self.permit.abort_token());
-            let pending = pending.await.map_err(io::Error::other)?;
+            let pending = pending
+                .await
+                .inspect_err(|_| self.note_refusal(LimitKind::ResponseMemory))
+                .map_err(io::Error::other)?;
             for chunk in out.chunks(SMALL_BYTES) {
                 self.stream.write_all(chunk).await?;
                 pending.note_read();

@@ -265,6 +265,7 @@ impl NodeCore {
             issuer: key_loader.as_ref().map(KeyLoader::issuer),
             ..ServiceOptions::from(&node.config)
         };
+        options.user_limits.max_connections = grapevine_server::max_connections();
         peering
             .features
             .add_hooks(node.config.features, &mut options);

@@ -54,10 +54,10 @@ async fn tokens_of_public_pages_leave_permits_for_other_listeners() {
     let admin = world.first().await;
     let page = world.limited(&admin, "add", "counters", "visits").await;
     let mut open = Vec::new();
-    for _ in 0..9 {
+    for _ in 0..5 {
         open.push(Events::open(world.request(0, &page, "GET", "/v1/watch")).await);
     }
-    for (token, status) in [(&page, 503), (&admin, 200)] {
+    for (token, status) in [(&page, 429), (&admin, 200)] {
         assert_eq!(
             send(world.request(0, token, "GET", "/v1/watch"))
                 .await

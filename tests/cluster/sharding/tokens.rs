@@ -124,8 +124,8 @@ async fn invented_sessions_of_one_token_delay_no_other_client() {
         ("GET", "/v1/counters"),
         ("POST", "/v1/counters/visits/increment"),
     ];
-    // A token has at most 256 of the 512 permits, so the last request ends at once.
-    let attack = kinds.into_iter().cycle().take(257).map(|(method, path)| {
+    // A user has at most 231 of the 512 permits, so the last request ends at once.
+    let attack = kinds.into_iter().cycle().take(232).map(|(method, path)| {
         send(
             public
                 .request(&gateway, method, path)
@@ -133,9 +133,9 @@ async fn invented_sessions_of_one_token_delay_no_other_client() {
         )
     });
     let mut attack: FuturesUnordered<_> = attack.collect();
-    let refused = expect(attack.next().await.expect("a response"), 503).await;
+    let refused = expect(attack.next().await.expect("a response"), 429).await;
     assert!(
-        refused.to_string().contains("too many requests wait"),
+        refused.to_string().contains("its limit of waits"),
         "{refused}"
     );
 
@@ -182,5 +182,26 @@ async fn the_pages_of_a_limited_token_do_not_depend_on_the_size_of_other_values(
     )
     .await;
     assert_eq!((&page["items"], &page["next"]), (&json!([]), &Value::Null));
+    close(replicas.into_iter().chain([gateway]).collect()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_batch_of_a_user_takes_several_turns_and_runs_each_write_once() {
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
+    let (_, page) = Holder::admin_and("add", &gateway).await;
+    let before = replicas[0].store().snapshot().commit_number();
+    let write = json!({"collection": "counters", "op": "increment", "key": "visits"});
+    let batch = page.request(&gateway, "POST", "/v1/batch");
+    let response = expect(
+        send(batch.json(&json!({"writes": vec![write; 500]}))).await,
+        200,
+    )
+    .await;
+    for index in 0..500 {
+        assert_eq!(response["results"][index]["value"]["value"], index + 1);
+    }
+    assert!(replicas[0].store().snapshot().commit_number() > before + 1);
     close(replicas.into_iter().chain([gateway]).collect()).await;
 }

@@ -175,7 +175,7 @@ def test_one_user_cannot_take_all_streams(start_node, settings, issuer):
     node = start_node("one", **settings, max_listeners=4)
     connections = [Connection(node.http, token=issuer.token(user)) for user in "aaaab"]
     responses = [connection.begin("GET", "/v1/watch") for connection in connections]
-    assert [response.status for response in responses] == [200, 200, 503, 503, 200]
+    assert [response.status for response in responses] == [200, 200, 429, 429, 200]
     for connection in connections:
         connection.close()
 

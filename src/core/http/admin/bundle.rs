@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode};
 use grapevine_api::{BundleImported, BundleToken, ExportBody, FILE_KEY_HEADER};
 use grapevine_model::MAX_CUT_BYTES;
-use grapevine_service::ServiceError;
+use grapevine_service::{Caller, ServiceError};
 use utoipa::IntoParams;
 
 use crate::{
@@ -56,7 +56,7 @@ pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
         .state
         .export_bundle(&request.caller, since.as_deref())
         .await?;
-    respond(bundle).await
+    respond(&request.caller, bundle).await
 }
 
 /// Get a token for everything that this node holds
@@ -119,11 +119,20 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     ))
 )]
 pub(crate) async fn backup(request: ApiRequest) -> ApiResult {
-    respond(request.state.backup(&request.caller).await?).await
+    respond(
+        &request.caller,
+        request.state.backup(&request.caller).await?,
+    )
+    .await
 }
 
 async fn respond(
+    caller: &Caller,
     pieces: impl Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 ) -> ApiResult {
-    Ok(content(StatusCode::OK, MEDIA_TYPE, streamed(pieces).await?))
+    Ok(content(
+        StatusCode::OK,
+        MEDIA_TYPE,
+        streamed(caller, pieces).await?,
+    ))
 }

@@ -28,6 +28,13 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
         "Clients that are subscribed to topics or to all changes",
         to_f64(state.feed().listeners()),
     );
+    let refusals = state
+        .users()
+        .refusals()
+        .counts()
+        .map(|(limit, count)| (vec![("limit", limit.to_owned())], count));
+    let help = "Requests that a limit has refused; the log names the users";
+    out.counts("grapevine_limit_refusals", help, refusals);
     let help = "1 while this node is shutting down";
     out.flag("grapevine_draining", help, state.draining.is_cancelled());
     let name = "grapevine_tls_certificate_expiry_timestamp_seconds";

@@ -40,6 +40,7 @@ const WHOLE_WRITE: &str = "body";
 ///
 /// The writes run in order, and each sees the writes before it. A failed write changes nothing and
 /// does not stop the others. If the request names a lease, it must hold for all of them.
+/// With a JWT or a limited token, a batch can take several commits.
 ///
 /// With `Idempotency-Key`, a batch may only count counters, post messages and create contacts.
 #[utoipa::path(

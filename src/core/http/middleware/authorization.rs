@@ -69,7 +69,11 @@ impl HttpState {
         let Some(role) = policy.role_for(&request.method) else {
             return Ok(None);
         };
-        let caller = self.authenticate(request, policy.credentials)?;
+        let mut caller = self.authenticate(request, policy.credentials)?;
+        if let Some(account) = caller.account() {
+            account.check_rate().map_err(ServiceError::from)?;
+            caller.count_connection().map_err(ServiceError::from)?;
+        }
         // For a client without a token, the service decides what a new node allows.
         if caller.principal().grant().is_some() {
             caller.require(role)?;

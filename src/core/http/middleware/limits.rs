@@ -10,7 +10,11 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use grapevine_server::{ArrivalDeadline, ConnectionPermit};
-use grapevine_service::Caller;
+use grapevine_service::{
+    Caller,
+    access::{LimitExceeded, LimitKind},
+};
+use grapevine_util::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use super::authorization::Admission;
@@ -42,7 +46,10 @@ pub(super) async fn run_within_limits(
     let body = limit_body(state, policy, caller, request.body_mut());
     let silence = state.limits.request_timeout;
     let limit = silence + policy.extra_time;
-    let mut handler = Box::pin(next.run(request));
+    let mut handler: BoxFuture<'static, Response> = match caller.and_then(Caller::account) {
+        Some(account) => Box::pin(async move { account.handlers.run(next.run(request)).await }),
+        None => Box::pin(next.run(request)),
+    };
 
     // Each part of the body that arrives moves the deadline.
     let body_deadline = || body.as_ref().map(|body| *body.deadline());
@@ -90,7 +97,7 @@ fn limit_body(
     let is_public = caller.is_none_or(Caller::is_public);
     let metered = MeteredBody::new(
         AuthorizedBody::new(std::mem::take(body), caller.cloned()),
-        (!policy.is_spooled).then(|| state.request_memory.reservation(is_public)),
+        (!policy.is_spooled).then(|| state.request_memory.reservation(caller.is_none())),
         ArrivalDeadline::new(silence, is_public),
         silence + policy.extra_time,
     );
@@ -137,6 +144,10 @@ impl ResponseLimit {
             }
         };
         let is_anonymous = caller.is_none();
+        let share = caller
+            .as_ref()
+            .map(|caller| caller.share(LimitKind::ResponseMemory))
+            .unwrap_or_default();
         // A write may have revoked its own token, and its response has the next one.
         let caller = caller.filter(|_| self.is_read || !is_small(&response));
         let Some(permit) = &self.permit else {
@@ -150,14 +161,21 @@ impl ResponseLimit {
             &state.response_memory
         };
         let extra_bytes = if uses_gzip { ENCODER_BYTES } else { 0 };
-        match reserve_memory(memory, response, extra_bytes, caller, permit).await {
+        match reserve_memory(memory, response, extra_bytes, caller, share, permit).await {
             Ok(response) => encode(response),
             Err(error) => {
                 // A write has happened; only its response is lost.
-                let kind = if self.is_read {
-                    ProblemKind::Overloaded
-                } else {
-                    ProblemKind::Timeout
+                let is_share = error.is::<LimitExceeded>();
+                if !is_share {
+                    state
+                        .users()
+                        .refusals()
+                        .note(LimitKind::ResponseMemory, None);
+                }
+                let kind = match (self.is_read, is_share) {
+                    (true, true) => ProblemKind::RateLimited,
+                    (true, false) => ProblemKind::Overloaded,
+                    (false, _) => ProblemKind::Timeout,
                 };
                 Problem::new(kind, error.to_string()).into_response()
             }

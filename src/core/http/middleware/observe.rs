@@ -45,7 +45,12 @@ pub(crate) async fn observe(
     add_security_headers(response.headers_mut(), state.tls.is_some());
     timer.end(response.status());
     span.end(response.status().as_u16());
-    if accepts_only_events && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+    if accepts_only_events
+        && matches!(
+            response.status(),
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+        )
+    {
         events::turn_into_reconnect(&mut response);
     }
     response

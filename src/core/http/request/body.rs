@@ -11,7 +11,7 @@ use grapevine_api::InvalidField;
 use grapevine_model::Collection;
 use grapevine_server::OutOfRequestMemory;
 use grapevine_service as service;
-use grapevine_service::{AccessEnded, ServiceError};
+use grapevine_service::{AccessEnded, ServiceError, access::LimitExceeded};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -96,6 +96,8 @@ fn read_failed(error: axum::Error) -> Problem {
     let error = error.into_inner();
     if error.is::<OutOfRequestMemory>() {
         Problem::new(ProblemKind::Overloaded, error.to_string())
+    } else if error.is::<LimitExceeded>() {
+        Problem::new(ProblemKind::RateLimited, error.to_string())
     } else if error.is::<AccessEnded>() {
         Problem::new(ProblemKind::Unauthorized, error.to_string())
     } else {

@@ -8,17 +8,21 @@ use std::{convert::Infallible, future::ready};
 
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use grapevine_service::{ServiceError, long_read};
+use grapevine_service::{Caller, ServiceError, long_read};
 use tokio::sync::mpsc;
 
 /// Returns a body of `pieces`. Making one may block, and other long reads get their turn after
 /// each. Waits for the first piece, so that an early error can still be the response.
-pub async fn streamed<P>(pieces: P) -> Result<Body, ServiceError>
+pub async fn streamed<P>(caller: &Caller, pieces: P) -> Result<Body, ServiceError>
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
-    let next =
-        |mut rest: P| long_read(move || Ok(rest.next().transpose()?.map(|chunk| (chunk, rest))));
+    let account = caller.account();
+    let next = move |mut rest: P| {
+        long_read(account.clone(), move || {
+            Ok(rest.next().transpose()?.map(|chunk| (chunk, rest)))
+        })
+    };
     let mut pieces = stream::try_unfold(pieces, next).fuse().boxed();
     let first = pieces.try_next().await?;
     let pieces = stream::iter(first.map(Ok))

@@ -22,6 +22,10 @@ impl<B> AuthorizedBody<B> {
     pub(crate) const fn new(inner: B, caller: Option<Caller>) -> Self {
         Self { inner, caller }
     }
+
+    pub(crate) const fn caller(&self) -> Option<&Caller> {
+        self.caller.as_ref()
+    }
 }
 
 impl<B> HttpBody for AuthorizedBody<B>

@@ -18,17 +18,21 @@ use std::{
 
 use axum::{
     BoxError,
-    body::{Bytes, HttpBody},
+    body::{Body, Bytes, HttpBody},
 };
 use grapevine_server::{AcquireFuture, ArrivalDeadline, Reservation};
+use grapevine_service::access::{LimitKind, SharePermit};
 use grapevine_util::mutex::lock;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Instant;
+
+use super::authorized_body::AuthorizedBody;
 
 /// The limits that a body shares with the server. The memory is freed when both drop them.
 pub(crate) struct BodyLimits {
     /// `None` if the handler writes the body to a file.
     pub(crate) memory: Option<Reservation>,
+    share: Mutex<SharePermit>,
     deadline: Mutex<Instant>,
     abandoned: AtomicBool,
 }
@@ -46,8 +50,8 @@ impl BodyLimits {
 }
 
 /// A body that reserves memory, and moves the deadline of its request, as it arrives.
-pub(crate) struct MeteredBody<B> {
-    inner: B,
+pub(crate) struct MeteredBody {
+    inner: AuthorizedBody<Body>,
     pub(crate) limits: Arc<BodyLimits>,
     bytes: u64,
     arrival: ArrivalDeadline,
@@ -56,17 +60,22 @@ pub(crate) struct MeteredBody<B> {
     waiting: Option<(Bytes, AcquireFuture)>,
 }
 
-impl<B> MeteredBody<B> {
+impl MeteredBody {
     pub(crate) fn new(
-        inner: B,
+        inner: AuthorizedBody<Body>,
         memory: Option<Reservation>,
         arrival: ArrivalDeadline,
         respond_within: Duration,
     ) -> Self {
+        let share = inner
+            .caller()
+            .filter(|_| memory.is_some())
+            .map(|caller| caller.share(LimitKind::RequestMemory));
         Self {
             inner,
             limits: Arc::new(BodyLimits {
                 memory,
+                share: Mutex::new(share.unwrap_or_default()),
                 deadline: Mutex::new(arrival.at()),
                 abandoned: AtomicBool::new(false),
             }),
@@ -79,13 +88,13 @@ impl<B> MeteredBody<B> {
 }
 
 /// A handler drops the body when it has read what it needs.
-impl<B> Drop for MeteredBody<B> {
+impl Drop for MeteredBody {
     fn drop(&mut self) {
         *self.limits.deadline() = Instant::now() + self.respond_within;
     }
 }
 
-impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for MeteredBody<B> {
+impl HttpBody for MeteredBody {
     type Data = Bytes;
     type Error = BoxError;
 
@@ -103,6 +112,7 @@ impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for MeteredBo
                 return Poll::Ready(frame.map(Ok));
             };
             this.bytes += data.len() as u64;
+            lock(&this.limits.share).resize(usize::try_from(this.bytes).unwrap_or(usize::MAX))?;
             this.arrival.note_size(this.bytes);
             *this.limits.deadline() = this.arrival.at();
             let bytes = u32::try_from(data.len()).unwrap_or(u32::MAX);
@@ -116,6 +126,9 @@ impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for MeteredBo
                 Ok(more) => memory.keep(more),
                 Err(error) => {
                     this.waiting = None;
+                    if let Some(caller) = this.inner.caller() {
+                        caller.note_refusal(LimitKind::RequestMemory);
+                    }
                     return Poll::Ready(Some(Err(error.into())));
                 }
             }
@@ -135,16 +148,12 @@ impl<B: HttpBody<Data = Bytes, Error = BoxError> + Unpin> HttpBody for MeteredBo
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
     use grapevine_server::RequestMemory;
 
     use super::*;
-    use crate::{request::body, server::authorized_body::AuthorizedBody};
+    use crate::request::body;
 
-    fn meter(
-        memory: Reservation,
-        body: Body,
-    ) -> (MeteredBody<AuthorizedBody<Body>>, Arc<BodyLimits>) {
+    fn meter(memory: Reservation, body: Body) -> (MeteredBody, Arc<BodyLimits>) {
         let period = Duration::from_secs(60);
         let arrival = ArrivalDeadline::new(period, false);
         let body = AuthorizedBody::new(body, None);

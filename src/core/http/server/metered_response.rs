@@ -12,7 +12,7 @@ use axum::{
     response::Response,
 };
 use grapevine_server::{ConnectionPermit, OutOfResponseMemory, PendingResponse, ResponseMemory};
-use grapevine_service::Caller;
+use grapevine_service::{Caller, access::SharePermit};
 use hyper::body::{Frame, SizeHint};
 
 use super::authorized_body::AuthorizedBody;
@@ -41,14 +41,15 @@ pub(crate) async fn reserve_memory(
     response: Response,
     extra_bytes: usize,
     caller: Option<Caller>,
+    mut share: SharePermit,
     permit: &Arc<ConnectionPermit>,
-) -> Result<Response, OutOfResponseMemory> {
+) -> Result<Response, BoxError> {
     let exact = HttpBody::size_hint(response.body()).exact();
     let exact = exact.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let body_bytes = exact.map_or(MIN_COUNTED_BYTES, |bytes| bytes.max(MIN_SMALL_BYTES));
-    let pending = response_memory
-        .reserve(body_bytes.saturating_add(extra_bytes), permit.abort_token())
-        .await?;
+    let bytes = body_bytes.saturating_add(extra_bytes);
+    share.resize(bytes)?;
+    let pending = response_memory.reserve(bytes, permit.abort_token()).await?;
     Ok(response.map(|body| {
         Body::new(MeteredChunks {
             inner: AuthorizedBody::new(body, caller),
@@ -56,6 +57,7 @@ pub(crate) async fn reserve_memory(
             has_known_size: exact.is_some(),
             extra_bytes,
             pending,
+            share,
             permit: Arc::clone(permit),
         })
     }))
@@ -71,6 +73,7 @@ struct MeteredChunks {
     /// The memory of the encoder that reads this body, if there is one.
     extra_bytes: usize,
     pending: PendingResponse,
+    share: SharePermit,
     permit: Arc<ConnectionPermit>,
 }
 
@@ -98,7 +101,9 @@ impl HttpBody for MeteredChunks {
                 Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
             }
             let bytes = this.rest.len().max(MIN_COUNTED_BYTES) + this.extra_bytes;
-            if !this.has_known_size && !this.pending.resize(bytes) {
+            if !this.has_known_size
+                && (this.share.resize(bytes).is_err() || !this.pending.resize(bytes))
+            {
                 return Poll::Ready(Some(Err(OutOfResponseMemory.into())));
             }
         }

@@ -250,7 +250,7 @@ impl Service {
     /// Returns the newest entry of each store on the member list.
     pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, cluster::Member>, ServiceError> {
         let member_list = cluster::MemberList::new(self.store.clone());
-        long_read(move || Ok(member_list.read()?.into_stores())).await
+        long_read(None, move || Ok(member_list.read()?.into_stores())).await
     }
 
     /// Returns a channel with the shard map, which is `None` without a layout.

@@ -135,7 +135,7 @@ impl Service {
         }
         let reader = self.read_entity(caller, session, &id).await?;
         let list = ConflictList::new(self, after).await?;
-        long_read(move || {
+        long_read(caller.account(), move || {
             let mut page = PageBuilder::new(request.limit);
             if list
                 .add_item(&mut page, &id, &reader.entity(&id)?, reader.now_ms)

@@ -68,7 +68,7 @@ impl Service {
         let now = self.checkpoints.now().await?;
         let now_ms = self.now_ms();
         let features = self.features.clone();
-        self.read_page(now, since, budget, selection, move |page| {
+        self.read_page(caller, now, since, budget, selection, move |page| {
             // A client that got the position of this page would never read what it leaves out.
             for (id, _) in &page.entities {
                 features.require(id.collection())?;
@@ -90,6 +90,7 @@ impl Service {
     /// `position` is that of `view`. `render` may block.
     pub(super) async fn read_page<T: Send + 'static>(
         &self,
+        caller: &Caller,
         (view, position): (CutView, Position),
         since: Option<Since>,
         budget: DeltaBudget,
@@ -99,11 +100,17 @@ impl Service {
         if view.is_sharded() {
             let coordinator = Coordinator::new(self);
             let page = coordinator.read_page((&view, position), since, budget, &selection);
+            // The replicas do the work, and have only a few permits for all clients.
+            let turn = match &caller.account {
+                Some(account) => Some(account.long_reads.acquire().await),
+                None => None,
+            };
             let page = page.await?;
-            return long_read(move || Ok(render(page))).await;
+            drop(turn);
+            return long_read(caller.account(), move || Ok(render(page))).await;
         }
         let positions = Arc::clone(self.checkpoints.positions());
-        long_read(move || {
+        long_read(caller.account(), move || {
             Ok(render(
                 positions.read(&view, position, since, budget, &selection)?,
             ))

@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::broadcaster::{Broadcaster, RecvError, Subscription};
 use crate::{
     Caller, ServiceError,
-    access::{FairPermit, FairSemaphore, Principal},
+    access::{FairSemaphore, LimitKind, SharePermit},
     live::events::WaitingEvents,
 };
 
@@ -42,15 +42,11 @@ use crate::{
 pub(crate) const POSITION_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of listeners that hold a large page of missed changes.
 const MAX_CATCHING_UP: usize = 128;
-/// One of so many permits is kept for clients other than public web pages and users with JWTs.
-const RESERVED_PERMIT_RATIO: usize = 10;
-/// The maximum number of listeners of one user with JWTs.
-const MAX_USER_LISTENERS: u32 = 100;
 
 /// The permit of one listener.
 pub struct ListenerPermit {
     _node: OwnedSemaphorePermit,
-    _user: Option<FairPermit>,
+    _user: SharePermit,
 }
 
 /// The changes that the listeners of one broadcaster get.
@@ -86,8 +82,6 @@ pub struct Feed {
     /// The waiting events of all broadcasters.
     waiting: Arc<Mutex<WaitingEvents>>,
     permits: Arc<Semaphore>,
-    /// A user with a JWT needs one of these too.
-    user_permits: FairSemaphore,
     /// The permits for large pages of missed changes.
     pub(crate) catching_up: FairSemaphore,
     max_listeners: usize,
@@ -105,7 +99,6 @@ impl Feed {
             broadcasters: Arc::default(),
             waiting: Arc::default(),
             permits: Arc::new(Semaphore::new(max_listeners)),
-            user_permits: FairSemaphore::new(max_listeners - max_listeners / RESERVED_PERMIT_RATIO),
             catching_up: FairSemaphore::new(MAX_CATCHING_UP),
             max_listeners,
             heartbeat,
@@ -128,39 +121,25 @@ impl Feed {
     /// Returns a permit for a listener. If all are taken, the feed looks for listeners whose
     /// connection is dead, so that a permit becomes free soon.
     pub fn try_acquire(&self, caller: &Caller) -> Result<ListenerPermit, ServiceError> {
-        let is_user = matches!(caller.principal, Principal::User(_));
-        let user_permit = is_user
-            .then(|| self.try_acquire_for_user(caller))
-            .transpose()?;
-        let permit = self
-            .permits
-            .clone()
-            .try_acquire_owned()
-            .map(|permit| ListenerPermit {
-                _node: permit,
-                _user: user_permit,
-            });
-        let reserved = self.max_listeners / RESERVED_PERMIT_RATIO;
-        let is_allowed = !caller.is_public() || self.permits.available_permits() >= reserved;
-        permit.ok().filter(|_| is_allowed).ok_or_else(|| {
+        let mut share = caller.share(LimitKind::Streams);
+        if let Err(error) = share.resize(1) {
+            // One user at its own limit must not make the feed check all listeners.
+            if self.listeners() >= self.max_listeners / 2 {
+                self.is_full.store(true, Ordering::Relaxed);
+            }
+            return Err(error.into());
+        }
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             self.is_full.store(true, Ordering::Relaxed);
+            caller.note_refusal(LimitKind::Streams);
             let detail =
                 "this node has the maximum number of listeners; try again, or ask another node";
-            ServiceError::Overloaded(detail.to_owned())
+            return Err(ServiceError::Overloaded(detail.to_owned()));
+        };
+        Ok(ListenerPermit {
+            _node: permit,
+            _user: share,
         })
-    }
-
-    fn try_acquire_for_user(&self, caller: &Caller) -> Result<FairPermit, ServiceError> {
-        let permit = self
-            .user_permits
-            .try_acquire(&caller.principal, &caller.source);
-        permit
-            .filter(|permit| permit.siblings() < MAX_USER_LISTENERS)
-            .ok_or_else(|| {
-                let detail =
-                    "this user has its share of this node's streams; close one, or try later";
-                ServiceError::Overloaded(detail.to_owned())
-            })
     }
 
     /// Removes the broadcaster of a follower. Returns false if it stays, because `if_unused` is

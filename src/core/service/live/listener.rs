@@ -143,7 +143,7 @@ impl Service {
                     let start = BacklogStart::Position(positions.cut(&view, since.upto())?);
                     MessageBacklog::new(&view, &topic, start)
                 };
-                Backlog::Messages(long_read(find).await?)
+                Backlog::Messages(long_read(listener.caller.account(), find).await?)
             }
             (None, Some(from)) => {
                 let first = topic.message_id(&MessageId::first_at(from));
@@ -258,7 +258,7 @@ impl Listener {
                 let view = now.clone();
                 let topic = topic.clone();
                 let find = move || MessageBacklog::new(&view, &topic, BacklogStart::Sent(seen));
-                Backlog::Messages(long_read(find).await?)
+                Backlog::Messages(long_read(self.caller.account(), find).await?)
             }
         };
         self.sent = SendCursor::at(&now, &self.subject, &self.service);
@@ -280,8 +280,10 @@ impl Listener {
                 let detail = "too many listeners read missed changes at the moment; try again";
                 let permits = &self.service.feed.catching_up;
                 let permit = permits.try_acquire(&self.caller.principal, &self.caller.source);
-                self.catching_up =
-                    Some(permit.ok_or_else(|| ServiceError::Overloaded(detail.to_owned()))?);
+                self.catching_up = Some(permit.ok_or_else(|| {
+                    let error = ServiceError::Overloaded(detail.to_owned());
+                    self.caller.refuse_share(access::LimitKind::Streams, error)
+                })?);
             }
             Ok(Some(page))
         })
@@ -313,7 +315,7 @@ impl Listener {
         let now = (view.clone(), position);
         let page = self
             .service
-            .read_page(now, Some(since), PAGE, selection, render);
+            .read_page(&self.caller, now, Some(since), PAGE, selection, render);
         let (items, since) = page.await?;
         match since {
             // The next read has the changes that arrived in the meantime.
@@ -329,7 +331,9 @@ impl Listener {
         let FeedSubject::Messages(topic) = &self.subject else {
             return Ok(Changes::default());
         };
-        let (items, rest) = backlog.read_page(&self.service, topic.clone()).await?;
+        let (items, rest) = backlog
+            .read_page(&self.service, &self.caller, topic.clone())
+            .await?;
         let Some(rest) = rest else {
             return Ok(self.up_to_here(items));
         };

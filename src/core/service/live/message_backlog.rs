@@ -11,7 +11,7 @@ use grapevine_store::Snapshot;
 
 use super::messages::{MessageRange, PAGE, first_key, message_item, missed_ids, scan_page};
 use crate::{
-    ChangeItem, Coordinator, CutView, Service, ServiceError, long_read,
+    Caller, ChangeItem, Coordinator, CutView, Service, ServiceError, long_read,
     sharding::{MessagesCall, require_base},
 };
 
@@ -77,6 +77,7 @@ impl MessageBacklog {
     pub(super) async fn read_page(
         self,
         service: &Service,
+        caller: &Caller,
         topic: Topic,
     ) -> Result<BacklogPage, ServiceError> {
         // A first layout may have moved the topic since the last page.
@@ -89,11 +90,11 @@ impl MessageBacklog {
         match self {
             Self::Ids(ids) => {
                 let snapshot = snapshot_with_topic()?;
-                long_read(move || Ok(look_up(&snapshot, ids))).await
+                long_read(caller.account(), move || Ok(look_up(&snapshot, ids))).await
             }
             Self::Scan { seen, from } => {
                 let snapshot = snapshot_with_topic()?;
-                long_read(move || {
+                long_read(caller.account(), move || {
                     let range = MessageRange::after(&topic, &seen);
                     let (items, next) = scan_page(&snapshot, range, &from.0, from.1)?;
                     let next = next.map(|key| (key, true));

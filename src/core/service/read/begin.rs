@@ -19,7 +19,8 @@ use tokio::{
 
 use crate::{
     Caller, Coordinator, CounterCommand, DataView, Reader, Service, ServiceError, Session,
-    read_set,
+    access::LimitKind,
+    long_read, read_set,
     sharding::{ClusterRows, Commits},
     write::{Reply, Write},
 };
@@ -183,8 +184,11 @@ impl Service {
         let id = id.clone();
         if let view @ DataView::Local(_) = self.view()? {
             let reader = self.reader(caller, view);
-            let read = run_blocking(move || reader.corrected_counter(&id));
-            return read.await.map_err(ServiceError::internal)?;
+            let read = move || reader.corrected_counter(&id);
+            if caller.is_user() {
+                return long_read(caller.account(), read).await;
+            }
+            return run_blocking(read).await.map_err(ServiceError::internal)?;
         }
         let read = Write::new(id, CounterCommand::ReadCorrected);
         let needs = RequiredWrites::default();
@@ -212,7 +216,8 @@ impl Service {
         let permits = &self.limits.counters;
         let Some(permit) = permits.try_acquire(&caller.principal, &caller.source) else {
             let detail = "too many requests wait for counters of this node; try again";
-            return Err(ServiceError::Overloaded(detail.to_owned()));
+            let error = ServiceError::Overloaded(detail.to_owned());
+            return Err(caller.refuse_share(LimitKind::Waits, error));
         };
         let known = &self.router.known;
         let partitions = PartitionSet::from(id.partition());

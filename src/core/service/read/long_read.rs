@@ -12,13 +12,20 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-use crate::ServiceError;
+use crate::{ServiceError, access::Account};
 
 /// Long reads run a few at a time. One core stays free for writes, peers and short requests,
 /// however many lists are requested at once.
 static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
+});
+
+/// Users have their own permits, and each user takes one at a time. So a short list runs beside the
+/// long list of another user, even on a small machine.
+static USER_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
+    let cores = available_parallelism().map_or(1, usize::from);
+    Arc::new(Semaphore::new(cores.saturating_sub(1).max(4)))
 });
 
 /// Long reads that wait for other nodes use no core, so many more of them can run.
@@ -44,7 +51,7 @@ pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
     PERMIT.with_borrow_mut(|permit| {
         let outside = || ServiceError::internal("a row of another node was not fetched in advance");
         let permit = permit.as_mut().ok_or_else(outside)?;
-        if Arc::ptr_eq(permit.semaphore(), &LONG_READS) {
+        if !Arc::ptr_eq(permit.semaphore(), &REMOTE_READS) {
             let remote = runtime.block_on(Arc::clone(&REMOTE_READS).acquire_owned());
             *permit = remote.map_err(ServiceError::internal)?;
         }
@@ -52,16 +59,27 @@ pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
     })
 }
 
-/// Runs `read`, which may block, once it has a permit, and returns its result.
+/// Runs `read`, which may block, once it has a permit, and returns its result. With an `account`,
+/// it first waits for the turn of that user.
 pub async fn long_read<T: Send + 'static>(
+    account: Option<Arc<Account>>,
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let permit = Arc::clone(&LONG_READS).acquire_owned().await;
+    let (permits, turn) = match &account {
+        Some(account) => (&*USER_READS, Some(account.long_reads.acquire().await)),
+        None => (&*LONG_READS, None),
+    };
+    let permit = Arc::clone(permits).acquire_owned().await;
     let permit = permit.map_err(ServiceError::internal)?;
     let read = run_blocking(move || {
         PERMIT.set(Some(permit));
         let _released = PermitGuard;
-        read()
+        // A client that disconnects does not end the read, so it must not end the turn.
+        let _turn = turn;
+        match account {
+            Some(account) => account.long_reads.charge(read),
+            None => read(),
+        }
     });
     read.await.map_err(ServiceError::internal)?
 }

@@ -38,7 +38,7 @@ impl Reader {
         limit: usize,
         read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        long_read(move || {
+        long_read(self.caller.account(), move || {
             let rows = limit.saturating_add(EXTRA_ROWS);
             let complete = self.view.read_ahead(rows, || read(&self))?;
             complete.unwrap_or_else(|| read(&self))

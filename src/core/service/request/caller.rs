@@ -8,7 +8,7 @@ use grapevine_util::clock::WallClock;
 
 use crate::{
     AuditEntry, RequestSource, ServiceError, WriteTracker,
-    access::{AccessEnded, Guard, Principal},
+    access::{AccessEnded, Account, Guard, LimitExceeded, LimitKind, Principal, SharePermit},
     audit,
 };
 
@@ -17,6 +17,10 @@ use crate::{
 pub struct Caller {
     pub(crate) principal: Principal,
     pub(crate) source: RequestSource,
+    /// `None` if the client is no user.
+    pub(crate) account: Option<Arc<Account>>,
+    /// Streams and long responses have a clone of their caller, so they count until they end.
+    pub(crate) connection: Option<Arc<SharePermit>>,
     pub(crate) guard: Arc<Guard>,
     pub(crate) clock: Arc<dyn WallClock>,
     /// The changes that the audit log records.
@@ -32,6 +36,59 @@ impl Caller {
     #[must_use]
     pub const fn principal(&self) -> &Principal {
         &self.principal
+    }
+
+    /// Returns true if the client has a JWT, a limited token or a public token.
+    #[must_use]
+    pub const fn is_user(&self) -> bool {
+        self.account.is_some()
+    }
+
+    /// Returns the rate, the shares and the turns of the client, if it is a user.
+    #[must_use]
+    pub fn account(&self) -> Option<Arc<Account>> {
+        self.account.clone()
+    }
+
+    /// Returns an empty permit for the client's share of a budget. It limits only users.
+    #[must_use]
+    pub fn share(&self, kind: LimitKind) -> SharePermit {
+        self.account
+            .as_ref()
+            .map(|account| account.share(kind))
+            .unwrap_or_default()
+    }
+
+    /// Counts a connection of a user, until this caller and its clones are dropped.
+    pub fn count_connection(&mut self) -> Result<(), LimitExceeded> {
+        if self.is_user() && self.connection.is_none() {
+            let mut permit = self.share(LimitKind::Connections);
+            permit.resize(1)?;
+            self.connection = Some(Arc::new(permit));
+        }
+        Ok(())
+    }
+
+    /// Logs and counts that a limit has refused this client.
+    pub fn note_refusal(&self, kind: LimitKind) {
+        match &self.account {
+            Some(account) => account.note_refusal(kind),
+            None => self
+                .guard
+                .refusals()
+                .note(kind, self.principal.user_name().as_deref()),
+        }
+    }
+
+    /// Notes that the client has its share already, and returns the error. A client that is no
+    /// user gets `node_error`, so that it tries another node.
+    pub(crate) fn refuse_share(&self, kind: LimitKind, node_error: ServiceError) -> ServiceError {
+        self.note_refusal(kind);
+        if self.is_user() {
+            LimitExceeded(kind).into()
+        } else {
+            node_error
+        }
     }
 
     /// Sets the tracker that records the writes of this client for [`Service::confirm`].

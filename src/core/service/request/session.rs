@@ -18,7 +18,7 @@ use grapevine_store::Snapshot;
 use tokio::time::{Instant, sleep_until};
 
 use super::limits::SYNC_REQUEST_PERIOD;
-use crate::{Caller, Service, ServiceError, WriteTracker, Writes};
+use crate::{Caller, Service, ServiceError, WriteTracker, Writes, access::LimitKind};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
@@ -91,7 +91,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let Some(permit) = self.limits.session_permit(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
-            return Err(behind(detail.to_owned()));
+            return Err(caller.refuse_share(LimitKind::Waits, behind(detail.to_owned())));
         };
         let deadline = Instant::now() + self.settings.token_wait;
         let mut commits = self.store.changes();

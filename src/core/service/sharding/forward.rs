@@ -254,6 +254,7 @@ impl Forwarding<'_> {
         for mut part in parts {
             let Some((outcome, follow_ups)) = results.next().flatten() else {
                 match (self.commits, response.full) {
+                    (_, Some(Full::Turn)) => self.pending.push(part),
                     (Commits::None, _) if part.index > 0 => self.ended.push((part, None)),
                     (Commits::None | Commits::Many, _) if has_progressed => self.pending.push(part),
                     (_, full) => {

@@ -15,7 +15,7 @@ pub(crate) struct Origin {
     grant: Option<(GrantId, GrantDraft)>,
     pub(super) now_ms: u64,
     pub(super) region: Option<String>,
-    /// The address of a client without an access token. Its limits apply to this address.
+    /// The address of a client with no token or a public one. Its limits apply to this address.
     address: Option<IpAddr>,
 }
 
@@ -37,7 +37,7 @@ impl Service {
             grant: grant.map(|grant| (grant.id(), draft(grant))),
             now_ms: self.clock.unix_ms(),
             region: self.settings.region.as_deref().map(str::to_owned),
-            address: grant.is_none().then(|| caller.source.client.ip()),
+            address: (grant.is_none() || caller.is_public()).then(|| caller.source.client.ip()),
         }
     }
 
@@ -51,6 +51,7 @@ impl Service {
         if let Some((id, draft)) = origin.grant.clone() {
             caller.principal = Principal::By(Arc::new(Grant::transient(id, draft, 0)));
         }
+        caller.account = self.users().account(&caller.principal, &caller.source);
         caller
     }
 }

@@ -17,7 +17,9 @@ use super::{
     Coordinator,
     changes::{ChangeRange, PageStart},
 };
-use crate::{Caller, ChangesRead, CutView, PositionError, Positions, ServiceError};
+use crate::{
+    Caller, ChangesRead, CutView, PositionError, Positions, ServiceError, access::LimitKind,
+};
 
 /// The time between two refreshes while a request waits for the known cut.
 const REFRESH_PERIOD: Duration = Duration::from_millis(50);
@@ -42,7 +44,10 @@ impl Coordinator<'_> {
         }
         let deadline = Instant::now() + self.service.settings.token_wait;
         let permit = self.service.limits.session_permit(caller);
-        let permit = permit.ok_or_else(lacking)?;
+        let Some(permit) = permit else {
+            caller.note_refusal(LimitKind::Waits);
+            return Err(lacking());
+        };
         let mut commits = self.service.store.changes();
         loop {
             self.refresh(partitions).await;

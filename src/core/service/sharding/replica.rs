@@ -9,6 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use grapevine_crdt::raw::Rank;
@@ -16,18 +17,23 @@ use grapevine_model::{Condition, EntityId, FeatureName, PartitionSet};
 use grapevine_store::{BatchWriter, CommitThread, Rows, Snapshot};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
 
 use super::{ClusterRows, Origin, sessions::wait_for_required};
 use crate::{
     Call, Caller, Command, CommitContext, DataView, EditSource, Features, Handler, OtherPartitions,
     Reader, Reply, RequiredWrites, Service, ServiceCall, ServiceError, Write, WriteReceipt,
+    access::Account,
     calls::Routes,
     cbor::{self, Cbor},
     run_all,
     write::{EncodedReply, EncodedWrite, Full, try_map},
 };
 
-/// The maximum number of commits for one call.
+/// After this time, a call waits for no further turn of its user, and the coordinator sends the
+/// other writes again. A call that timed out would make this node look dead to all clients.
+const MAX_TURNS_TIME: Duration = Duration::from_millis(500);
+/// The maximum number of commits for one call, without those that end a user's turn.
 const MAX_COMMITS: usize = 32;
 /// A response to reads ends after the reply with which it reaches this size, with the entities that
 /// were read.
@@ -191,7 +197,9 @@ impl WriteOptions {
             context.request.others = Some(access.clone());
             remote = Some(access);
         }
-        let mut response = service.commit_forwarded(writes, context, remote).await?;
+        let mut response = service
+            .commit_forwarded(&caller, writes, context, remote)
+            .await?;
         if self.is_tracked {
             response.vectors = service.writes_to_confirm(&service.store.snapshot(), partitions);
         }
@@ -269,6 +277,7 @@ impl Service {
 
     async fn commit_forwarded(
         &self,
+        caller: &Caller,
         writes: Vec<Write>,
         context: CommitContext,
         remote: Option<Arc<RemoteAccess>>,
@@ -279,7 +288,20 @@ impl Service {
             vectors: RequiredWrites::default(),
         };
         let mut pending: Vec<_> = writes.into_iter().enumerate().collect();
-        for _ in 0..MAX_COMMITS {
+        let deadline = Instant::now() + MAX_TURNS_TIME;
+        let mut commits = 0;
+        let mut reply_bytes = 0;
+        while commits < MAX_COMMITS {
+            let mut turn = None;
+            if let Some(account) = &caller.account {
+                if reply_bytes < MAX_READ_BYTES && Instant::now() < deadline {
+                    turn = timeout_at(deadline, account.writer.acquire()).await.ok();
+                }
+                if turn.is_none() {
+                    response.full = response.full.or(Some(Full::Turn));
+                    break;
+                }
+            }
             let indexes: Vec<usize> = pending.iter().map(|(index, _)| *index).collect();
             let committed = async {
                 if let Some(remote) = remote.as_ref().filter(|remote| remote.missed() > 0) {
@@ -288,10 +310,17 @@ impl Service {
                 let writes = mem::take(&mut pending);
                 let context = context.clone();
                 let remote = remote.clone();
+                let account = caller.account();
                 let commit = self
                     .store
                     .write_batch_on(CommitThread::Writer, move |batch| {
-                        commit(writes, &context, remote.as_deref(), batch)
+                        commit(
+                            writes,
+                            &context,
+                            remote.as_deref(),
+                            account.as_deref(),
+                            batch,
+                        )
                     });
                 Ok::<_, ServiceError>(commit.await?)
             };
@@ -314,7 +343,12 @@ impl Service {
             for (index, result) in pass.results {
                 response.results[index] = Some(result);
             }
-            response.full = response.full.or(pass.full);
+            drop(turn);
+            reply_bytes += pass.reply_bytes;
+            if !matches!(pass.full, Some(Full::Turn)) {
+                commits += 1;
+                response.full = response.full.or(pass.full);
+            }
             pending = pass.deferred;
             if pending.is_empty() {
                 break;
@@ -327,8 +361,10 @@ impl Service {
 /// The result of one commit. Each write has its index in the call.
 struct Pass {
     results: Vec<(usize, WriteResult)>,
-    /// The writes that missed rows of other nodes, and later writes to their entities.
+    /// The writes that missed rows of other nodes, later writes to their entities, and those that
+    /// wait for the next turn.
     deferred: Vec<(usize, Write)>,
+    reply_bytes: usize,
     full: Option<Full>,
 }
 
@@ -336,6 +372,7 @@ fn commit(
     writes: Vec<(usize, Write)>,
     context: &CommitContext,
     remote: Option<&RemoteAccess>,
+    account: Option<&Account>,
     batch: &mut BatchWriter<'_, '_>,
 ) -> Pass {
     let (indexes, writes): (Vec<usize>, _) = writes
@@ -349,6 +386,7 @@ fn commit(
         writes,
         batch,
         usize::MAX,
+        account,
         |position, write, batch, read_bytes| {
             let Some(remote) = remote.filter(|_| has_references(&write)) else {
                 follow_ups.push(Some(Vec::new()));
@@ -370,11 +408,17 @@ fn commit(
             Ok((Reply::Deleted, Vec::new()))
         },
     );
+    let reply_bytes = result.reply_bytes();
+    if matches!(result.full, Some(Full::Turn)) {
+        let rest = indexes[result.replies.len()..].iter().copied();
+        deferred.extend(rest.zip(result.rest.into_iter().flatten()));
+    }
     let results = indexes.iter().zip(result.replies).zip(follow_ups);
     let results = results.filter_map(|((index, outcome), more)| Some((*index, (outcome, more?))));
     Pass {
         results: results.collect(),
         deferred,
+        reply_bytes,
         full: result.full,
     }
 }

@@ -13,8 +13,9 @@ use grapevine_store::CommitThread;
 use tokio::sync::RwLockReadGuard;
 
 use super::{
-    CommitContext, CommitResult, RequestContext, SharedCommits, Write, WriteList,
+    CommitContext, CommitResult, Full, RequestContext, SharedCommits, Write, WriteList,
     audit::{begin_audit, end_audit},
+    run::MAX_REPLY_BYTES,
     run_all,
 };
 use crate::{
@@ -152,7 +153,9 @@ impl<'a> PendingWrites<'a> {
         service.check_concern(caller)?;
         let audit_entries = begin_audit(caller, &writes);
         let mut result = match &self.destination {
-            Destination::Local => commit_here(service, caller, writes, self.shared_commits).await?,
+            Destination::Local => {
+                commit_in_turns(service, caller, writes, self.shared_commits).await?
+            }
             Destination::Forward(required) => {
                 service.refuse_unconfirmable(caller, &mut writes);
                 let outcomes = service
@@ -190,6 +193,41 @@ impl<'a> PendingWrites<'a> {
     }
 }
 
+/// Like [`commit_here`]. The writes of a user take one commit for each turn that they need.
+async fn commit_in_turns(
+    service: &Service,
+    caller: &Caller,
+    mut writes: WriteList,
+    shared_commits: Option<&SharedCommits>,
+) -> Result<CommitResult, ServiceError> {
+    let Some(account) = &caller.account else {
+        return commit_here(service, caller, writes, shared_commits).await;
+    };
+    let mut replies = Vec::new();
+    let mut reply_bytes = 0;
+    loop {
+        let _turn = account.writer.acquire().await;
+        let count = writes.len();
+        let mut result = match commit_here(service, caller, writes, shared_commits).await {
+            Ok(result) => result,
+            Err(error) if replies.is_empty() => return Err(error),
+            // The client must learn that the writes of the earlier turns are stored.
+            Err(error) => (0..count)
+                .map(|_| Err(ServiceError::Unavailable(error.to_string())))
+                .collect(),
+        };
+        reply_bytes += result.reply_bytes();
+        replies.append(&mut result.replies);
+        if reply_bytes >= MAX_REPLY_BYTES {
+            result.full = Some(Full::Replies);
+        }
+        if !matches!(result.full, Some(Full::Turn)) {
+            return Ok(CommitResult { replies, ..result });
+        }
+        writes = result.rest;
+    }
+}
+
 /// Hands writes to the writer thread of this node.
 async fn commit_here(
     service: &Service,
@@ -202,15 +240,20 @@ async fn commit_here(
         tracker.add_partitions(partitions(&writes));
     }
     let context = service.context(caller);
+    let account = caller.account();
     if let Some(queue) = shared_commits {
-        return queue.commit(writes, context).await;
+        return queue.commit(writes, context, account).await;
     }
     let result = service
         .store
         .write_batch_on(CommitThread::Writer, move |batch| {
-            run_all(writes, batch, usize::MAX, |_, write, batch, read_bytes| {
-                write.run(&context, batch, read_bytes)
-            })
+            run_all(
+                writes,
+                batch,
+                usize::MAX,
+                account.as_deref(),
+                |_, write, batch, read_bytes| write.run(&context, batch, read_bytes),
+            )
         })
         .await?;
     Ok(result)

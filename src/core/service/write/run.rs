@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     CounterCommand, Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes,
-    admin::metadata::command, data::sets::commands::refuse_large_sets,
+    access::Account, admin::metadata::command, data::sets::commands::refuse_large_sets,
     fencing::checks::check_holder, offline::command::EditDots,
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
 /// are refused before they run, because even a small write may return a large entity.
-const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
+pub(super) const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// Writes in their order. A write that could not be parsed, or that was refused, has its error.
 pub type WriteList = Vec<Result<Write, ServiceError>>;
@@ -35,11 +35,12 @@ pub struct CommitContext {
 
 /// Passes the writes to `run` in order, until the commit is full or they have read `max_bytes`.
 /// `run` also gets the index of the write, and adds the size of the entities that it reads to its
-/// last argument.
+/// last argument. With an `account`, it also stops when the turn of that user is over.
 pub fn run_all(
     writes: Vec<Result<Write, ServiceError>>,
     batch: &mut BatchWriter<'_, '_>,
     max_bytes: usize,
+    account: Option<&Account>,
     mut run: impl FnMut(usize, Write, &mut BatchWriter<'_, '_>, &mut usize) -> Outcome,
 ) -> CommitResult {
     let mut bytes = 0_usize;
@@ -47,10 +48,17 @@ pub fn run_all(
     let mut replies = Vec::with_capacity(writes.len());
     let mut writes = writes.into_iter();
     let mut full = None;
-    while full.is_none()
-        && let Some(write) = writes.next()
-    {
-        let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
+    while full.is_none() && !writes.as_slice().is_empty() {
+        if account.is_some_and(|account| account.writer.is_over()) {
+            full = Some(Full::Turn);
+            break;
+        }
+        let write = writes.next().expect("a write is left");
+        let work = || write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
+        let outcome = match account {
+            Some(account) => account.writer.charge(work),
+            None => work(),
+        };
         bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
         let is_unfinished =
             matches!(&outcome, Ok((Reply::Feature(reply), _)) if reply.is_unfinished());
@@ -209,6 +217,15 @@ pub struct CommitResult {
 }
 
 impl CommitResult {
+    /// Returns the approximate size of the replies, in bytes.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        self.replies
+            .iter()
+            .flatten()
+            .map(|(reply, _)| reply.bytes())
+            .sum()
+    }
+
     /// Takes the replies, and adds to `written` what the next session token must name.
     pub(crate) fn take_replies(&mut self, written: &mut Writes) -> Replies {
         for receipt in self
@@ -244,6 +261,8 @@ pub(crate) enum Full {
     Reads,
     /// The changed rows are too large.
     Batch,
+    /// The turn of the user is over. The other writes run in its next turn.
+    Turn,
 }
 
 impl Full {
@@ -254,7 +273,7 @@ impl Full {
                 "not tried, because the replies before it have {MAX_REPLY_BYTES} bytes; send it in another request"
             ),
             Self::Reads => "not tried, because the writes before it changed entities that are too large together; send it in another request".to_owned(),
-            Self::Batch => return StoreError::Overloaded.into(),
+            Self::Batch | Self::Turn => return StoreError::Overloaded.into(),
         };
         ServiceError::too_large(None, detail)
     }

@@ -49,7 +49,13 @@ pub(super) async fn propfind(resource: &Resource, request: &Request<'_>) -> DavR
         text += &collection_properties(collection, &selection, &book);
     }
     Ok(multistatus_response(match cards {
-        Some(cards) => streamed(client.cards(cards, text, all(selection)).await?).await?,
+        Some(cards) => {
+            streamed(
+                &client.caller,
+                client.cards(cards, text, all(selection)).await?,
+            )
+            .await?
+        }
         None => (text + END).into(),
     }))
 }

@@ -67,7 +67,7 @@ pub(super) async fn report(resource: &Resource, request: &Request<'_>) -> DavRes
         ServiceError::Gone(detail) => Refusal::invalid_sync_token(&detail),
         error => Refusal::Service(error),
     })?;
-    Ok(multistatus_response(streamed(cards).await?))
+    Ok(multistatus_response(streamed(&client.caller, cards).await?))
 }
 
 /// Renders the cards that `filter` takes, at most `limit`.

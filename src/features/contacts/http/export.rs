@@ -122,7 +122,7 @@ pub(crate) async fn get(
     let caller = &request.caller;
     let session = &request.session;
     let export = contacts.export_contacts(caller, session, format, search, group, ids);
-    let body = streamed(export.await?).await?;
+    let body = streamed(caller, export.await?).await?;
     let (media_type, disposition) = match format {
         ExportFormat::VCard3 => ("text/vcard; version=3.0; charset=utf-8", VCARDS),
         ExportFormat::VCard4 => ("text/vcard; version=4.0; charset=utf-8", VCARDS),

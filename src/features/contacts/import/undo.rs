@@ -30,7 +30,7 @@ impl Contacts {
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(move || {
+        long_read(caller.account(), move || {
             let after = request.after.as_deref();
             let (imports, next) = list_imports(&reader.view, after, request.limit)?;
             let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
@@ -60,7 +60,7 @@ impl Contacts {
             caller.check_valid()?;
             let reader = self.read(caller, &session).await?;
             let read = move || imported_contacts(&reader.view, import, &after, CONTACTS_PER_BATCH);
-            let ids = long_read(move || Ok(read()?)).await?;
+            let ids = long_read(caller.account(), move || Ok(read()?)).await?;
             after = match ids.last() {
                 Some(last) => last.clone(),
                 None => break,
@@ -89,7 +89,10 @@ impl Contacts {
     ) -> Result<ImportId, ServiceError> {
         let reader = self.read(caller, session).await?;
         if let Ok(import) = Uuid::try_parse(id).map(ImportId::from)
-            && long_read(move || Ok(has_import(&reader.view, import)?)).await?
+            && long_read(caller.account(), move || {
+                Ok(has_import(&reader.view, import)?)
+            })
+            .await?
         {
             return Ok(import);
         }

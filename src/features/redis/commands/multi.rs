@@ -3,6 +3,7 @@
 //! There is no `WATCH`, because another node may change a key at any time.
 
 use bytes::Bytes;
+use grapevine_service::access::LimitKind;
 
 use crate::{
     connection::{client::Client, pipeline::Plan, transaction::Transaction},
@@ -20,8 +21,9 @@ pub(crate) fn multi(client: &mut Client, _arguments: &[Bytes]) -> Result<Reply, 
     if client.transaction.is_some() {
         return Err(RedisError::new("ERR MULTI calls can not be nested"));
     }
-    let memory = client.service.memory.reservation(client.is_public());
-    client.transaction = Some(Transaction::new(memory));
+    let memory = client.service.memory.reservation(client.caller().is_err());
+    let share = client.share(LimitKind::RequestMemory);
+    client.transaction = Some(Transaction::new(memory, share));
     Ok(Reply::OK)
 }
 

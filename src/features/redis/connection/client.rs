@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use grapevine_service::{
     Caller, ClientAddress, RequestId, RequestSource, ServiceError, WriteTracker,
-    access::{Principal, Refusal},
+    access::{Account, LimitKind, Principal, Refusal, SharePermit},
 };
 
 use super::transaction::Transaction;
@@ -114,16 +114,32 @@ impl Client {
         self.caller.as_ref().ok_or_else(|| self.refused.clone())
     }
 
+    /// Returns the rate and the turns of the client, if it is a user.
+    pub(crate) fn account(&self) -> Option<Arc<Account>> {
+        self.caller.as_ref()?.account()
+    }
+
+    /// Returns an empty permit for the client's share of a budget.
+    pub(crate) fn share(&self, kind: LimitKind) -> SharePermit {
+        self.caller
+            .as_ref()
+            .map(|caller| caller.share(kind))
+            .unwrap_or_default()
+    }
+
     fn admit(&mut self, token: Option<&str>) {
         let source = RequestSource {
             client: ClientAddress::new(self.address, None),
             id: RequestId::Generated(self.id),
         };
         (self.caller, self.refused) = match self.service.admit(token, source) {
-            Ok(caller) => (
-                Some(caller.with_tracker(Some(self.tracker.clone()))),
-                NO_AUTH,
-            ),
+            Ok(mut caller) => match caller.count_connection() {
+                Ok(()) => (
+                    Some(caller.with_tracker(Some(self.tracker.clone()))),
+                    NO_AUTH,
+                ),
+                Err(error) => (None, ServiceError::from(error).into()),
+            },
             Err(refusal) => (None, refused(refusal)),
         };
     }

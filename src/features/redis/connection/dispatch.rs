@@ -116,10 +116,17 @@ pub(crate) async fn alone(
     pipeline: &mut Pipeline,
 ) -> Reply {
     let service = Arc::clone(&client.service);
-    let _permit = match COMMANDS[index].run {
+    let account = client.account();
+    let _permits = match COMMANDS[index].run {
         Run::Alone(
             Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan | Alone::PubSub,
-        ) => service.long_replies.acquire().await.ok(),
+        ) => {
+            let guard = match &account {
+                Some(account) => Some(account.exclusive.lock().await),
+                None => None,
+            };
+            Some((guard, service.long_replies.acquire().await))
+        }
         _ => None,
     };
     let reply = match COMMANDS[index].run {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use grapevine_server::{OutOfRequestMemory, Reservation};
+use grapevine_service::access::SharePermit;
 
 use super::pipeline::CommandIndex;
 use crate::protocol::reply::{RedisError, Reply};
@@ -17,15 +18,15 @@ pub(crate) struct Transaction {
     commands: Vec<(CommandIndex, Vec<Bytes>)>,
     bytes: usize,
     /// The memory of the commands. `None` if a command was refused, so that none runs.
-    memory: Option<Reservation>,
+    memory: Option<(Reservation, SharePermit)>,
 }
 
 impl Transaction {
-    pub(crate) const fn new(memory: Reservation) -> Self {
+    pub(crate) const fn new(memory: Reservation, share: SharePermit) -> Self {
         Self {
             commands: Vec::new(),
             bytes: 0,
-            memory: Some(memory),
+            memory: Some((memory, share)),
         }
     }
 
@@ -36,7 +37,7 @@ impl Transaction {
         arguments: &[Bytes],
         max_bytes: usize,
     ) -> Result<Reply, RedisError> {
-        let Some(memory) = &self.memory else {
+        let Some((memory, share)) = &mut self.memory else {
             // It will not run.
             return Ok(Reply::Status("QUEUED"));
         };
@@ -49,6 +50,10 @@ impl Transaction {
         if self.commands.len() == MAX_COMMANDS || self.bytes > max_bytes {
             self.fail();
             return Err(RedisError::new("ERR the transaction is too large"));
+        }
+        if let Err(error) = share.resize(self.bytes) {
+            self.fail();
+            return Err(format!("ERR {error}").into());
         }
         if !has_memory {
             self.fail();

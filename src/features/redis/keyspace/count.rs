@@ -45,7 +45,7 @@ impl Handler<CountKeys> for Service {
             .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
         let now_ms = self.now_ms();
-        let expired = long_read(move || count_expired(&snapshot, now_ms, partitions));
+        let expired = long_read(None, move || count_expired(&snapshot, now_ms, partitions));
         Ok(stored.saturating_sub(expired.await?))
     }
 }

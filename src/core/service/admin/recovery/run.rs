@@ -113,8 +113,9 @@ impl Recovery<'_> {
             let retention = service.settings.retention;
             let features = service.features.clone();
             let overwrite = self.options.overwrite;
-            let planned =
-                long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
+            let planned = long_read(None, move || {
+                plan_chunk(&reader, &features, chunk, retention, overwrite)
+            });
             self.commit(planned.await?, &session, &mut written, &mut report)
                 .await?;
         }
@@ -192,7 +193,7 @@ impl Service {
             return Ok(());
         };
         let data = self.view()?;
-        let writes = long_read(move || {
+        let writes = long_read(None, move || {
             let outdated = || rules.outdated_copies(&data);
             data.read_ahead(COPIES_READ_AHEAD, outdated)?
                 .unwrap_or_else(outdated)

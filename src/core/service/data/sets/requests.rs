@@ -48,7 +48,7 @@ impl Reader {
         {
             return Err(ServiceError::foreign_cursor());
         }
-        long_read(move || {
+        long_read(self.caller.account(), move || {
             let state = read_set(&self.view, &key, self.now_ms)?;
             if state.size() == 0 {
                 return Ok(Page::default());

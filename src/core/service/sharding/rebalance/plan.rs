@@ -65,7 +65,7 @@ pub(super) async fn spread(
         && previous
             .as_ref()
             .is_some_and(|layout| only_loses_owners(layout, &members));
-    long_read(move || {
+    long_read(None, move || {
         Layout::compute(&members, copies, previous.as_ref(), &limits).map_err(|error| match error {
             PlacementError::ReplicationFactor => ServiceError::invalid(FIELD, error.to_string()),
             _ => refusal(error.to_string()),

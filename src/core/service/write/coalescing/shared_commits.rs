@@ -4,7 +4,7 @@
 //! One task gathers the requests that have arrived. Each request still has its own limits, and
 //! nothing comes between its writes.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use grapevine_store::{BatchWriter, CommitThread, Store, StoreError};
 use tokio::sync::{mpsc, oneshot};
@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::hot_keys::HotKeys;
 use crate::{
     ServiceError,
+    access::Account,
     write::{CommitContext, CommitResult, WriteList, run_all},
 };
 
@@ -31,6 +32,7 @@ const MAX_GATHER_ROUNDS: usize = 16;
 struct Request {
     writes: WriteList,
     context: CommitContext,
+    account: Option<Arc<Account>>,
 }
 
 type Client = oneshot::Sender<Result<CommitResult, ServiceError>>;
@@ -74,10 +76,20 @@ impl SharedCommits {
         &self,
         writes: WriteList,
         context: CommitContext,
+        account: Option<Arc<Account>>,
     ) -> Result<CommitResult, ServiceError> {
         let (client, receiver) = oneshot::channel();
         let queue = self.queue.get_or_init(|| self.start());
-        let sent = queue.send((Request { writes, context }, client)).await;
+        let sent = queue
+            .send((
+                Request {
+                    writes,
+                    context,
+                    account,
+                },
+                client,
+            ))
+            .await;
         sent.map_err(|_ended| StoreError::Closed)?;
         receiver.await.map_err(|_ended| StoreError::Closed)?
     }
@@ -154,7 +166,12 @@ fn run(
     let mut hot_keys = HotKeys::default();
     let mut bytes = 0;
     let mut count = 0;
-    for Request { writes, context } in &mut requests {
+    for Request {
+        writes,
+        context,
+        account,
+    } in &mut requests
+    {
         context.request.now_ms = now_ms;
         let context = &*context;
         // A long pipeline lets other clients write between its commands.
@@ -162,6 +179,7 @@ fn run(
             std::mem::take(writes),
             batch,
             MAX_BYTES,
+            account.as_deref(),
             |index, write, batch, read_bytes| {
                 hot_keys.run((all.len(), index), write, context, batch, read_bytes)
             },

@@ -61,6 +61,7 @@ impl Node {
                 writes.collect(),
                 batch,
                 usize::MAX,
+                None,
                 |index, write, batch, bytes| keys.run((0, index), write, &context, batch, bytes),
             );
             keys.finish(batch, std::slice::from_mut(&mut result));
