@@ -3,8 +3,13 @@
 
 use crate::raw::{
     Field, FieldKey, Value,
-    or_map::{content, is_map_creation, is_nested, is_single_value},
+    or_map::{Content, content, is_map_creation, is_nested, is_single_value},
 };
+
+/// The approximate encoded size of a tombstone, without its name and its causal context.
+const TOMBSTONE_BYTES: usize = 28;
+/// The approximate encoded size of a dot.
+const DOT_BYTES: usize = 21;
 
 /// The totals that every write needs, also for a small entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,6 +18,9 @@ pub(crate) struct CellTotals {
     /// The number of fields that are neither registers nor attributes.
     pub(crate) untimed: usize,
     pub(crate) value_bytes: usize,
+    /// The size of the values and increments of users, with their names.
+    pub(crate) data_bytes: usize,
+    pub(crate) tombstone_bytes: usize,
     /// The number of tombstones, removals and clearings.
     pub(crate) deletions: usize,
     /// The number of values that lost in an attribute, or that a map stores beside a concurrent
@@ -59,11 +67,18 @@ impl CellTotals {
         sign.apply(&mut self.fields, 1);
         sign.apply(&mut self.untimed, (!key.is_timed()).into());
         let is_removal = matches!(key, FieldKey::Removal(_) | FieldKey::Clearing(_));
+        let name_bytes = key.attribute().map_or(0, str::len);
         for (index, cell) in field.cells().enumerate() {
             let is_tombstone = matches!(cell.value, Value::Tombstone);
             let is_conflict = (index > 0 && !is_tombstone && key.attribute().is_some())
                 || is_single_value(key, cell);
             sign.apply(&mut self.value_bytes, cell.value.size());
+            if is_tombstone {
+                let bytes = TOMBSTONE_BYTES + name_bytes + DOT_BYTES * cell.seen.len();
+                sign.apply(&mut self.tombstone_bytes, bytes);
+            } else if content(cell).map_or(cell.value.size() > 0, Content::is_data) {
+                sign.apply(&mut self.data_bytes, name_bytes + cell.value.size());
+            }
             sign.apply(&mut self.deletions, (is_removal || is_tombstone).into());
             sign.apply(&mut self.conflicts, is_conflict.into());
             sign.apply(

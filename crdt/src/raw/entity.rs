@@ -7,7 +7,8 @@
 //! - A *removal* hides the cells with these dots: those that the remover had seen
 //!   (`entity_removal`).
 //! - A *clearing* deletes them. A replica writes one when it creates an entity that it may have
-//!   garbage-collected before, so that the old fields do not come back from other replicas.
+//!   garbage-collected before, so that the old fields do not come back from other replicas. In a
+//!   map, a clearing can also replace many tombstones.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
@@ -284,6 +285,19 @@ impl Entity {
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         self.fields.totals().value_bytes
+    }
+
+    /// Returns the approximate size of the values and increments, with their names. No deletion
+    /// raises it.
+    #[must_use]
+    pub fn data_bytes(&self) -> usize {
+        self.fields.totals().data_bytes
+    }
+
+    /// Returns the approximate encoded size of the tombstones, with their names.
+    #[must_use]
+    pub fn tombstone_bytes(&self) -> usize {
+        self.fields.totals().tombstone_bytes
     }
 
     /// Returns false if this map or counter has nothing to clean up, at any time.

@@ -28,6 +28,7 @@
 //!   rejoin can write the cell again under another dot.
 
 mod clean_up;
+mod compaction;
 mod corrections;
 mod creation;
 mod entry;

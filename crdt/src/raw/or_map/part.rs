@@ -72,6 +72,17 @@ impl Content {
         }
     }
 
+    /// Returns false for the bookkeeping that a deletion or a change of a lifetime can add.
+    pub(crate) fn is_data(&self) -> bool {
+        match self {
+            Self::Value(..) | Self::TaggedValue(_) | Self::Creation(_) => true,
+            Self::Slot(slot) | Self::EditSlot(slot) => !slot.runs.is_empty(),
+            Self::Lifetimes(_) | Self::Cancellation(_) | Self::Corrections(_) | Self::Mask(_) => {
+                false
+            }
+        }
+    }
+
     /// Returns true for values and increments that need another write to create their map.
     pub(crate) fn is_edit(&self) -> bool {
         matches!(self, Self::TaggedValue(value) if !value.creates_map)
@@ -108,7 +119,6 @@ impl Part {
             Content::Value(_, bytes) => bytes.len(),
             Content::TaggedValue(value) => value.bytes.len(),
             Content::Slot(slot) | Content::EditSlot(slot) => ENTRY_BYTES * slot.runs.len(),
-            // A node with a full disk must accept a shorter lifetime, a correction and a removal.
             Content::Lifetimes(_)
             | Content::Corrections(_)
             | Content::Creation(_)

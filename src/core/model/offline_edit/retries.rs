@@ -15,6 +15,10 @@ use crate::data::register::marker;
 /// each of its edits.
 const CLIENT_DIGITS: usize = 20;
 
+/// An entity with more tombstones accepts no offline edit, because each edit adds a trace. This is
+/// below the limit of the store, so online writes still work.
+const MAX_TOMBSTONE_BYTES: usize = 20 * 1_024 * 1_024;
+
 impl OfflineEdit {
     /// Returns the name of the attribute that records that the edit was applied.
     #[must_use]
@@ -55,6 +59,10 @@ pub fn traced(
     let name = trace.attribute().unwrap_or_default();
     if find(offline.entity, name).is_some() {
         return (Vec::new(), EditOutcome::AlreadyThere);
+    }
+    if offline.entity.tombstone_bytes() > MAX_TOMBSTONE_BYTES {
+        let why = "this item has too many recent edits and deleted fields; replace it with PUT";
+        return (Vec::new(), EditOutcome::Rejected(why.to_owned()));
     }
     let (mut cells, outcome) = decide();
     // An edit that changes nothing now could undo the client's next edit when it comes again.

@@ -92,7 +92,7 @@ impl WriteBatch<'_> {
         };
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
-        let old_value_bytes = entity.value_bytes();
+        let old_data_bytes = entity.data_bytes();
         let old_entity = self.keeps_history(id).then(|| entity.clone());
 
         if !entity.merge_fence(fence) {
@@ -107,7 +107,7 @@ impl WriteBatch<'_> {
         }
 
         // The limits of space apply only to growth, so that a user can still free space.
-        let has_grown = entity.value_bytes() > old_value_bytes;
+        let has_grown = entity.data_bytes() > old_data_bytes;
         if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }

@@ -11,9 +11,13 @@ pub(crate) const MAX_ENTITY_BYTES: usize = 12 * 1024 * 1024;
 /// The result fits into a frame between peers, so every merged entity can be sent.
 pub(crate) const MAX_MERGED_BYTES: usize = 8 * MAX_ENTITY_BYTES;
 
-/// Each replica that counts adds a slot to a number. This many bytes of such slots do not count
-/// towards [`MAX_ENTITY_BYTES`]. The rest up to [`MAX_MERGED_BYTES`] is for concurrent edits.
-const MAX_FURTHER_SLOTS_BYTES: usize = 5 * MAX_ENTITY_BYTES;
+/// This many bytes of tombstones do not count towards [`MAX_ENTITY_BYTES`], so that deleted fields
+/// do not block new ones.
+const MAX_TOMBSTONE_BYTES: usize = 2 * MAX_ENTITY_BYTES;
+
+/// Each replica that counts adds a slot to a number. Such slots do not count either. This is the
+/// limit for both together. The rest up to [`MAX_MERGED_BYTES`] is for concurrent edits.
+const MAX_UNCOUNTED_BYTES: usize = 5 * MAX_ENTITY_BYTES;
 
 /// The origin of the cells, which determines the checks on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +38,9 @@ impl CellOrigin {
         }
         let limit = match self {
             Self::Local => {
-                MAX_ENTITY_BYTES + entity.further_slots_bytes().min(MAX_FURTHER_SLOTS_BYTES)
+                let tombstones = entity.tombstone_bytes().min(MAX_TOMBSTONE_BYTES);
+                MAX_ENTITY_BYTES
+                    + (entity.further_slots_bytes() + tombstones).min(MAX_UNCOUNTED_BYTES)
             }
             Self::Peer => MAX_MERGED_BYTES,
             Self::Wal => usize::MAX,

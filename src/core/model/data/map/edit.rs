@@ -17,6 +17,9 @@ use crate::{
     merged,
 };
 
+/// If a map has more tombstones than this, a put or a delete replaces them by a clearing.
+const COMPACTION_BYTES: usize = 8 * 1_024 * 1_024;
+
 /// New values of fields. `None` deletes the field.
 pub type FieldChanges = BTreeMap<String, Option<FieldValue>>;
 
@@ -62,7 +65,7 @@ impl<'a> MapEdit<'a> {
     /// Deletes the map, and creates it with these fields.
     #[must_use]
     pub fn put(&self, fields: &Patch, expires_ms: Option<u64>) -> Vec<FieldCell> {
-        self.finish(self.write().reset(expires_ms.into()).create_map(), fields)
+        self.compacted(self.finish(self.write().reset(expires_ms.into()).create_map(), fields))
     }
 
     /// Edits the map. It creates the map only if that is absent here, so a concurrent delete hides
@@ -136,11 +139,11 @@ impl<'a> MapEdit<'a> {
     /// conflicts of an absent map stay.
     #[must_use]
     pub fn delete(&self) -> Vec<FieldCell> {
-        if self.exists() {
+        self.compacted(if self.exists() {
             self.write().clear().finish()
         } else {
             self.write().clear_absent().finish()
-        }
+        })
     }
 
     /// Sets when the map expires, if it exists.
@@ -160,6 +163,17 @@ impl<'a> MapEdit<'a> {
             return edit.write().touch().finish();
         };
         edit.put(&map.fields().collect(), map.expires_ms)
+    }
+
+    /// Returns `cells`, or cells with the same result that also free a map full of tombstones.
+    fn compacted(&self, cells: Vec<FieldCell>) -> Vec<FieldCell> {
+        if self.entity.tombstone_bytes() <= COMPACTION_BYTES {
+            return cells;
+        }
+        let after = merged(self.entity, &cells);
+        OrMapView::new(&after)
+            .compacted_write(self.dot)
+            .unwrap_or(cells)
     }
 
     fn number_after(&self, map: &OrMapView<'_>, name: &str, by: i64) -> Result<i64, AddError> {
