@@ -9,7 +9,7 @@ use std::{
 };
 
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::{
     client::{NodeClient, RequestError},
@@ -272,4 +272,56 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     all_there(&client, retained).await;
     let (status, problem) = put(&client, "more").await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{problem:?}");
+}
+
+#[tokio::test]
+async fn a_full_disk_accepts_more_deletions_than_its_log_has_space_for() {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let Some(disk) = SmallDisk::mount(&directory.path().join("disk"), 80) else {
+        eprintln!("SKIPPED: this machine allows no mounts");
+        return;
+    };
+    let node = NodeProcess::start(Start {
+        data: disk.0.join("data"),
+        ..Start::new("one", directory.path(), &[])
+    });
+    let client = NodeClient::new(node.url());
+    // A tombstone has the name of its field, so these deletions are as large as the data.
+    let fields: Value = (0..200)
+        .map(|field| (format!("{field:01000}"), 1))
+        .collect();
+    let paths = || (0..64).map(|number| format!("/v1/maps/{number}"));
+    for path in paths() {
+        let body = Some(("application/json", fields.to_string().into_bytes()));
+        let response = client.send(Method::PUT, &path, body).await;
+        assert_eq!(
+            response.expect("the node responds").status(),
+            StatusCode::CREATED
+        );
+    }
+    let start = node.terminate();
+    let compacted = run(grapevine().arg("compact").arg("--data").arg(&start.data));
+    assert!(compacted.status.success(), "{}", error_message(&compacted));
+    let node = NodeProcess::start(start);
+    let client = NodeClient::new(node.url());
+    fill(&disk.0);
+    for path in paths() {
+        let response = client.send(Method::DELETE, &path, None).await;
+        assert_eq!(
+            response.expect("the node responds").status(),
+            StatusCode::NO_CONTENT,
+            "{path}"
+        );
+    }
+    let edit = json!({
+        "id": uuid::Uuid::now_v7(), "at": 0, "collection": "kv", "key": "unknown", "op": "delete",
+    });
+    let body = json!({"now": 0, "edits": [edit]}).to_string().into_bytes();
+    let response = client
+        .send(Method::POST, "/v1/merge", Some(("application/json", body)))
+        .await;
+    assert_eq!(
+        response.expect("the node responds").status(),
+        StatusCode::OK
+    );
 }

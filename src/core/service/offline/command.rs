@@ -7,7 +7,7 @@ use std::{
 
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
-    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit,
+    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, merged,
     offline_edit::writes_of,
     set::{self, SetKey},
 };
@@ -135,8 +135,12 @@ impl OfflineCommand {
         let set = SetKey::from_id(id).map(|set| commands::state(&set, writer));
         let generation = set.transpose()?.and_then(|state| state.generation());
         let context = writer.context;
+        let has_space = writer.batch.has_space();
         let reply = writer.write(id, |edit| {
             self.merge(edit, context, |cells| {
+                if !has_space && self.deletes_unknown_key(edit, cells) {
+                    cells.clear();
+                }
                 if let Some(generation) = generation {
                     set::join(cells, generation);
                 }
@@ -148,6 +152,13 @@ impl OfflineCommand {
         }
         self.note_written(&reply);
         Ok(reply)
+    }
+
+    /// Returns true if `cells` would only take new space: all that the client had read is gone.
+    fn deletes_unknown_key(&self, edit: &Edit<'_>, cells: &[FieldCell]) -> bool {
+        edit.entity.is_empty()
+            && !merged(edit.entity, cells).is_visible()
+            && self.edit.version.lacking(edit.vector) == 0
     }
 
     /// Returns the cells of the edit, and the reply for [`Self::note_written`]. `complete`

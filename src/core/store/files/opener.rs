@@ -25,11 +25,6 @@ use crate::{
 /// without it.
 pub(crate) const STORE_FILES: [&str; 2] = [DATA, WAL];
 
-/// The size of a batch while the disk is nearly full. A start writes two of them at once. Writing
-/// takes new pages before it gives the old ones free, so smaller batches need less space.
-const ROWS_ON_A_FULL_DISK: usize = 2_048;
-const BYTES_ON_A_FULL_DISK: usize = 2 * 1024 * 1024;
-
 /// The maximum size of the memtable at a crash, in percent of a batch: one batch is being written,
 /// and the next one waits.
 const FULLEST_PERCENT: usize = 200;
@@ -189,8 +184,7 @@ impl Opener {
     pub(crate) fn replay(&self, files: &mut Files) -> Result<ReplayedState, StoreError> {
         let mut limits = self.options.batch();
         if !self.has_space(0) {
-            limits.rows = limits.rows.min(ROWS_ON_A_FULL_DISK);
-            limits.bytes = limits.bytes.min(BYTES_ON_A_FULL_DISK);
+            limits = limits.on_a_full_disk();
         }
         let Files { wal, data } = files;
         data.build_search_index()?;

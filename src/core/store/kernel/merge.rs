@@ -107,14 +107,27 @@ impl WriteBatch<'_> {
         }
 
         // The limits of space apply only to growth, so that a user can still free space.
-        let has_grown = entity.data_bytes() > old_data_bytes;
+        // The removal of a contact hides its data, and adds the name of the remover.
+        let data_bytes = if entity.is_visible() {
+            entity.data_bytes()
+        } else {
+            0
+        };
+        let has_grown = data_bytes > old_data_bytes;
         if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
-        if has_grown && let Some(limit) = self.origin.exceeded_limit(&entity, row_bytes) {
+        let exceeded_limit = match data_bytes.cmp(&old_data_bytes) {
+            Ordering::Greater => self.origin.exceeded_limit(&entity, row_bytes),
+            Ordering::Equal if row_bytes > old_row_bytes => {
+                self.origin.exceeded_bookkeeping_limit(row_bytes)
+            }
+            Ordering::Equal | Ordering::Less => None,
+        };
+        if let Some(limit) = exceeded_limit {
             return Err(StoreError::EntityTooLarge {
                 entity: Box::new(id.clone()),
                 bytes: row_bytes,

@@ -118,6 +118,12 @@ impl LiveData {
         self.mark.number.saturating_sub(begun)
     }
 
+    /// Returns true if the active memtable takes no further commit.
+    fn is_full(&self, limits: &BatchLimits) -> bool {
+        self.active.is_full(limits)
+            || (!self.has_space && self.active.is_full(&limits.on_a_full_disk()))
+    }
+
     /// Returns true if these commits are large enough to be written when no commits come.
     fn has_idle_batch(&self, limits: &BatchLimits) -> bool {
         let bytes = self.active.idle_bytes() as u64 + self.unapplied_commits() * COMMIT_BYTES;
@@ -228,7 +234,7 @@ impl Publication {
     pub(crate) fn wait_for_space(&self) -> Result<(), Fault> {
         let mut live = self.live();
         let pause = self.pause(&live);
-        if !pause.is_zero() || live.active.is_full(&self.limits) {
+        if !pause.is_zero() || live.is_full(&self.limits) {
             self.stats().waits_for_space += 1;
         }
         if !pause.is_zero() {
@@ -236,7 +242,7 @@ impl Publication {
             thread::sleep(pause);
             live = self.live();
         }
-        while live.active.is_full(&self.limits) && live.flusher_failed.is_none() {
+        while live.is_full(&self.limits) && live.flusher_failed.is_none() {
             self.work.notify_one();
             live = self.space.wait(live).expect(NOT_POISONED);
         }
@@ -246,9 +252,7 @@ impl Publication {
     /// Returns true if [`Self::wait_for_space`] would wait or fail now.
     pub(crate) fn delays_writes(&self) -> bool {
         let live = self.live();
-        !self.pause(&live).is_zero()
-            || live.active.is_full(&self.limits)
-            || live.flusher_failed.is_some()
+        !self.pause(&live).is_zero() || live.is_full(&self.limits) || live.flusher_failed.is_some()
     }
 
     fn pause(&self, live: &LiveData) -> Duration {
@@ -278,7 +282,7 @@ impl Publication {
         live.mark = mark;
         live.committed_at = Instant::now();
         self.snapshot.store(live.snapshot());
-        if (!had_batch && live.has_idle_batch(&self.limits)) || live.active.is_full(&self.limits) {
+        if (!had_batch && live.has_idle_batch(&self.limits)) || live.is_full(&self.limits) {
             self.work.notify_one();
         }
     }
@@ -294,7 +298,7 @@ impl Publication {
                 Task::Drain => live.has_unapplied(),
                 Task::Work if live.view.alarm.is_corrupted() => return Work::Rebuild,
                 Task::Work => {
-                    live.active.is_full(&self.limits)
+                    live.is_full(&self.limits)
                         || (has_batch && idle >= self.limits.idle_apply_after)
                 }
             };
