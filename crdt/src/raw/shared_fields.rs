@@ -11,7 +11,10 @@ use crate::raw::{
     Cell, Field, FieldKey,
     cell_totals::{CellTotals, Sign},
     dot_index::DotIndex,
-    or_map::{Chunk, ChunkSummary, MapSummary, further_slot_bytes, further_slots_bytes},
+    or_map::{
+        Chunk, ChunkSummary, MapSummary, MaskCandidates, VersionIndex, further_slot_bytes,
+        further_slots_bytes,
+    },
     pairs, tree,
 };
 
@@ -32,6 +35,7 @@ struct Shared {
     dots: OnceLock<DotIndex>,
     further_slots_bytes: OnceLock<usize>,
     summary: OnceLock<Box<MapSummary>>,
+    mask_candidates: MaskCandidates,
 }
 
 impl SharedFields {
@@ -47,6 +51,7 @@ impl SharedFields {
             dots: OnceLock::new(),
             further_slots_bytes: OnceLock::new(),
             summary: OnceLock::new(),
+            mask_candidates: MaskCandidates::default(),
         })))
     }
 
@@ -94,7 +99,10 @@ impl SharedFields {
             *self = Self::new(vec![(key, Field::new(cell))]);
             return true;
         };
-        shared.summary.take();
+        if let Some(summary) = shared.summary.take() {
+            shared.mask_candidates = summary.outdated_masks;
+        }
+        shared.mask_candidates.add(key.map_field());
         if let Some(bytes) = shared.further_slots_bytes.get_mut() {
             *bytes += further_slot_bytes(&shared.root, &key);
         }
@@ -142,8 +150,16 @@ impl SharedFields {
     }
 
     /// Returns the summary of the fields as a map. `compute` must depend only on them.
-    pub(crate) fn map_summary(&self, compute: impl FnOnce() -> MapSummary) -> Option<&MapSummary> {
-        Some(self.0.as_ref()?.summary.get_or_init(|| Box::new(compute())))
+    pub(crate) fn map_summary(
+        &self,
+        compute: impl FnOnce(&MaskCandidates) -> MapSummary,
+    ) -> Option<&MapSummary> {
+        let shared = self.0.as_ref()?;
+        Some(
+            shared
+                .summary
+                .get_or_init(|| Box::new(compute(&shared.mask_candidates))),
+        )
     }
 }
 

@@ -51,10 +51,11 @@ impl LargeEntity {
             ..StoredEntity::default()
         };
         let mut encoded = Vec::new();
-        // A hidden entity has no digested cells.
+        // A removal that hides an entity takes all its fields out of the digest.
+        let is_removed = |entity: &Entity| !entity.is_visible() && !entity.removed().is_empty();
         if let Some(FieldChange { before, keys }) = change
-            && before.entity.is_visible()
-            && entity.is_visible()
+            && !is_removed(&before.entity)
+            && !is_removed(entity)
         {
             let encode = |entity: &Entity, bytes: &mut Vec<u8>| {
                 let fields = keys

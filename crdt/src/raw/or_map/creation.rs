@@ -49,6 +49,7 @@ impl<'a> OrMapView<'a> {
             .chain(
                 self.omitted
                     .iter()
+                    .filter(|omitted| omitted.has_field)
                     .map(|omitted| omitted.generation.deadline),
             )
     }

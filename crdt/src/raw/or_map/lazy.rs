@@ -7,63 +7,118 @@ use std::{
 };
 
 use super::{
-    Deadline, Generation, OrMapView,
-    keys::{KeyRange, MAP_CREATION_PREFIX, content, value_key},
-    summary::{Chunk, MapSummary},
-    view::OmittedValues,
+    Deadline, Generation, OrMapView, Path,
+    keys::{KeyRange, MAP_CREATION_PREFIX, content},
+    selection::Selection,
+    summary::{Chunk, GenerationSum, MapSummary, MaskCandidates},
 };
-use crate::raw::{Entity, FieldKey};
+use crate::raw::{Entity, FieldKey, Timestamp};
 
-impl MapSummary {
-    /// Returns the summary of a large entity.
-    fn of_large(entity: &Entity) -> Option<&Self> {
-        let fields = entity.is_large().then_some(&entity.fields)?;
-        let root = fields.root()?;
-        fields.map_summary(|| Self::new(entity, root))
+/// With more metadata than this, one view of the whole map is used instead of one for each field.
+/// Otherwise a command with many fields would take quadratic time.
+const MAX_METADATA_ENTRIES: usize = 256;
+
+/// A view of a whole map that has only the totals of most values and slots.
+struct SummedView<'a> {
+    map: OrMapView<'a>,
+    /// The time of the oldest omitted slot whose increments are all cancelled.
+    oldest_baseline: Option<Timestamp>,
+}
+
+impl<'a> SummedView<'a> {
+    /// Has all cells of the fields `names`, and of those to which a cancellation applies. `None`
+    /// stands for all fields.
+    fn new(entity: &'a Entity, root: &'a Chunk, names: Option<&BTreeSet<String>>) -> Self {
+        let Some((names, mut complete)) = names.zip(entity.cancelled_fields()) else {
+            return Self {
+                map: OrMapView::new(entity),
+                oldest_baseline: None,
+            };
+        };
+        let mut required = Selection::new(None);
+        for name in &complete {
+            required.add_range(root, &KeyRange::slots(name));
+        }
+        complete.extend(names.iter().map(String::as_str));
+        for name in &complete {
+            required.add_values(entity, name);
+        }
+        let keys = required.fields.iter().map(|(key, _)| *key).collect();
+        let mut view = Self::with_keys(entity, root, &keys);
+        // A mask would seem outdated without its values.
+        view.map
+            .masks
+            .retain(|path, _| complete.contains(path.field()));
+        view
     }
 
-    /// Skips the chunks of values and slots, unless a mask or an offline edit may cancel one.
-    fn new(entity: &Entity, root: &Chunk) -> Self {
-        let nested: BTreeSet<_> = entity
-            .nested_field_names()
-            .into_iter()
-            .map(value_key)
-            .collect();
+    /// Skips the chunks that have totals, and none of the `required` keys.
+    fn with_keys(entity: &'a Entity, root: &'a Chunk, required: &BTreeSet<&'a FieldKey>) -> Self {
         let mut skipped = Vec::new();
         let mut selection = OrMapView::selection(entity);
         selection.add(root, &mut |chunk| {
-            let has_nested = || {
+            let is_required = || {
                 let keys = &chunk.first().0..=&chunk.last().0;
-                nested.range::<FieldKey, _>(keys).next().is_some()
+                required.range::<FieldKey, _>(keys).next().is_some()
             };
             let data = chunk
                 .summary()
                 .data
                 .as_ref()
-                .filter(|_| nested.is_empty() || !has_nested());
+                .filter(|_| required.is_empty() || !is_required());
             skipped.extend(data);
             data.is_some()
         });
         let mut map = OrMapView::from_selection(entity, selection);
-        if !map.cancellations.is_empty() {
-            map = OrMapView::new(entity);
-            skipped.clear();
-        }
         for sum in skipped.iter().flat_map(|data| &data.generations) {
-            map.omitted.push(OmittedValues {
-                generation: map.lifetimes.resolve(sum.generation),
-                bytes: sum.bytes,
-                creates_map: sum.creates_map,
-            });
+            let generation = map.lifetimes.resolve(sum.generation);
+            map.omitted.push(GenerationSum { generation, ..*sum });
         }
-        let baseline = skipped.iter().filter_map(|data| data.oldest_baseline).min();
+        let oldest_baseline = skipped.iter().filter_map(|data| data.oldest_baseline).min();
         Self {
+            map,
+            oldest_baseline,
+        }
+    }
+}
+
+impl MapSummary {
+    /// Returns the summary of a large entity.
+    pub(super) fn of_large(entity: &Entity) -> Option<&Self> {
+        let fields = entity.is_large().then_some(&entity.fields)?;
+        let root = fields.root()?;
+        fields.map_summary(|candidates| Self::new(entity, root, candidates))
+    }
+
+    fn new(entity: &Entity, root: &Chunk, candidates: &MaskCandidates) -> Self {
+        let mut outdated_masks = MaskCandidates(Some(BTreeSet::new()));
+        let has_no_masks = entity.fields.totals().nested == 0;
+        let candidates = if has_no_masks {
+            &outdated_masks
+        } else {
+            candidates
+        };
+        let SummedView {
+            map,
+            oldest_baseline,
+        } = SummedView::new(entity, root, candidates.0.as_ref());
+        outdated_masks.add(map.outdated_masks().map(Path::field));
+        let cancelled_paths: usize = map
+            .cancellations
+            .iter()
+            .map(|(_, cancellation)| cancellation.fields.len())
+            .sum();
+        Self {
+            metadata_entries: OrMapView::metadata_fields(entity).count()
+                + cancelled_paths
+                + map.lifetimes.change_count(),
+            outdated_masks,
             latest: map.generations().max(),
             exists_until: map
                 .creation_deadlines()
                 .max()
                 .min(map.field_deadlines().max()),
-            clean_up_times: map.clean_up_times_with(baseline),
+            clean_up_times: map.clean_up_times_with(oldest_baseline),
         }
     }
 }
@@ -75,7 +130,7 @@ impl MapSummary {
 pub struct LazyOrMap<'a> {
     entity: &'a Entity,
     now_ms: u64,
-    /// The latest generation, if the map is large and exists.
+    /// The latest generation, if the map exists and a view of some fields saves time.
     latest: Option<Generation>,
     whole: OnceCell<OrMapView<'a>>,
 }
@@ -87,6 +142,7 @@ impl<'a> LazyOrMap<'a> {
         let summary = MapSummary::of_large(entity);
         let latest = summary
             .filter(|summary| summary.exists_until > Some(Deadline::At(now_ms)))
+            .filter(|summary| summary.metadata_entries <= MAX_METADATA_ENTRIES)
             .and_then(|summary| summary.latest);
         Self {
             entity,
@@ -117,8 +173,18 @@ impl<'a> LazyOrMap<'a> {
         self.whole.get_or_init(|| OrMapView::new(self.entity))
     }
 
+    /// Returns a view that may lack all fields. Use it only to change the lifetime of the map.
+    pub fn for_expiry(&self) -> Cow<'_, OrMapView<'a>> {
+        match self.latest.and(self.entity.fields.root()) {
+            Some(root) => {
+                Cow::Owned(SummedView::new(self.entity, root, Some(&BTreeSet::new())).map)
+            }
+            None => Cow::Borrowed(self.whole()),
+        }
+    }
+
     /// Returns a view that may lack all fields but `names`. Use it only to get these fields, and to
-    /// set, remove or add to them in a write that is not offline.
+    /// set, remove or add to them.
     pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMapView<'a>> {
         // The first write to an absent key cancels all its fields.
         let (Some(latest), None, Some(root)) =
@@ -134,9 +200,7 @@ impl<'a> LazyOrMap<'a> {
             creations.filter(|(_, field)| field.cells().any(|cell| content(cell).is_some())),
         );
         for name in &names {
-            selection.fields.extend(entity.fields.get(&value_key(name)));
-            selection.fields.extend(entity.nested_fields(name));
-            selection.add_range(root, &KeyRange::single_values(name));
+            selection.add_values(entity, name);
         }
         selection.fields.sort_by_key(|(key, _)| *key);
         selection.fields.dedup_by_key(|(key, _)| *key);
@@ -146,10 +210,11 @@ impl<'a> LazyOrMap<'a> {
         selection.fields.extend(OrMapView::metadata_fields(entity));
         let mut map = OrMapView::from_selection(entity, selection);
         // The summary has shown that the map exists.
-        map.omitted.push(OmittedValues {
+        map.omitted.push(GenerationSum {
             generation: latest,
             bytes: 0,
             creates_map: true,
+            has_field: true,
         });
         Cow::Owned(map)
     }
@@ -161,7 +226,7 @@ mod tests {
 
     use super::*;
     use crate::raw::{
-        CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, Path, ReplicaId, Seq, Timestamp,
+        CausalContext, Dot, FieldCell, LARGE_ENTITY_FIELDS, ReplicaId, Seq,
         cell_totals::CellTotals, or_map::further_slots_bytes,
     };
 
@@ -262,6 +327,8 @@ mod tests {
                 let cells = write(&whole, kind, name, dot(replica, now_ms), now_ms);
                 if kind < 4 {
                     prop_assert_eq!(&write(&partial, kind, name, dot(replica, now_ms), now_ms), &cells);
+                } else {
+                    prop_assert_eq!(&write(&lazy.for_expiry(), kind, name, dot(replica, now_ms), now_ms), &cells);
                 }
                 entities[replica].merge_under(None, cells);
                 if kind == 6 {

@@ -85,6 +85,10 @@ impl Lifetimes {
         self.changes.is_empty() && self.context.is_empty() && self.summaries.is_empty()
     }
 
+    pub(super) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
     pub(super) fn merge(&mut self, other: &Self) {
         self.changes.retain(|change @ (_, dot, _)| {
             other.changes.contains(change) || !other.context.covers(*dot)

@@ -74,10 +74,7 @@ impl<'a> OrMapView<'a> {
         for (key, cancellation) in self.cancellations.clone() {
             let observation = &cancellation.observation;
             for scope in &cancellation.fields {
-                let path = scope.as_deref().map(|text| {
-                    let nested = path::parse(text).filter(|_| is_nested_cancellation(key));
-                    nested.map_or(text.into(), |(field, members)| Path::new(field, members))
-                });
+                let path = scope.as_deref().map(|text| cancelled_path(key, text));
                 self.cancel_observed_increments(path.as_ref(), observation);
                 let entries = self.observed_entries(path, observation);
                 cancelled.extend(entries.iter().map(|entry| (entry.key, entry.cell.dot)));
@@ -129,6 +126,12 @@ impl<'a> OrMapView<'a> {
     }
 }
 
+/// Reads one of the fields or paths of the cancellation with this `key`.
+fn cancelled_path<'a>(key: &FieldKey, text: &'a str) -> Path<'a> {
+    let nested = path::parse(text).filter(|_| is_nested_cancellation(key));
+    nested.map_or(text.into(), |(field, members)| Path::new(field, members))
+}
+
 impl OrMapWrite<'_> {
     /// Writes the mask at `path` again, with `more` values.
     pub(super) fn write_mask(&mut self, path: &Path<'_>, more: &[Entry<'_>]) {
@@ -144,6 +147,19 @@ impl OrMapWrite<'_> {
 }
 
 impl Entity {
+    /// Returns the fields of a map to which cancellations apply; `None` if that is all of them.
+    #[must_use]
+    pub fn cancelled_fields(&self) -> Option<BTreeSet<&str>> {
+        let metadata = OrMapView::from_fields(self, OrMapView::metadata_fields(self));
+        let mut names = BTreeSet::new();
+        for (key, cancellation) in metadata.cancellations {
+            for scope in &cancellation.fields {
+                names.insert(cancelled_path(key, scope.as_deref()?).field);
+            }
+        }
+        Some(names)
+    }
+
     /// Returns the value with which `cell` is written again under another dot. Masks know a value
     /// by its first dot, so it takes that along.
     #[must_use]

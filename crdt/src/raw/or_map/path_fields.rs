@@ -3,10 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    keys::{PATH_PREFIX, content, is_map_creation, is_nested, split_key},
+    keys::{MAP_CREATION_PREFIX, PATH_PREFIX, content, is_map_creation, is_nested, split_key},
     path::{self, Path},
+    selection::Selection,
+    summary::Chunk,
 };
-use crate::raw::{Entity, Field, FieldKey};
+use crate::raw::{Cell, Entity, Field, FieldKey};
+
+impl FieldKey {
+    /// Returns the field of a map to which the values, creations or masks under this key belong.
+    #[must_use]
+    pub fn map_field(&self) -> Option<&str> {
+        let has_values = self.attribute()?.starts_with(['=', '~']) || is_nested(self);
+        has_values.then(|| split_key(self).0)
+    }
+}
 
 impl Entity {
     /// Returns the fields of a map that have nested values, creations or masks.
@@ -31,12 +42,46 @@ impl Entity {
         self.fields_with_prefix(format!("{PATH_PREFIX}{}", Path::from(name)))
     }
 
-    /// Returns the fields of a map in groups. A group has the values at one path, or the creations
-    /// there, and the tombstones that have cancelled some of them.
+    /// Returns the fields that have several cells. In a large entity, it visits few others.
     #[must_use]
-    pub fn fields_by_path(&self) -> Vec<Vec<(&FieldKey, &Field)>> {
+    pub fn concurrent_fields(&self) -> Vec<(&FieldKey, &Field)> {
+        let is_concurrent = |(_, field): &(&FieldKey, &Field)| !field.conflicts().is_empty();
+        if !self.is_large() {
+            return self.fields().filter(is_concurrent).collect();
+        }
+        let mut fields = Vec::new();
+        let mut chunks: Vec<&Chunk> = self.fields.root().into_iter().collect();
+        while let Some(chunk) = chunks.pop() {
+            if chunk.summary().has_concurrent_cells {
+                let entries = chunk.entries().iter().map(|(key, field)| (key, field));
+                fields.extend(entries.filter(is_concurrent));
+                chunks.extend(chunk.children().iter().rev());
+            }
+        }
+        fields
+    }
+
+    /// Returns fields of a map in groups. A group has the values at one path, or the creations
+    /// there, and the tombstones that have cancelled some of them. Groups without a selected cell
+    /// may be missing.
+    pub fn fields_by_path(
+        &self,
+        is_selected: impl Fn(&Cell) -> bool,
+    ) -> Vec<Vec<(&FieldKey, &Field)>> {
+        let names: BTreeSet<_> = self
+            .cells()
+            .filter(|(_, cell)| is_selected(cell))
+            .filter_map(|(key, _)| key.map_field())
+            .collect();
+        let mut selection = Selection::new(None);
+        selection
+            .fields
+            .extend(self.fields_with_prefix(MAP_CREATION_PREFIX.to_owned()));
+        for name in names {
+            selection.add_values(self, name);
+        }
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (key, field) in self.fields() {
+        for (key, field) in selection.fields {
             let name = key.attribute().unwrap_or_default();
             let suffix = name.strip_prefix(PATH_PREFIX).map_or(name, path::skip);
             if suffix.starts_with(['=', '~', '{']) {

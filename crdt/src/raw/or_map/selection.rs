@@ -2,11 +2,11 @@
 //! where that gives the same results.
 
 use super::{
-    keys::{KeyRange, key_length},
+    keys::{KeyRange, key_length, value_key},
     lifetimes::Lifetimes,
     summary::{Chunk, SlotSum},
 };
-use crate::raw::{Field, FieldKey};
+use crate::raw::{Entity, Field, FieldKey};
 
 /// The input of a view.
 pub(super) struct Selection<'a> {
@@ -27,13 +27,22 @@ impl<'a> Selection<'a> {
 
     /// Adds all of `chunk`, except the subtrees for which `skip` returns true.
     pub(super) fn add(&mut self, chunk: &'a Chunk, skip: &mut impl FnMut(&'a Chunk) -> bool) {
-        if skip(chunk) || self.add_sum(chunk) {
+        if !chunk.summary().has_content || skip(chunk) || self.add_sum(chunk) {
             return;
         }
         self.fields
             .extend(chunk.entries().iter().map(|(key, field)| (key, field)));
         for child in chunk.children() {
             self.add(child, skip);
+        }
+    }
+
+    /// Adds the values, creations and masks at the field `name` and below it.
+    pub(super) fn add_values(&mut self, entity: &'a Entity, name: &str) {
+        self.fields.extend(entity.fields.get(&value_key(name)));
+        self.fields.extend(entity.nested_fields(name));
+        if let Some(root) = entity.fields.root() {
+            self.add_range(root, &KeyRange::single_values(name));
         }
     }
 

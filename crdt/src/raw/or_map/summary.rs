@@ -1,16 +1,19 @@
 //! The results that a large entity and its chunks remember about themselves as a map.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Content, Count, Deadline, Entry, Generation, Slot,
-    keys::{content, field_name, is_value_key, key_length},
+    keys::{content, field_name, is_map_creation, key_length},
     lifetimes::Lifetimes,
 };
 use crate::raw::{Field, FieldKey, Origin, Timestamp, Value, tree::Tree};
 
 /// Maximum number of generations in a summary. Beyond it, a view visits the parts of the chunk.
 const MAX_GENERATIONS: usize = 16;
+
+/// With more [`MaskCandidates`], a summary visits the whole map.
+const MAX_MASK_CANDIDATES: usize = 256;
 
 /// Consecutive fields of an entity: a subtree with at least one of them.
 pub(crate) type Chunk = Tree<FieldKey, Field, ChunkSummary>;
@@ -21,15 +24,37 @@ pub(crate) struct MapSummary {
     pub(super) latest: Option<Generation>,
     /// The map exists at least until then.
     pub(super) exists_until: Option<Deadline>,
+    /// The number of cancelled paths and changed deadlines. Even a view of one field reads them.
+    pub(super) metadata_entries: usize,
+    pub(crate) outdated_masks: MaskCandidates,
     pub(super) clean_up_times: BTreeMap<u64, usize>,
+}
+
+/// The fields whose masks may be outdated: those that had such a mask in the last summary, and
+/// those that have changed since. `None` stands for all fields.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MaskCandidates(pub(super) Option<BTreeSet<String>>);
+
+impl MaskCandidates {
+    pub(crate) fn add<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        if let Some(candidates) = &mut self.0 {
+            candidates.extend(names.into_iter().map(str::to_owned));
+        }
+        self.0
+            .take_if(|candidates| candidates.len() > MAX_MASK_CANDIDATES);
+    }
 }
 
 /// The cells of one chunk, added up.
 #[derive(Debug)]
 pub(crate) struct ChunkSummary {
-    /// If the chunk has only ordinary values, slots and tombstones: their totals.
+    /// If the chunk has only values, creations of objects, masks, slots and tombstones: their totals.
     pub(super) data: Option<DataSum>,
     pub(super) min_key_length: usize,
+    /// False if the chunk has only tombstones and other cells that no view reads.
+    pub(super) has_content: bool,
+    /// True if a field has several cells.
+    pub(super) has_concurrent_cells: bool,
     /// If the chunk has only slots that replicas have in one number: their sum.
     pub(super) slots: Option<SlotSum>,
 }
@@ -43,12 +68,14 @@ pub(super) struct DataSum {
 }
 
 /// The values and increments of one generation.
-#[derive(Debug)]
-pub(super) struct GenerationSum {
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GenerationSum {
     pub(super) generation: Generation,
     pub(super) bytes: usize,
     /// True if a value creates the map.
     pub(super) creates_map: bool,
+    /// False if all are members of nested objects.
+    pub(super) has_field: bool,
 }
 
 /// The sum of some slots. Each incarnation that counts adds a slot, so there can be thousands.
@@ -69,7 +96,15 @@ impl Chunk {
                 .children()
                 .iter()
                 .map(|child| child.summary().min_key_length);
+            let fields = || self.entries().iter().map(|(_, field)| field);
+            let children = || self.children().iter().map(Self::summary);
             ChunkSummary {
+                has_content: fields()
+                    .flat_map(Field::cells)
+                    .any(|cell| content(cell).is_some())
+                    || children().any(|child| child.has_content),
+                has_concurrent_cells: fields().any(|field| !field.conflicts().is_empty())
+                    || children().any(|child| child.has_concurrent_cells),
                 data: DataSum::new(self),
                 min_key_length: of_fields.chain(of_children).min().unwrap_or(0),
                 slots: SlotSum::new(self),
@@ -85,7 +120,7 @@ impl DataSum {
             let part = child.summary().data.as_ref()?;
             sum.add_baseline(part.oldest_baseline);
             for values in &part.generations {
-                sum.add(values.generation, values.bytes, values.creates_map);
+                sum.add(*values);
             }
         }
         for (key, field) in chunk.entries() {
@@ -95,11 +130,22 @@ impl DataSum {
                 {
                     sum.add_baseline(slot.is_unused().then(|| cell.rank.time()));
                     for run in &slot.runs {
-                        sum.add(run.generation, 0, false);
+                        sum.add(GenerationSum {
+                            generation: run.generation,
+                            bytes: 0,
+                            creates_map: false,
+                            has_field: true,
+                        });
                     }
-                } else {
-                    let entry = Entry::new(key, cell).filter(|_| is_value_key(key))?;
-                    sum.add(entry.generation, entry.bytes.len(), entry.creates_map);
+                } else if !matches!(content(cell), Some(Content::Mask(_))) {
+                    let entry = Entry::new(key, cell)
+                        .filter(|_| key.attribute().is_some() && !is_map_creation(key))?;
+                    sum.add(GenerationSum {
+                        generation: entry.generation,
+                        bytes: entry.bytes.len(),
+                        creates_map: entry.creates_map,
+                        has_field: entry.members.is_empty(),
+                    });
                 }
             }
         }
@@ -107,21 +153,18 @@ impl DataSum {
         (sum.generations.len() <= MAX_GENERATIONS).then_some(sum)
     }
 
-    fn add(&mut self, generation: Generation, bytes: usize, creates_map: bool) {
+    fn add(&mut self, more: GenerationSum) {
         let Some(sum) = self
             .generations
             .iter_mut()
-            .find(|sum| sum.generation == generation)
+            .find(|sum| sum.generation == more.generation)
         else {
-            self.generations.push(GenerationSum {
-                generation,
-                bytes,
-                creates_map,
-            });
+            self.generations.push(more);
             return;
         };
-        sum.bytes += bytes;
-        sum.creates_map |= creates_map;
+        sum.bytes += more.bytes;
+        sum.creates_map |= more.creates_map;
+        sum.has_field |= more.has_field;
     }
 
     fn add_baseline(&mut self, time: Option<Timestamp>) {

@@ -15,7 +15,7 @@ use super::{
     part::{Cancellation, Content, ValueId},
     selection::Selection,
     slot::{Run, Slot},
-    summary::Chunk,
+    summary::{Chunk, GenerationSum},
 };
 use crate::raw::{Cell, Entity, Field, FieldKey, Origin, Timestamp};
 
@@ -57,16 +57,7 @@ pub struct OrMapView<'a> {
     pub(crate) metadata: Vec<(&'a FieldKey, &'a Cell)>,
     pub(crate) cancellations: Vec<(&'a FieldKey, &'a Cancellation)>,
     /// In a view of some fields: the values of the other fields.
-    pub(crate) omitted: Vec<OmittedValues>,
-}
-
-/// The values of one generation that a view leaves out.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct OmittedValues {
-    pub(super) generation: Generation,
-    pub(super) bytes: usize,
-    /// True if one of them creates the map.
-    pub(super) creates_map: bool,
+    pub(crate) omitted: Vec<GenerationSum>,
 }
 
 /// The merged masks of one path.
@@ -146,6 +137,15 @@ impl<'a> OrMapView<'a> {
     #[must_use]
     pub const fn entity(&self) -> &'a Entity {
         self.entity
+    }
+
+    /// Returns the view of all fields, also if this one leaves out some.
+    pub(super) fn completed(&self) -> Cow<'_, Self> {
+        if self.omitted.is_empty() {
+            Cow::Borrowed(self)
+        } else {
+            Cow::Owned(Self::new(self.entity))
+        }
     }
 
     /// Returns an empty selection of the fields of `entity`.

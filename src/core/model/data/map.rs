@@ -15,7 +15,7 @@ mod tree;
 mod value;
 mod view;
 
-pub use conflicts::{LostValue, MapConflicts, has_conflicts};
+pub use conflicts::{LostValue, MapConflicts, has_conflicts, has_conflicts_after};
 pub use edit::{FieldChanges, MapEdit};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;

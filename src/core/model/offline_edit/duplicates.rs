@@ -16,7 +16,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Seq,
 };
 
-use super::trace::{dots, traces};
+use super::trace::{dots, duplicated_traces};
 use crate::{Collection, data::register::marker, merged};
 
 /// The attribute of a contact with a marker for each write that has cancelled stale duplicates.
@@ -30,7 +30,7 @@ impl<'a> Duplicates<'a> {
         let mut by_dot = BTreeMap::new();
         // Most entities have no tombstone, and so no trace.
         if entity.is_garbage() {
-            for (_, trace) in traces(entity).filter(|(_, trace)| !trace.conflicts().is_empty()) {
+            for trace in duplicated_traces(entity) {
                 by_dot.extend(dots(trace).map(|dot| (dot, trace)));
             }
         }
@@ -93,14 +93,19 @@ impl<'a> Duplicates<'a> {
 
 /// Returns the fields of `entity` in groups: each has the concurrent cells of one value. Counts,
 /// deadlines and masks are left out, because their cells have the work of other writers too.
-fn value_groups(collection: Collection, entity: &Entity) -> Vec<Vec<(&FieldKey, &Field)>> {
+fn value_groups<'a>(
+    collection: Collection,
+    entity: &'a Entity,
+    duplicates: &Duplicates<'_>,
+) -> Vec<Vec<(&'a FieldKey, &'a Field)>> {
     if collection == Collection::Maps {
-        return entity.fields_by_path();
+        return entity.fields_by_path(|cell| duplicates.0.contains_key(&cell.dot));
     }
     let has_value = |field: &Field| field.cells().any(|cell| cell.bytes().is_some());
     entity
-        .fields()
-        .filter(|(_, field)| !field.conflicts().is_empty() && has_value(field))
+        .concurrent_fields()
+        .into_iter()
+        .filter(|(_, field)| has_value(field))
         .map(|field| vec![field])
         .collect()
 }
@@ -137,7 +142,7 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
         !is_contact || cell.seen.iter().all(is_known)
     };
     let mut cells = Vec::new();
-    for group in value_groups(collection, entity) {
+    for group in value_groups(collection, entity, &duplicates) {
         let concurrent: Vec<_> = group.iter().flat_map(|(_, field)| field.cells()).collect();
         let stale = duplicates.stale(&concurrent, can_replace);
         for (key, field) in group {

@@ -20,6 +20,12 @@ pub(super) fn traces(entity: &Entity) -> impl Iterator<Item = (&str, &Field)> {
     entity.attributes(TRACE_PREFIX)
 }
 
+/// Returns the traces of the edits that several nodes have applied.
+pub(super) fn duplicated_traces(entity: &Entity) -> impl Iterator<Item = &Field> {
+    let fields = entity.concurrent_fields().into_iter();
+    fields.filter_map(|(key, field)| key.attribute()?.starts_with(TRACE_PREFIX).then_some(field))
+}
+
 pub(super) fn dots(field: &Field) -> impl Iterator<Item = Dot> {
     field.cells().map(|cell| cell.dot)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grapevine_api::{ApiDuration, Ttl};
-use grapevine_crdt::raw::{Deadline, FieldCell, OrMapView};
+use grapevine_crdt::raw::{Deadline, FieldCell, LazyOrMap};
 use grapevine_model::merged;
 use grapevine_store::Edit;
 use serde::{Deserialize, Serialize};
@@ -64,16 +64,16 @@ impl Lifetime {
 
     /// Adds the change of the deadline to the other `cells` of a write.
     pub(crate) fn add_cells(self, cells: &mut Vec<FieldCell>, edit: &Edit<'_>, now_ms: u64) {
-        // The common case must not read all fields of a large map.
         if self == Self::Keep {
             return;
         }
-        let exists = OrMapView::new(edit.entity).deadline(now_ms).is_some();
+        let exists = LazyOrMap::new(edit.entity, now_ms).deadline().is_some();
         if let Self::Set(deadline) = self.resolve(exists) {
             let new_entity = merged(edit.entity, cells);
-            let map = OrMapView::new(&new_entity);
+            let map = LazyOrMap::new(&new_entity, now_ms);
             cells.extend(
-                map.write(edit.dot, edit.time, now_ms)
+                map.for_expiry()
+                    .write(edit.dot, edit.time, now_ms)
                     .expire(deadline.into())
                     .finish(),
             );

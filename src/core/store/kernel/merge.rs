@@ -86,9 +86,10 @@ impl WriteBatch<'_> {
             before: stored.clone(),
             keys: cells.clone().map(|cell| cell.field.clone()).collect(),
         });
+        let had_conflicts = self.has_stored_conflicts(id, &stored.entity)?;
         let old_rows = PreviousRows {
             change,
-            ..PreviousRows::with_affected(id, &stored, self.schema, affected)
+            ..PreviousRows::with_affected(id, &stored, self.schema, affected, had_conflicts)
         };
         let mut entity = stored.entity;
         let is_new = entity.is_empty();

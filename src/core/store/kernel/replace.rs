@@ -7,7 +7,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
     EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
-    map::has_conflicts,
+    map::{has_conflicts, has_conflicts_after},
 };
 
 use super::WriteBatch;
@@ -41,7 +41,7 @@ pub(super) struct PreviousRows {
 impl PreviousRows {
     /// Computes the rows that belong to a sound entity.
     pub(super) fn new(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
-        Self::with_affected(id, stored, schema, None)
+        Self::with_affected(id, stored, schema, None, has_conflicts(&stored.entity))
     }
 
     /// Like [`Self::new`], before a change that adds or removes only the `affected` dots.
@@ -50,6 +50,7 @@ impl PreviousRows {
         stored: &StoredEntity,
         schema: &Schema,
         affected: Option<Vec<Dot>>,
+        has_conflicts: bool,
     ) -> Self {
         Self {
             hash: stored.hash,
@@ -58,7 +59,7 @@ impl PreviousRows {
             dots: dots_among(&stored.entity, affected.as_deref()),
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
-            has_conflicts: has_conflicts(&stored.entity),
+            has_conflicts,
             found_by: schema.index_rows(id, &stored.entity),
             generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
@@ -114,7 +115,12 @@ impl WriteBatch<'_> {
                 self.index_deleted(state, &key, deleted, is_stored);
             }
         }
-        let conflicts = has_conflicts(entity);
+        let conflicts = match &old.change {
+            Some(FieldChange { before, keys }) => {
+                has_conflicts_after(&before.entity, old.has_conflicts, keys, entity)
+            }
+            None => has_conflicts(entity),
+        };
         if conflicts != old.has_conflicts {
             let row = conflicts.then(layout::index_value);
             self.put(Table::Conflicts, key.clone(), row);
@@ -153,6 +159,19 @@ impl WriteBatch<'_> {
         }
         self.put_value(Table::Entities, key, Some(row));
         Ok(row_bytes)
+    }
+
+    /// Returns [`has_conflicts`] of a stored entity. For a large map, the index is faster.
+    pub(super) fn has_stored_conflicts(
+        &self,
+        id: &EntityId,
+        entity: &Entity,
+    ) -> Result<bool, StoreError> {
+        if entity.is_large() && entity.may_hide_edits() {
+            let key = layout::entity_key(id.partition(), id);
+            return Ok(self.get(Table::Conflicts, &key)?.is_some());
+        }
+        Ok(has_conflicts(entity))
     }
 
     /// Adds or deletes the index row for the deletions that an entity holds, and updates the

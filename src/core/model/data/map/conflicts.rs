@@ -1,9 +1,11 @@
 //! The conflicts of a map: the live writes that are not visible (rule 12). An absent map can have
 //! some too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{Cell, Entity, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp};
+use grapevine_crdt::raw::{
+    Cell, Entity, FieldKey, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
+};
 use serde_json::Value;
 
 use super::{
@@ -23,18 +25,50 @@ pub fn has_conflicts(entity: &Entity) -> bool {
     entity.has_conflicts() || (entity.may_hide_edits() && has_hidden_edits(entity))
 }
 
+/// Returns [`has_conflicts`] of `after`, which differs from `before` only under `keys`. It usually
+/// reads only the changed fields. `had_conflicts` is the result for `before`.
+#[must_use]
+pub fn has_conflicts_after(
+    before: &Entity,
+    had_conflicts: bool,
+    keys: &BTreeSet<FieldKey>,
+    after: &Entity,
+) -> bool {
+    if before.has_conflicts() || after.has_conflicts() || !after.may_hide_edits() {
+        return has_conflicts(after);
+    }
+    let [old, new] = [before, after].map(|entity| LazyOrMap::new(entity, 0));
+    let (Some(_), Some(mut names), Some(cancelled)) = (
+        old.deadline().and(new.deadline()),
+        before.cancelled_fields(),
+        after.cancelled_fields(),
+    ) else {
+        return has_conflicts(after);
+    };
+    names.extend(keys.iter().filter_map(FieldKey::map_field).chain(cancelled));
+    if had_conflicts {
+        !has_hidden_writes(&old, &names) || has_conflicts(after)
+    } else {
+        has_hidden_writes(&new, &names)
+    }
+}
+
 /// The result does not depend on the time, so expired data counts as live.
 fn has_hidden_edits(entity: &Entity) -> bool {
     let state = LazyOrMap::new(entity, 0);
     if state.deadline().is_none() {
         return !state.whole().names(0).is_empty();
     }
-    let names = entity.nested_field_names();
+    has_hidden_writes(&state, &entity.nested_field_names())
+}
+
+fn has_hidden_writes(state: &LazyOrMap<'_>, names: &BTreeSet<&str>) -> bool {
     let map = state.partial(names.iter().copied());
-    names.into_iter().any(|name| {
-        !Tree::new(&map, name, 0)
-            .hidden(&name.into(), true)
-            .is_empty()
+    names.iter().any(|&name| {
+        !Tree::is_single_value(&map, name, 0)
+            && !Tree::new(&map, name, 0)
+                .hidden(&name.into(), true)
+                .is_empty()
     })
 }
 

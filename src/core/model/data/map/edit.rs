@@ -149,7 +149,10 @@ impl<'a> MapEdit<'a> {
     /// Sets when the map expires, if it exists.
     #[must_use]
     pub fn expire(&self, expires_ms: Option<u64>) -> Vec<FieldCell> {
-        self.write().expire(expires_ms.into()).finish()
+        let map = self.state.for_expiry();
+        map.write(self.dot, self.time, self.now_ms)
+            .expire(expires_ms.into())
+            .finish()
     }
 
     /// Returns the cells that write the whole map as it is after `cells`, into an empty entity.
