@@ -23,11 +23,15 @@ impl Entity {
     /// that depends only on its field.
     pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
         let is_visible = self.is_visible();
-        move |key, field, cell| match (key, &cell.value) {
-            _ if !is_visible => false,
-            (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
-            (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
-            _ => true,
-        }
+        move |key, field, cell| is_visible && is_digested(key, field, cell)
+    }
+}
+
+/// Returns true if the digest of a visible entity covers `cell`.
+pub(crate) fn is_digested(key: &FieldKey, field: &Field, cell: &Cell) -> bool {
+    match (key, &cell.value) {
+        (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
+        (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
+        _ => true,
     }
 }

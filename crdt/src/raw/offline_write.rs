@@ -188,9 +188,6 @@ impl<'a> OfflineWrite<'a> {
     }
 
     fn removals(&self) -> impl Iterator<Item = Dot> + use<'a> {
-        self.entity
-            .cells()
-            .filter(|(key, _)| matches!(key, FieldKey::Removal(_)))
-            .map(|(_, cell)| cell.dot)
+        self.entity.removals().map(|(cell, _)| cell.dot)
     }
 }

@@ -12,8 +12,7 @@ use crate::raw::{
     cell_totals::{CellTotals, Sign},
     dot_index::DotIndex,
     or_map::{
-        Chunk, ChunkSummary, MapSummary, MaskCandidates, VersionIndex, further_slot_bytes,
-        further_slots_bytes,
+        Chunk, ChunkSummary, MapSummary, VersionIndex, further_slot_bytes, further_slots_bytes,
     },
     pairs, tree,
 };
@@ -31,8 +30,9 @@ pub(crate) struct SharedFields(Option<Arc<Shared>>);
 struct Shared {
     root: Chunk,
     totals: CellTotals,
-    /// These two are computed at their first use. Then each merge updates them.
+    /// These three are computed at their first use. Then each merge updates them.
     dots: OnceLock<DotIndex>,
+    versions: OnceLock<VersionIndex>,
     further_slots_bytes: OnceLock<usize>,
     summary: OnceLock<Box<MapSummary>>,
     mask_candidates: MaskCandidates,
@@ -49,6 +49,7 @@ impl SharedFields {
             totals: CellTotals::new(&fields),
             root: Chunk::new(fields),
             dots: OnceLock::new(),
+            versions: OnceLock::new(),
             further_slots_bytes: OnceLock::new(),
             summary: OnceLock::new(),
             mask_candidates: MaskCandidates::default(),
@@ -108,6 +109,9 @@ impl SharedFields {
         }
         let mut count = |key: &FieldKey, field: &Field, sign| {
             shared.totals.count(key, field, sign);
+            if let Some(versions) = shared.versions.get_mut() {
+                versions.count(key, field, sign);
+            }
             if let Some(dots) = shared.dots.get_mut() {
                 field.cells().for_each(|cell| match sign {
                     Sign::Plus => dots.insert(cell.dot),
@@ -139,6 +143,18 @@ impl SharedFields {
             DotIndex::new(cells.map(|cell| cell.dot).collect())
         };
         (shared.totals.fields >= LARGE_ENTITY_FIELDS).then(|| shared.dots.get_or_init(compute))
+    }
+
+    /// Like [`Self::dot_index`], for versions. Only offline edits build this index.
+    pub(crate) fn version_index(&self) -> Option<&VersionIndex> {
+        let shared = self.0.as_ref()?;
+        let compute = || VersionIndex::new(self.iter());
+        (shared.totals.fields >= LARGE_ENTITY_FIELDS).then(|| shared.versions.get_or_init(compute))
+    }
+
+    /// Returns the index if it is built already.
+    pub(crate) fn existing_version_index(&self) -> Option<&VersionIndex> {
+        self.0.as_ref()?.versions.get()
     }
 
     pub(crate) fn further_slots_bytes(&self) -> usize {

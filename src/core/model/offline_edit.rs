@@ -235,7 +235,12 @@ impl OfflineEdit {
             // its key.
             return (Vec::new(), EditOutcome::Gone);
         }
-        let seen = self.seen(context.entity, context.own);
+        // A causal context needs all cells. The other collections use the observation instead.
+        let seen = if self.target.collection().rules().is_removed_whole {
+            self.seen(entity, own)
+        } else {
+            CausalContext::default()
+        };
         let offline = OfflineWrite {
             entity: context.entity,
             seen: &seen,
@@ -314,11 +319,11 @@ impl OfflineEdit {
     /// Lets `change` make this edit of a key-value or a map. Returns the cells, and its result.
     pub(super) fn write<T>(
         &self,
+        map: &OrMapView<'_>,
         offline: &OfflineWrite<'_>,
         context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
-        let map = OrMapView::new(context.entity);
         let observation = self.observation(context.own);
         let is_behind = self.version.lacking(context.vector) > 0;
         let write = map.write(context.dot, context.time, context.time.unix_ms());

@@ -1,7 +1,9 @@
 //! Makes an [`Observation`] of an entity, and compares the two.
 
+use core::iter;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::{Count, Generation, MapSummary, VersionIndex, keys::content, version_index::DotKind};
 use crate::raw::{
     CausalContext, Dot, Entity, OrMapView, Origin, Seq, Timestamp, observation::Observation,
 };
@@ -14,23 +16,32 @@ impl Observation {
     /// Returns what a client observes when it reads `entity`.
     #[must_use]
     pub fn new(entity: &Entity) -> Self {
+        let (dots, generation, time): (CausalContext, _, _) =
+            if let Some(index) = usable_index(entity) {
+                let generation = MapSummary::of_large(entity).and_then(|summary| summary.latest);
+                (
+                    index.last_dots(DotKind::Named).collect(),
+                    generation,
+                    index.latest_time(),
+                )
+            } else {
+                let dots = entity
+                    .digested()
+                    .flat_map(|(_, cell)| cell.seen.iter().chain([cell.dot]));
+                let map = OrMapView::new(entity);
+                (dots.collect(), map.generations().max(), map.latest_time())
+            };
         let mut context = BTreeMap::new();
-        for (_, cell) in entity.digested() {
-            for dot in cell.seen.iter().chain([cell.dot]) {
-                let seq: &mut Seq = context.entry(Origin::from(dot.replica)).or_default();
-                *seq = dot.seq.max(*seq);
-            }
+        for dot in dots.iter() {
+            let seq: &mut Seq = context.entry(Origin::from(dot.replica)).or_default();
+            *seq = dot.seq.max(*seq);
         }
-        let map = OrMapView::new(entity);
         Self {
             context,
             dots: BTreeSet::new(),
-            counts: map.counts().take(MAX_COUNTS).collect(),
-            generation: map.generations().max(),
-            time: map
-                .all_entries()
-                .map(|entry| entry.cell.rank.time())
-                .fold(map.updated(0), Ord::max),
+            counts: counts(entity).take(MAX_COUNTS).collect(),
+            generation,
+            time,
         }
     }
 
@@ -44,10 +55,59 @@ impl Observation {
     /// Returns true if the client had observed all values and increments of `entity`.
     #[must_use]
     pub fn covers_all(&self, entity: &Entity) -> bool {
-        entity.digested().all(|(_, cell)| self.covers(cell.dot))
-            && OrMapView::new(entity)
-                .counts()
-                .all(|count| self.counts.contains(&count))
+        let covers_cells = match entity.fields.existing_version_index() {
+            _ if !entity.is_visible() => true,
+            Some(index) => index
+                .dots_after(DotKind::Digested, &self.context)
+                .all(|dot| self.covers(dot)),
+            None => entity.digested().all(|(_, cell)| self.covers(cell.dot)),
+        };
+        covers_cells && counts(entity).all(|count| self.counts.contains(&count))
+    }
+
+    /// Returns those of the `candidates` that the client had not observed, and of which `entity`
+    /// has more than markers. If it has no such write, the candidates are not visited.
+    pub fn unobserved_among(
+        &self,
+        entity: &Entity,
+        candidates: impl Iterator<Item = Dot>,
+    ) -> BTreeSet<Dot> {
+        let unobserved = candidates.filter(|dot| !self.covers(*dot));
+        let Some(index) = entity.fields.version_index() else {
+            let unobserved: BTreeSet<_> = unobserved.collect();
+            return entity
+                .cells()
+                .filter(|(_, cell)| !cell.is_marker() && unobserved.contains(&cell.dot))
+                .map(|(_, cell)| cell.dot)
+                .collect();
+        };
+        if index
+            .dots_after(DotKind::Replaceable, &self.context)
+            .all(|dot| self.covers(dot))
+        {
+            return BTreeSet::new();
+        }
+        unobserved
+            .filter(|dot| index.contains(DotKind::Replaceable, *dot))
+            .collect()
+    }
+
+    /// Returns the generations of the values that the client's own edits have in the whole map.
+    pub(super) fn own_generations(&self, map: &OrMapView<'_>) -> Vec<Generation> {
+        if self.dots.is_empty() {
+            return Vec::new();
+        }
+        if let Some(index) = usable_index(map.entity) {
+            let stored = self.dots.iter().flat_map(|dot| index.generations(*dot));
+            return stored
+                .map(|generation| map.lifetimes.resolve(generation))
+                .collect();
+        }
+        map.completed()
+            .all_entries()
+            .filter(|entry| self.is_own(entry.cell.dot))
+            .map(|entry| entry.generation)
+            .collect()
     }
 
     /// Returns what the client had read, up to the writes that `entity` still names. A removal
@@ -65,4 +125,42 @@ impl Observation {
         };
         dots.filter_map(read).collect()
     }
+}
+
+impl OrMapView<'_> {
+    /// Returns the time of the latest value, creation or increment, even if it has expired.
+    pub(super) fn latest_time(&self) -> Timestamp {
+        let of_entries = self.all_entries().map(|entry| entry.cell.rank.time());
+        let of_runs = self.runs().map(|run| run.time);
+        of_entries.chain(of_runs).max().unwrap_or_default()
+    }
+}
+
+/// Returns the index, unless a removal or a cancellation hides cells: it knows nothing of these.
+fn usable_index(entity: &Entity) -> Option<&VersionIndex> {
+    let index = entity.fields.existing_version_index()?;
+    let metadata = OrMapView::from_fields(entity, OrMapView::metadata_fields(entity));
+    (metadata.cancellations.is_empty() && entity.removed().is_empty()).then_some(index)
+}
+
+/// Returns the end of each slot that has increments. It reads the slots in steps, because the
+/// callers need only the first ones.
+fn counts(entity: &Entity) -> impl Iterator<Item = (Origin, Count)> {
+    let mut slots = entity
+        .fields_with_prefix("+".to_owned())
+        .filter(|(_, field)| field.cells().any(|cell| content(cell).is_some()))
+        .peekable();
+    let steps = iter::from_fn(move || {
+        slots.peek()?;
+        let fields = slots
+            .by_ref()
+            .take(MAX_COUNTS)
+            .chain(OrMapView::metadata_fields(entity));
+        Some(
+            OrMapView::from_fields(entity, fields)
+                .counts()
+                .collect::<Vec<_>>(),
+        )
+    });
+    steps.flatten()
 }

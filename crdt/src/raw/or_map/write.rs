@@ -76,14 +76,10 @@ impl<'a> OrMapWrite<'a> {
     ) -> Self {
         // The client's earlier edits may have ended the generation that it read, or begun another.
         let read = self.generation_read(observation);
-        let own = self
-            .map
-            .all_entries()
-            .filter(|entry| observation.is_own(entry.cell.dot));
         // A renewal counts although the client missed it. A new generation would cancel the data.
         let generations = read
             .into_iter()
-            .chain(own.map(|entry| entry.generation))
+            .chain(observation.own_generations(self.map))
             .filter_map(|generation| {
                 let current = self.map.lifetimes.resolve(generation);
                 generation
@@ -346,10 +342,14 @@ impl<'a> OrMapWrite<'a> {
 
     /// Cancels the observed increments of one field, or of all.
     pub fn cancel_increments(&mut self, name: Option<&str>) {
+        self.cancel_increments_in(self.map, name);
+    }
+
+    pub(super) fn cancel_increments_in(&mut self, map: &OrMapView<'_>, name: Option<&str>) {
         if let Some(cancellation) = &mut self.cancellation {
             cancellation.fields.insert(name.map(str::to_owned));
         }
-        for stored in self.map.single_slots(name) {
+        for stored in map.single_slots(name) {
             let mut slot = Slot::clone(&stored.slot);
             let prefix = match self.client {
                 Some((observation, _)) if observation.has_read() => slot.observed_by(observation),

@@ -92,9 +92,10 @@ impl<'a> OrMapWrite<'a> {
 
     /// Cancels all that the writer has observed.
     pub(super) fn cancel_all(&mut self) -> &mut Self {
-        self.cancel_increments(None);
-        self.cancel_values(&self.map.entries, self.is_observed());
-        self.cancel_values(&self.map.creations, self.is_observed());
+        let map = self.map.completed();
+        self.cancel_increments_in(&map, None);
+        self.cancel_values(&map.entries, self.is_observed());
+        self.cancel_values(&map.creations, self.is_observed());
         self
     }
 

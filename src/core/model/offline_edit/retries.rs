@@ -7,7 +7,7 @@ use uuid::Version;
 
 use super::{
     EditOutcome, OfflineEdit,
-    trace::{TRACE_PREFIX, dots, find, trace_name, traces},
+    trace::{TRACE_PREFIX, dots, duplicated_traces, find, trace_name},
 };
 use crate::data::register::marker;
 
@@ -32,20 +32,18 @@ impl OfflineEdit {
         let ours = self.trace();
         let client = &ours[..TRACE_PREFIX.len() + CLIENT_DIGITS];
         let names_client = self.id.get_version() == Some(Version::Custom);
-        let is_earlier = |name: &str| names_client && name.starts_with(client) && name < &*ours;
-        let is_observed = |dot: Dot| self.version.covers(dot) || request.contains(&dot);
+        let earlier = entity
+            .attributes(client)
+            .take_while(|(name, _)| names_client && *name < &*ours)
+            .map(|(_, trace)| trace);
+        let observation = self.observation(request);
+        let duplicates = duplicated_traces(entity)
+            .filter(|trace| dots(trace).any(|dot| observation.covers(dot)));
         // A write of which only markers are left has nothing that an edit could replace.
-        let unobserved: BTreeSet<Dot> = entity
-            .cells()
-            .filter(|(_, cell)| !cell.is_marker() && !is_observed(cell.dot))
-            .map(|(_, cell)| cell.dot)
-            .collect();
-        traces(entity)
-            .filter(|(name, trace)| is_earlier(name) || dots(trace).any(is_observed))
-            .flat_map(|(_, trace)| dots(trace))
-            .filter(|dot| unobserved.contains(dot))
-            .chain(request.iter().copied())
-            .collect()
+        let mut own =
+            observation.unobserved_among(entity, earlier.chain(duplicates).flat_map(dots));
+        own.append(&mut request.clone());
+        own
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) fn trace_name(id: Uuid) -> String {
 }
 
 /// Returns the traces of `entity` with their names.
-pub(super) fn traces(entity: &Entity) -> impl Iterator<Item = (&str, &Field)> {
+fn traces(entity: &Entity) -> impl Iterator<Item = (&str, &Field)> {
     entity.attributes(TRACE_PREFIX)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::raw::{
-    Deadline, Entity, FieldCell, FieldKey, LwwMapView, OfflineWrite, Timestamp,
+    Deadline, Entity, FieldCell, FieldKey, LwwMapView, OfflineWrite, OrMapView, Timestamp,
 };
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
@@ -71,7 +71,8 @@ impl OfflineOperation for Operation {
         let dot = context.dot;
         let bytes = self.0.as_deref();
         let (mut cells, outcome) = traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
-            let (cells, winner) = edit.write(offline, context, |write| {
+            let map = OrMapView::new(context.entity);
+            let (cells, winner) = edit.write(&map, offline, context, |write| {
                 let winner =
                     write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
                 let winner = winner.filter(|cell| cell.bytes() != bytes);

@@ -1,7 +1,9 @@
 //! Edits of maps that clients made offline.
 
+use std::borrow::Cow;
+
 use grapevine_crdt::raw::{
-    Cell, Dot, FieldCell, FieldKey, OfflineWrite, OrMapView, OrMapWrite, Path,
+    Cell, Dot, FieldCell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path,
 };
 use serde::Deserialize;
 use serde_json::{Map as Object, Value};
@@ -70,16 +72,19 @@ impl OfflineOperation for Operation {
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
         traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
+            let before = LazyOrMap::new(entity, now_ms);
             if matches!(self, Self::Remove)
                 && edit.observation(context.own).is_empty()
-                && OrMapView::new(entity).exists(now_ms)
+                && before.deadline().is_some()
             {
                 return (Vec::new(), EditOutcome::without_version());
             }
-            let (mut cells, ()) =
-                edit.write(offline, context, |write| self.write(write, edit.id, now_ms));
+            let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
+                self.write(write, edit.id, now_ms)
+            });
             let after = merged(entity, &cells);
-            let after = OrMapView::new(&after);
+            let after = LazyOrMap::new(&after, now_ms);
+            let after = self.view(&after);
             let mut later = self.winning_edits(&after, dot, now_ms);
             if edit.version.lacking(context.vector) > 0 {
                 // An object that seems removed may not have arrived yet.
@@ -102,6 +107,14 @@ impl OfflineOperation for Operation {
 }
 
 impl Operation {
+    /// Returns a view with the fields that the operation changes.
+    fn view<'m, 'a>(&self, map: &'m LazyOrMap<'a>) -> Cow<'m, OrMapView<'a>> {
+        match self {
+            Self::Patch(patch, _) => map.partial(patch.0.keys().map(String::as_str)),
+            Self::Put(_) | Self::Remove => Cow::Borrowed(map.whole()),
+        }
+    }
+
     fn write(&self, write: &mut OrMapWrite<'_>, id: Uuid, now_ms: u64) {
         let (patch, creates) = match self {
             Self::Remove => {

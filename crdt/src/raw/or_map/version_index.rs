@@ -1,0 +1,138 @@
+//! The index with which an offline edit compares its version with a large entity, without a visit
+//! of all cells. Each field adds some *facts*, and a merge replaces those of its field.
+
+use core::{cmp::Reverse, iter};
+use std::collections::BTreeMap;
+
+use super::{Generation, OrMapView};
+use crate::raw::{
+    Dot, Entity, Field, FieldKey, Origin, ReplicaId, Seq, Timestamp, cell_totals::Sign,
+    entity_digest::is_digested, tree::Tree,
+};
+
+/// The way in which a write occurs in an entity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DotKind {
+    /// It has a cell that is not a marker.
+    Replaceable,
+    /// It has a cell that the digest of a visible entity covers.
+    Digested,
+    /// It has such a cell, or is in the causal context of one.
+    Named,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fact {
+    Dot(DotKind, Dot),
+    /// A write has a value or a creation in this generation. `None` begins a search.
+    Generation(Origin, Seq, Reverse<Option<Generation>>),
+    /// The time of the latest value or increment of a field.
+    Time(Timestamp),
+}
+
+/// A multiset of facts, the greatest first. A clone shares them.
+#[derive(Clone, Debug)]
+pub(crate) struct VersionIndex(Tree<Reverse<Fact>, usize>);
+
+impl VersionIndex {
+    pub(crate) fn new<'a>(fields: impl Iterator<Item = (&'a FieldKey, &'a Field)>) -> Self {
+        let mut counts = BTreeMap::new();
+        for (key, field) in fields {
+            for_each_fact(key, field, |fact| {
+                *counts.entry(Reverse(fact)).or_insert(0) += 1
+            });
+        }
+        Self(Tree::new(counts.into_iter().collect()))
+    }
+
+    /// Adds or removes the facts of a field.
+    pub(crate) fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {
+        for_each_fact(key, field, |fact| {
+            self.0.update(Reverse(fact), |_, count| match sign {
+                Sign::Plus => Some(count.unwrap_or(0) + 1),
+                Sign::Minus => Some(count? - 1).filter(|rest| *rest > 0),
+            });
+        });
+    }
+
+    pub(super) fn contains(&self, kind: DotKind, dot: Dot) -> bool {
+        self.0.get(&Reverse(Fact::Dot(kind, dot))).is_some()
+    }
+
+    /// Returns the last dot of each replica.
+    pub(super) fn last_dots(&self, kind: DotKind) -> impl Iterator<Item = Dot> {
+        let greatest = Dot::new(ReplicaId::from_bytes([u8::MAX; 16]), Seq::new(u64::MAX));
+        iter::successors(self.dots_from(kind, greatest).next(), move |last| {
+            self.dots_from(kind, Dot::new(last.replica, Seq::ZERO))
+                .find(|dot| dot.replica != last.replica)
+        })
+    }
+
+    /// Returns the dots that `context` does not cover.
+    pub(super) fn dots_after(
+        &self,
+        kind: DotKind,
+        context: &BTreeMap<Origin, Seq>,
+    ) -> impl Iterator<Item = Dot> {
+        self.last_dots(kind).flat_map(move |last| {
+            let covered = context.get(&Origin::from(last.replica)).copied();
+            self.dots_from(kind, last)
+                .take_while(move |dot| dot.replica == last.replica && Some(dot.seq) > covered)
+        })
+    }
+
+    /// Returns the generations of the values of a write, with the deadlines that its writer knew.
+    pub(super) fn generations(&self, write: (Origin, Seq)) -> impl Iterator<Item = Generation> {
+        self.facts_from(Fact::Generation(write.0, write.1, Reverse(None)))
+            .map_while(move |fact| match fact {
+                Fact::Generation(origin, seq, generation) if (origin, seq) == write => generation.0,
+                Fact::Generation(..) | Fact::Dot(..) | Fact::Time(_) => None,
+            })
+    }
+
+    /// Returns [`OrMapView::latest_time`] of a map without cancellations.
+    pub(super) fn latest_time(&self) -> Timestamp {
+        match self.0.iter().next() {
+            Some((Reverse(Fact::Time(time)), _)) => *time,
+            Some(_) | None => Timestamp::ZERO,
+        }
+    }
+
+    /// Returns the dots from `first` downwards.
+    fn dots_from(&self, kind: DotKind, first: Dot) -> impl Iterator<Item = Dot> {
+        self.facts_from(Fact::Dot(kind, first))
+            .map_while(move |fact| match fact {
+                Fact::Dot(other, dot) => (other == kind).then_some(dot),
+                Fact::Generation(..) | Fact::Time(_) => None,
+            })
+    }
+
+    fn facts_from(&self, first: Fact) -> impl Iterator<Item = Fact> {
+        self.0.iter_from(&Reverse(first)).map(|(fact, _)| fact.0)
+    }
+}
+
+fn for_each_fact(key: &FieldKey, field: &Field, mut add: impl FnMut(Fact)) {
+    for cell in field.cells() {
+        if !cell.is_marker() {
+            add(Fact::Dot(DotKind::Replaceable, cell.dot));
+        }
+        if is_digested(key, field, cell) {
+            add(Fact::Dot(DotKind::Digested, cell.dot));
+            for dot in cell.seen.iter().chain([cell.dot]) {
+                add(Fact::Dot(DotKind::Named, dot));
+            }
+        }
+    }
+    let empty = Entity::default();
+    let map = OrMapView::from_fields(&empty, iter::once((key, field)));
+    for entry in map.all_entries() {
+        let Dot { replica, seq } = entry.cell.dot;
+        add(Fact::Generation(
+            replica.into(),
+            seq,
+            Reverse(Some(entry.generation)),
+        ));
+    }
+    add(Fact::Time(map.latest_time()));
+}
