@@ -284,6 +284,22 @@ mod tests {
         assert!(lazy.partial(["new"]).slots.len() < 50);
     }
 
+    #[test]
+    fn the_summary_of_a_map_visits_few_of_its_nested_values() {
+        let mut entity = Entity::default();
+        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
+        let map = OrMapView::new(&entity);
+        let mut write = map.write(dot, Timestamp::from_unix_ms(1), 1);
+        write.create_map();
+        for name in (0..1_000).map(|number| number.to_string()) {
+            let path = Path::from(&*name);
+            write.create_object(&path).set(path.join("a"), Vec::new());
+        }
+        let cells = write.finish();
+        entity.merge_under(None, cells);
+        assert!(LazyOrMap::new(&entity, 1).for_expiry().entries.len() < 50);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 

@@ -1,6 +1,6 @@
 //! Merges the cells of writes, deltas and pushes, and advances the version vector with them.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{cmp::Ordering, collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
 use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
@@ -91,6 +91,7 @@ impl WriteBatch<'_> {
             change,
             ..PreviousRows::with_affected(id, &stored, self.schema, affected, had_conflicts)
         };
+        let old_row_bytes = stored.row_bytes;
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
         let old_data_bytes = entity.data_bytes();
@@ -121,7 +122,7 @@ impl WriteBatch<'_> {
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
-        let exceeded_limit = match data_bytes.cmp(&old_data_bytes) {
+        let exceeded_limit = match entity.data_bytes().cmp(&old_data_bytes) {
             Ordering::Greater => self.origin.exceeded_limit(&entity, row_bytes),
             Ordering::Equal if row_bytes > old_row_bytes => {
                 self.origin.exceeded_bookkeeping_limit(row_bytes)

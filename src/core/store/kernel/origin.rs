@@ -47,4 +47,11 @@ impl CellOrigin {
         };
         (row_bytes > limit).then_some(limit)
     }
+
+    /// Like [`Self::exceeded_limit`], for cells that add no data, such as masks. They must not make
+    /// the row too large for peers.
+    pub(super) fn exceeded_bookkeeping_limit(self, row_bytes: usize) -> Option<usize> {
+        let limit = MAX_MERGED_BYTES - MAX_ENTITY_BYTES;
+        (self == Self::Local && row_bytes > limit).then_some(limit)
+    }
 }

@@ -149,6 +149,24 @@ fn the_slots_of_many_starts_do_not_fill_a_map_but_new_fields_do() -> TestResult 
     Ok(())
 }
 
+#[test]
+fn a_deleted_field_does_not_fill_a_map() -> TestResult {
+    let id = EntityId::new(Collection::Maps, "a")?;
+    let mut rows = MemoryRows::default();
+    let mut state = State::default();
+    for (name, is_set) in [("a", true), ("a", false), ("b", true)] {
+        let value = is_set.then(|| FieldValue::Bytes(Vec::new()));
+        let changes = FieldChanges::from([(name.repeat(7 * 1024 * 1024), value)]);
+        let change = |edit: Edit<'_>| {
+            Ok::<_, String>(MapEdit::new(edit.entity, edit.dot, edit.time, 0).change(&changes))
+        };
+        apply_commit(&mut rows, &mut state, |batch| {
+            batch.write(&id, REPLICA, 1, change)
+        })?;
+    }
+    Ok(())
+}
+
 /// Sets the fields with these numbers, or deletes them.
 async fn change(
     store: &Store,

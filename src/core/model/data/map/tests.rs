@@ -1,3 +1,5 @@
+mod large;
+
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp};
 use proptest::{
     collection::{btree_map, vec},

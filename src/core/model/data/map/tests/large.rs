@@ -1,0 +1,220 @@
+//! The short cuts for large maps give the same results as the code for small ones.
+
+use std::collections::BTreeSet;
+
+use grapevine_crdt::raw::{
+    CausalContext, FieldKey, LARGE_ENTITY_FIELDS, LazyOrMap, OrMapView, Rank, VersionVector,
+};
+use uuid::Uuid;
+
+use super::*;
+use crate::{
+    EditOutcome, EntityVersion, Frontier, MergeContext, OfflineEdit, Schema, data::register::marker,
+};
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Returns `entity` with tombstones between its fields, so that it is large and shows the same.
+fn padded(entity: &Entity) -> Entity {
+    let prefixes = [
+        "+b", "/1:a1:z", "/1:b1:z", "/1:c1:z", "=a", "=b", "=c", "~b",
+    ];
+    let tombstones: Vec<_> = (0..LARGE_ENTITY_FIELDS)
+        .zip(prefixes.iter().cycle())
+        .map(|(number, prefix)| {
+            let key = FieldKey::Attribute(format!("{prefix}={number}"));
+            marker(key, dot(0, 1), CausalContext::default())
+        })
+        .collect();
+    merged(entity, &tombstones)
+}
+
+fn change(kind: u8, name: &str) -> Value {
+    match kind % 5 {
+        0 => json!({name: kind}),
+        1 => json!({name: null}),
+        2 => json!({name: {"x": kind}}),
+        3 => json!({name: {"x": null}}),
+        _ => json!({name: {"$replace": {"x": 1, "y": 2}}}),
+    }
+}
+
+fn online_cells(map: &MapEdit<'_>, kind: u8, name: &str, now_ms: u64) -> Vec<FieldCell> {
+    match kind {
+        5 => map.add(name, 1).unwrap_or_default().0,
+        6 => map.expire(Some(now_ms + 9)),
+        7 => map.delete(),
+        _ => map.patch(&patch(&change(kind, name))),
+    }
+}
+
+/// Returns an edit of one client. Its `number` can repeat, which makes retries and duplicates.
+fn offline_edit(number: u64, kind: u8, name: &str, version: &EntityVersion) -> OfflineEdit {
+    let mut json = match kind {
+        8 => json!({"op": "remove"}),
+        9 => json!({"op": "put", "fields": {name: 1}}),
+        10 => json!({"op": "patch", "patch": {name: 1}, "creates": [[]]}),
+        11..16 => json!({"op": "patch", "patch": change(kind, name), "creates": []}),
+        _ => json!({"op": "patch", "patch": change(kind, name)}),
+    };
+    json["id"] = Uuid::from_u64_pair(0x8000, (1 << 63) + number)
+        .to_string()
+        .into();
+    json["at"] = 0.into();
+    json["collection"] = "maps".into();
+    json["key"] = "k".into();
+    json["version"] = version.to_text().into();
+    OfflineEdit::from_json(&json, Schema::CORE).expect("a valid edit")
+}
+
+fn apply(
+    edit: &OfflineEdit,
+    entity: &Entity,
+    vector: &VersionVector,
+    dot: Dot,
+) -> (Vec<FieldCell>, EditOutcome, EntityVersion) {
+    let time = Timestamp::from_unix_ms(dot.seq.get());
+    let (cells, outcome) = edit.apply(MergeContext {
+        entity,
+        frontier: &Frontier::default(),
+        vector,
+        dot,
+        time,
+        own: &BTreeSet::new(),
+        forgotten: Rank::default(),
+        edit_time: time,
+        region: None,
+    });
+    let version = edit.version_after(&merged(entity, &cells), &[dot].into(), vector, &outcome);
+    (cells, outcome, version)
+}
+
+/// A replica that has one map twice.
+#[derive(Clone)]
+struct Twins {
+    small: Entity,
+    large: Entity,
+    vector: VersionVector,
+}
+
+impl Twins {
+    fn merge(&mut self, cells: &[FieldCell]) {
+        let before = self.large.clone();
+        let had_conflicts = has_conflicts(&self.small);
+        self.small = merged(&self.small, cells);
+        self.large = merged(&self.large, cells);
+        for FieldCell { cell, .. } in cells {
+            self.vector.advance(cell.dot.replica, cell.dot.seq);
+        }
+        let Self { small, large, .. } = &*self;
+        let keys = cells.iter().map(|cell| cell.field.clone()).collect();
+        assert_eq!(
+            has_conflicts_after(&before, had_conflicts, &keys, large),
+            has_conflicts(small)
+        );
+        assert_eq!(
+            EntityVersion::from_entity(large),
+            EntityVersion::from_entity(small)
+        );
+        assert_eq!(
+            LazyOrMap::clean_up_times(large),
+            LazyOrMap::clean_up_times(small)
+        );
+        assert_eq!(large.concurrent_fields(), small.concurrent_fields());
+        assert_eq!(fields(large), fields(small));
+    }
+}
+
+#[test]
+fn a_put_or_a_delete_frees_a_map_that_is_full_of_tombstones() {
+    let key = FieldKey::Attribute("=".repeat(9 * 1_024 * 1_024));
+    let full = merged(
+        &Entity::default(),
+        &[marker(key, dot(0, 1), CausalContext::default())],
+    );
+    assert_eq!(edit(&full, 0, 2, |map| map.delete()).tombstone_bytes(), 0);
+    let replaced = edit(&full, 0, 2, |map| map.put(&patch(&json!({"a": 1})), None));
+    assert_eq!(
+        (replaced.tombstone_bytes(), fields(&replaced)),
+        (0, json!({"a": 1}))
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn a_large_map_gets_the_cells_results_and_versions_of_a_small_one(
+        steps in vec((0..2_u8, 0..25_u8, 0..NAMES.len(), 0..8_usize), 1..30),
+    ) {
+        let small = edit(&Entity::default(), 0, 1, |map| map.put(&patch(&change(4, "a")), None));
+        let vector = [(dot(0, 1).replica, Seq::new(1))].into_iter().collect();
+        let first = Twins { large: padded(&small), small, vector };
+        let mut replicas = [first.clone(), first];
+        let mut versions = Vec::new();
+        for (now_ms, (replica, kind, name, age)) in (2..).zip(steps) {
+            let index = usize::from(replica);
+            let Twins { small, large, vector } = &replicas[index];
+            let dot = dot(replica, now_ms);
+            versions.push(EntityVersion::from_entity(small));
+            let cells = match kind {
+                ..8 => {
+                    let [expected, cells] = [small, large].map(|entity| {
+                        let map = MapEdit::new(entity, dot, Timestamp::from_unix_ms(now_ms), now_ms);
+                        online_cells(&map, kind, NAMES[name], now_ms)
+                    });
+                    prop_assert_eq!(&cells, &expected);
+                    cells
+                }
+                8..21 => {
+                    let version = versions.iter().nth_back(age).cloned().unwrap_or_default();
+                    let edit = offline_edit(now_ms / 2, kind, NAMES[name], &version);
+                    let result = apply(&edit, large, vector, dot);
+                    prop_assert_eq!(&result, &apply(&edit, small, vector, dot));
+                    versions.push(result.2);
+                    result.0
+                }
+                _ => replicas[1 - index].small.delta(vector),
+            };
+            replicas[index].merge(&cells);
+        }
+    }
+
+    #[test]
+    fn a_compacted_write_merges_like_the_one_with_tombstones(
+        steps in vec((0..2_u8, 0..10_u8, 0..NAMES.len()), 1..30),
+        is_put: bool,
+    ) {
+        let mut replicas = [Entity::default(), Entity::default()];
+        let end_ms = steps.len() as u64 + 1;
+        for (now_ms, (replica, kind, name)) in (1..).zip(steps) {
+            let index = usize::from(replica);
+            if kind < 8 {
+                let cells = |map: MapEdit<'_>| online_cells(&map, kind, NAMES[name], now_ms);
+                replicas[index] = edit(&replicas[index], replica, now_ms, cells);
+            } else {
+                let other = replicas[1 - index].clone();
+                replicas[index].merge(&other);
+            }
+        }
+        let [here, there] = replicas;
+        let mut plain = edit(&here, 0, end_ms, |map| {
+            if is_put { map.put(&patch(&change(4, "a")), None) } else { map.delete() }
+        });
+        let Some(cells) = OrMapView::new(&plain).compacted_write(dot(0, end_ms)) else {
+            prop_assert!(!is_put);
+            return Ok(());
+        };
+        prop_assert!(cells.iter().all(|cell| cell.check().is_ok()));
+        let mut compacted = merged(&here, &cells);
+        plain.merge(&there);
+        compacted.merge(&there);
+        for now_ms in [end_ms, end_ms + 9] {
+            let read = |entity| {
+                let map = Map::read(entity, now_ms).map(|map| (map.to_json(), map.expires_ms));
+                (map, MapConflicts::new(entity, now_ms).count())
+            };
+            prop_assert_eq!(read(&compacted), read(&plain));
+        }
+    }
+}
