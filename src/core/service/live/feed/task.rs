@@ -3,7 +3,7 @@
 //! This file chooses between those commits and followers for every listener.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering},
@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, read_topic_key};
+use grapevine_model::{
+    Collection, EntityId, KeyRanges, Position, Topic, TopicEntity, read_topic_key,
+};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
@@ -101,6 +103,38 @@ impl Feed {
     }
 }
 
+/// The maps in the commits that wait for the task.
+///
+/// An event has a whole map, so it can cost a thousand times more than the write of one field. If
+/// the task made one for each write, a single large map would delay all listeners without limit.
+struct Backlog<'a> {
+    /// The number of the last commit that changes each map.
+    last_commits: BTreeMap<&'a EntityId, u64>,
+    skipped: BTreeSet<&'a EntityId>,
+}
+
+impl<'a> Backlog<'a> {
+    fn new(commits: &'a [Commit]) -> Self {
+        let mut last_commits = BTreeMap::new();
+        for Commit { ids, snapshot } in commits {
+            let maps = ids.iter().filter(|id| id.collection() == Collection::Maps);
+            last_commits.extend(maps.map(|id| (id, snapshot.commit_number())));
+        }
+        Self {
+            last_commits,
+            skipped: BTreeSet::new(),
+        }
+    }
+
+    /// Returns true for a large map that changes again after `snapshot`.
+    fn skip(&mut self, id: &'a EntityId, snapshot: &Snapshot) -> bool {
+        let is_outdated = self.last_commits.get(id) > Some(&snapshot.commit_number())
+            && matches!(snapshot.entity(id), Ok(Some(map)) if map.is_large());
+        self.skipped.extend(is_outdated.then_some(id));
+        is_outdated
+    }
+}
+
 /// The task that receives commits and sends events.
 struct FeedTask {
     broadcasters: Arc<Mutex<Option<Broadcasters>>>,
@@ -155,6 +189,7 @@ impl FeedTask {
             return;
         };
         let mut is_local = true;
+        let mut received = Vec::new();
         let mut beats = interval(heartbeat);
         let mut positions = interval(POSITION_PERIOD);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -166,14 +201,15 @@ impl FeedTask {
                 while commits.try_recv().is_ok() {}
                 self.start_followers();
             }
+            let receiving = commits.recv_many(&mut received, MAX_WAITING_COMMITS);
             tokio::select! {
                 () = closing.cancelled() => break,
                 Ok(()) = shards.changed(), if is_local => {}
-                commit = commits.recv(), if is_local => match commit {
+                count = receiving, if is_local => match count {
+                    0 => break,
                     // The known cut may not include a commit after the layout.
-                    Some(_) if shards.borrow().is_some() => {}
-                    Some(commit) => self.take(&commit),
-                    None => break,
+                    _ if shards.borrow().is_some() => received.clear(),
+                    _ => self.take_all(std::mem::take(&mut received)).await,
                 },
                 () = sleep_until(self.paused_until), if !self.unsent.is_empty() => {}
                 _ = positions.tick() => {
@@ -183,9 +219,7 @@ impl FeedTask {
                 }
                 _ = beats.tick() => self.beat(),
             }
-            if self.paused_until <= Instant::now() || self.unsent_bytes >= MAX_UNSENT_BYTES {
-                self.send_changes();
-            }
+            self.send_due_changes();
         }
     }
 
@@ -222,7 +256,17 @@ impl FeedTask {
         broadcasters.followers = Some(followers);
     }
 
-    fn take(&mut self, commit: &Commit) {
+    /// Takes the commits that have waited. No position is sent before the last one is taken.
+    async fn take_all(&mut self, commits: Vec<Commit>) {
+        let mut backlog = Backlog::new(&commits);
+        for commit in &commits {
+            self.take(commit, &mut backlog);
+            self.send_due_changes();
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    fn take<'a>(&mut self, commit: &'a Commit, backlog: &mut Backlog<'a>) {
         let before = std::mem::replace(&mut self.reached, commit.snapshot.state().clone());
         let ours = self
             .service
@@ -244,9 +288,14 @@ impl FeedTask {
             {
                 topics.entry(topic).or_default().push(message);
             }
-            let is_local =
-                |entity: &_| is_changed_by(ours, entity, &before.partition(id.partition()).vector);
+            // A skipped change may have come from another node.
+            let was_skipped = backlog.skipped.contains(id);
+            let is_local = |entity: &_| {
+                !was_skipped
+                    && is_changed_by(ours, entity, &before.partition(id.partition()).vector)
+            };
             if broadcasters.watchers.has_listener(id)
+                && !backlog.skip(id, snapshot)
                 && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
             {
                 self.unsent_bytes += change.json.len();
@@ -262,6 +311,12 @@ impl FeedTask {
         }
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
             self.unsent_position = Some(snapshot.clone());
+        }
+    }
+
+    fn send_due_changes(&mut self) {
+        if self.paused_until <= Instant::now() || self.unsent_bytes >= MAX_UNSENT_BYTES {
+            self.send_changes();
         }
     }
 
