@@ -28,6 +28,69 @@ pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     }
 }
 
+/// A pattern that is prepared for many texts, or for long ones. It tries 64 positions of the
+/// pattern at once (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992).
+#[derive(Clone, Debug)]
+pub(super) struct Glob {
+    words: Vec<GlobWord>,
+    /// The number of characters that a match needs.
+    length: usize,
+}
+
+/// One bit for each of 64 positions in a pattern. A star has no position of its own.
+#[derive(Clone, Debug)]
+struct GlobWord {
+    /// For each byte, the positions that match it.
+    matching: [u64; 256],
+    /// The positions that follow a star.
+    stars: u64,
+}
+
+impl Glob {
+    pub(super) fn new(mut pattern: &[u8]) -> Self {
+        let empty = GlobWord {
+            matching: [0; 256],
+            stars: 0,
+        };
+        let mut words = vec![empty; pattern.len() / 64 + 1];
+        let mut length = 0;
+        while let [first, rest @ ..] = pattern {
+            let word = &mut words[length / 64];
+            let bit = 1_u64 << (length % 64);
+            if *first == b'*' {
+                word.stars |= bit;
+                pattern = rest;
+                continue;
+            }
+            // If no byte matches, the rest of the pattern does not matter.
+            let position = std::mem::take(&mut pattern);
+            for byte in 0..=u8::MAX {
+                if let Some(rest) = one(position, Some(byte)) {
+                    word.matching[usize::from(byte)] |= bit;
+                    pattern = rest;
+                }
+            }
+            length += 1;
+        }
+        Self { words, length }
+    }
+
+    /// Returns the result of [`matches()`].
+    pub(super) fn matches(&self, text: &[u8]) -> bool {
+        let mut states = vec![0_u64; self.length / 64 + 1];
+        states[0] = 1;
+        for byte in text {
+            let mut carry = 0;
+            for (state, word) in states.iter_mut().zip(&self.words) {
+                let advancing = *state & word.matching[usize::from(*byte)];
+                *state = (*state & word.stars) | (advancing << 1) | carry;
+                carry = advancing >> 63;
+            }
+        }
+        (states[self.length / 64] >> (self.length % 64)) & 1 == 1
+    }
+}
+
 /// Matches one character. Returns the rest of the pattern, or `None` if the character does not
 /// match.
 fn one(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
@@ -110,6 +173,12 @@ mod tests {
         ] {
             let found = matches(pattern.as_bytes(), text.as_bytes());
             assert_eq!(found, expected, "{pattern:?} {text:?}");
+            // The padding moves the pattern across the border between two words.
+            for padding in [0, 61, 62, 63, 64].map(|length| "x".repeat(length)) {
+                let glob = Glob::new(format!("{padding}{pattern}").as_bytes());
+                let found = glob.matches(format!("{padding}{text}").as_bytes());
+                assert_eq!(found, expected, "{pattern:?} {text:?}");
+            }
         }
         assert!(!matches("*a".repeat(50).as_bytes(), &[b'a'; 40]));
     }

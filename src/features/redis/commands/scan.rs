@@ -12,7 +12,7 @@ use grapevine_service::{MAX_PAGE_LIMIT, Page, PageRequest, Session};
 use super::{cursors::ScanPosition, hashes, keys::WRONG_TYPE, sets::set_key};
 use crate::{
     connection::{client::Client, pipeline::Pipeline},
-    glob::{literal_prefix, matches},
+    glob::{Glob, literal_prefix},
     keyspace::{can_be_set, count_keys, key_names},
     protocol::{
         decoder::integer,
@@ -54,8 +54,8 @@ impl Client {
             after,
             limit,
         };
-        let pattern = pattern.clone();
-        let includes = move |key: &str| matches(&pattern, key.as_bytes());
+        let glob = Glob::new(pattern);
+        let includes = move |key: &str| glob.matches(key.as_bytes());
         let page = key_names(reader, KEY_COLLECTIONS[collection], request, includes);
         let page = self.service.unless_closing(page).await??;
         let next = match page.next {
@@ -96,8 +96,8 @@ impl Client {
         let Some((_, Reply::Map(fields))) = replies.pop_if(|(_, reply)| !reply.is_error()) else {
             return Ok(replies.pop().map_or(Reply::Nothing, |(_, error)| error));
         };
-        let is_match =
-            |name: &Reply| matches!(name, Reply::Bytes(bytes) if matches(&scan.pattern, bytes));
+        let glob = Glob::new(&scan.pattern);
+        let is_match = |name: &Reply| matches!(name, Reply::Bytes(bytes) if glob.matches(bytes));
         let fields = fields.into_iter().filter(|(name, _)| is_match(name));
         let fields = fields.flat_map(|(name, value)| [name, value]);
         Ok(self.found(None, fields.collect()))
@@ -110,7 +110,8 @@ impl Client {
         let page = self.members(&arguments[1], after, scan.count).await?;
         let next = page.next.map(|last| (0, Some(last)));
         let members = page.items.into_iter();
-        let members = members.filter(|member| matches(&scan.pattern, member));
+        let glob = Glob::new(&scan.pattern);
+        let members = members.filter(|member| glob.matches(member));
         Ok(self.found(next, to_replies(members)))
     }
 
