@@ -9,7 +9,7 @@ use std::{
     path::Path,
 };
 
-use grapevine_model::{EntityId, PartitionId, PartitionSet};
+use grapevine_model::{EntityId, GrantId, PartitionId, PartitionSet};
 use grapevine_store::integrity::{
     begin_write, catch_corruption, checked, open_small_file, with_checksum,
 };
@@ -20,7 +20,7 @@ use redb::{
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use super::id::HintId;
+use super::{id::HintId, user_space::UserSpace};
 
 /// Each hint of one entity takes a later millisecond, and the clock follows. A hint that would be
 /// further ahead than this is refused.
@@ -96,6 +96,7 @@ pub(super) struct StoredHint<W> {
 pub(super) struct HintFile {
     database: Database,
     pub(super) totals: Totals,
+    user_space: UserSpace,
 }
 
 impl HintFile {
@@ -118,7 +119,11 @@ impl HintFile {
             let (partition, entity, write) = value.value();
             totals.add(PartitionId::new(partition), size(entity, write));
         }
-        let mut file = Self { database, totals };
+        let mut file = Self {
+            database,
+            totals,
+            user_space: UserSpace::default(),
+        };
         file.commit(transaction)?;
         Ok(file)
     }
@@ -128,6 +133,7 @@ impl HintFile {
     pub(super) fn insert(
         &mut self,
         writes: &[(EntityId, Vec<u8>)],
+        user: Option<GrantId>,
         after_ms: u64,
         max_bytes: u64,
     ) -> Result<Vec<Option<HintId>>, HintFileError> {
@@ -145,7 +151,10 @@ impl HintFile {
                 write,
             );
             let bytes = size(&entity, &write);
-            if self.totals.bytes + bytes > max_bytes || id.unix_ms() > after_ms + MAX_LEAD_MS {
+            if self.totals.bytes + bytes > max_bytes
+                || id.unix_ms() > after_ms + MAX_LEAD_MS
+                || user.is_some_and(|user| !self.user_space.try_add(user, id, bytes, max_bytes))
+            {
                 ids.push(None);
                 continue;
             }
@@ -233,6 +242,7 @@ impl HintFile {
             refusals.remove(id.0.as_u128())?;
             self.totals
                 .remove(PartitionId::new(partition), size(entity, write));
+            self.user_space.remove(*id, size(entity, write));
             deleted += 1;
         }
         for (id, reason) in refused {
@@ -343,7 +353,7 @@ mod tests {
     fn times(file: &mut HintFile, keys: &[&str], after_ms: u64) -> Vec<Option<u64>> {
         let writes: Vec<_> = keys.iter().map(|key| write(key)).collect();
         let ids = file
-            .insert(&writes, after_ms, 1_000)
+            .insert(&writes, None, after_ms, 1_000)
             .expect("it is written");
         ids.into_iter().map(|id| id.map(HintId::unix_ms)).collect()
     }

@@ -59,7 +59,7 @@ impl Service {
         if prepared.is_empty() {
             return;
         }
-        let ids = Box::pin(self.insert_hints(&prepared)).await;
+        let ids = Box::pin(self.insert_hints(caller, &prepared)).await;
         for (position, (index, write)) in prepared.iter().enumerate() {
             let id = ids.as_ref().map_err(Clone::clone);
             let id = id.and_then(|ids| ids[position].ok_or_else(no_space));
@@ -76,6 +76,7 @@ impl Service {
 
     async fn insert_hints(
         &self,
+        caller: &Caller,
         writes: &[(usize, HintedWrite)],
     ) -> Result<Vec<Option<HintId>>, ServiceError> {
         let max_bytes = self.hints.max_bytes;
@@ -86,11 +87,15 @@ impl Service {
             .iter()
             .map(|(_, write)| Ok((write.target.clone(), cbor::to_vec(write)?)));
         let encoded = encoded.collect::<Result<Vec<_>, ServiceError>>()?;
+        let user = caller
+            .grant()
+            .filter(|_| caller.is_user())
+            .map(|grant| grant.id());
         let began = Instant::now();
         let clock_ms = self.logical_now_ms();
         let insert = self
             .hints
-            .with_file(move |file| file.insert(&encoded, clock_ms, max_bytes));
+            .with_file(move |file| file.insert(&encoded, user, clock_ms, max_bytes));
         let ids = insert.await?;
         let stored = ids.iter().flatten().count() as u64;
         self.hints.stored.inc_by(stored);

@@ -14,6 +14,7 @@ mod handoff;
 mod hint;
 mod id;
 mod store;
+mod user_space;
 
 pub(crate) use delivery::deliver_hints;
 pub use file::HintFileError;
