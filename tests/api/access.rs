@@ -9,6 +9,7 @@ mod isolation;
 mod limits;
 mod pages;
 mod public;
+mod quotas;
 mod rights;
 mod shares;
 mod side_channels;

@@ -54,6 +54,8 @@ problem_kinds! {
     Unauthorized: UNAUTHORIZED, "unauthorized", "A valid access token is needed", false;
     /// The access token does not allow this request.
     Forbidden: FORBIDDEN, "forbidden", "This is not allowed", false;
+    /// The write exceeds the quota or the allowance of its prefix. Nothing was written.
+    QuotaExceeded: FORBIDDEN, "quota-exceeded", "The quota is used up", false;
     /// The request names a host that this node does not know as its own.
     Misdirected: MISDIRECTED_REQUEST, "misdirected-request", "The request names a host that is not this node", false;
     /// The item does not exist.

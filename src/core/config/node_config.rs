@@ -173,14 +173,14 @@ settings! {
     /// accepted
     remember_deletions_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
     /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
-    remember_deletions_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
+    remember_deletions_mib: u64 = 4_096, "MIB", number(1..=1_048_576, "MiB");
     /// Space for expired values that an absent member may have renewed; above this limit, the
     /// oldest are removed
     retain_expired_mib: u64 = 256, "MIB", number(0..=1_048_576, "MiB");
     /// How long the idempotency key of a count is remembered
     idempotency_keys_s: u64 = 3_600, "S", number(1..=31_536_000, "seconds");
     /// Space for these keys; above this limit, the oldest are forgotten sooner. Offline edits,
-    /// public tokens and users with JWTs each have as much again
+    /// public tokens, users and the offline edits of users each have as much again
     idempotency_keys_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
 
     ["Clients"]
@@ -264,6 +264,8 @@ settings! {
     /// Prefixes under which a user may read and write; repeat the flag, or separate them with commas
     #[serde(skip)]
     jwt_write: Vec<RightTemplate>, "TEMPLATE", right_template();
+    /// Quota of each prefix that a JWT or a limited access token can write; 0 turns it off
+    user_quota_mib: u64 = 1_024, "MIB", number(0..=1_048_576, "MiB");
     /// Prefixes under which a user may only read; repeat the flag, or separate them with commas
     #[serde(skip)]
     jwt_read: Vec<RightTemplate>, "TEMPLATE", right_template();

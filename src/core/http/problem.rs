@@ -235,6 +235,7 @@ impl From<ServiceError> for Problem {
                 .with("required", required.into())
                 .with("confirmed", confirmed.into()),
             ServiceError::CrossPartition => Self::new(ProblemKind::Conflict, detail),
+            ServiceError::QuotaExceeded { .. } => Self::new(ProblemKind::QuotaExceeded, detail),
             ServiceError::NoSpace(_) => Self::new(ProblemKind::NoSpace, detail),
             ServiceError::ClockOff(_) => Self::new(ProblemKind::ClockOff, detail),
             ServiceError::Behind { field, .. } => {

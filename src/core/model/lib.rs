@@ -37,8 +37,10 @@ pub use collections::feature_set::{FeatureName, FeatureSet};
 pub use collections::garbage_kind::GarbageKind;
 pub use collections::index_rules::IndexRules;
 pub use collections::key_counts::{KEY_COLLECTIONS, KeyCounts};
+pub use collections::prefix_index::PrefixIndex;
 pub use collections::recovery_filter::{RecoveryFilter, UnknownCollection};
 pub use collections::schema::{Hooks, Schema};
+pub use collections::usage::{Usage, collection_prefix, counts_for};
 pub use data::attributes::{Attributes, DELETION_PREFIX, Difference, difference, merged};
 pub use data::conflict;
 pub use data::counter;
@@ -46,8 +48,8 @@ pub use data::counter::Direction;
 pub use data::exact_json::{InexactJson, check_exact_json};
 pub use data::fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use data::idempotency::{
-    CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, RecordPool,
-    RecordedCount, RequestRow,
+    CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, PrefixRow,
+    RecordPool, RecordedCount, RequestRow,
 };
 pub use data::instant::{read_instant, rfc3339};
 pub use data::kv;

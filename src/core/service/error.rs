@@ -142,6 +142,14 @@ pub enum ServiceError {
          pipeline(transaction=False))"
     )]
     CrossPartition,
+    /// The write does not fit into the space of its prefix.
+    #[error("{detail}")]
+    QuotaExceeded {
+        /// The prefix and its limit.
+        detail: String,
+        /// True if the limit is that for deletions or idempotency records.
+        is_allowance: bool,
+    },
     /// The disk of the node is full.
     #[error("{0}")]
     NoSpace(String),

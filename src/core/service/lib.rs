@@ -7,6 +7,7 @@
 //! * `write` and `read` have the steps that all writes and all reads share.
 //! * `data` has the rules of each collection, `offline` merges the edits of offline clients, and
 //!   `fencing` checks the writes under a lease.
+//! * `quota` limits the space of each user.
 //! * `live` sends changes to listeners.
 //! * `admin` has the operations on members, access tokens and backups.
 //! * `sharding` forwards requests in a cluster with a layout, by `calls` to other nodes.
@@ -23,6 +24,7 @@ mod features;
 mod fencing;
 mod live;
 mod offline;
+mod quota;
 mod read;
 mod request;
 #[allow(
@@ -69,6 +71,7 @@ pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
 pub use offline::command::{EditSource, OfflineCommand};
+pub use quota::{PrefixUsage, check::RequestQuotas, limits::QuotaLimits};
 pub use read::begin::ViewSource;
 pub use read::data_view::DataView;
 pub use read::long_read::long_read;

@@ -159,6 +159,10 @@ impl Service {
                     ) => {
                         set_status(result, EditOutcome::Rejected(error.to_string()));
                     }
+                    Err(ServiceError::QuotaExceeded { detail, .. }) => {
+                        "over_quota".clone_into(&mut result.status);
+                        result.why = Some(detail);
+                    }
                     Err(error) => return Err(error),
                 }
             }

@@ -11,7 +11,7 @@ use std::{
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
-use grapevine_model::{PartitionSet, Retention, WriteConcern};
+use grapevine_model::{PartitionSet, Retention, RightTemplate, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
@@ -25,6 +25,7 @@ use crate::{
     access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
     audit,
     calls::Router,
+    quota::{limits::QuotaLimits, overrides::OverrideCache},
     request::limits::Limits,
     write::concern::Confirmations,
 };
@@ -92,6 +93,10 @@ pub struct ServiceOptions {
     pub hints: Hints,
     /// The idempotency keys of counters.
     pub idempotency: IdempotencyKeys,
+    /// The default limits of a prefix.
+    pub quota: QuotaLimits,
+    /// The prefixes that users with a JWT can write.
+    pub user_templates: Vec<RightTemplate>,
 }
 
 impl Default for ServiceOptions {
@@ -128,6 +133,8 @@ impl From<&NodeConfig> for ServiceOptions {
             write_concern: config.write_concern,
             write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
             hints: Hints::default(),
+            quota: config.into(),
+            user_templates: config.jwt_write.clone(),
             idempotency: IdempotencyKeys::new(
                 config.idempotency_keys_s,
                 config.idempotency_keys_mib,
@@ -144,6 +151,8 @@ pub(crate) struct Settings {
     /// How far the time of a session can move the clock. Peers must still accept that clock.
     pub(crate) max_session_lead_ms: u64,
     pub(crate) failover_urls: Vec<String>,
+    pub(crate) quota: QuotaLimits,
+    pub(crate) user_templates: Vec<RightTemplate>,
 }
 
 /// Everything that a client can ask of this node.
@@ -171,6 +180,7 @@ pub struct Service {
     /// The writes that wait for a replica.
     pub(crate) hints: Hints,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) quota_overrides: OverrideCache,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
     /// The clock for the ids of messages that are posted on this node.
@@ -208,6 +218,7 @@ impl Service {
             ),
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
+            quota_overrides: OverrideCache::default(),
             idempotency: Arc::new(options.idempotency),
             checkpoints,
             users: Users::new(
@@ -225,6 +236,8 @@ impl Service {
                 token_wait: options.token_wait,
                 max_session_lead_ms: options.max_clock_skew_ms.min(MAX_CLOCK_AHEAD_MS / 5),
                 failover_urls: options.failover_urls,
+                quota: options.quota,
+                user_templates: options.user_templates,
             },
             limits: Limits::default(),
             shared_commits: SharedCommits::new(store.clone()),

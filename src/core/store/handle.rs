@@ -37,7 +37,10 @@ use super::{
         writer_thread::{Job, WriterThread},
     },
 };
-use crate::{error::WriteError, files::data::disk_reads::DiskReads, runtime::Erased};
+use crate::{
+    UsageMeter, error::WriteError, files::data::disk_reads::DiskReads, run_blocking,
+    runtime::Erased, scan_usage,
+};
 
 /// The thread that decides and commits a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -413,6 +416,29 @@ impl Store {
             outcome.await.unwrap_or(Err(StoreError::Closed))?;
         }
         Ok(())
+    }
+
+    /// Returns the meter of a prefix. The first call scans the prefix, while writes go on.
+    #[must_use]
+    pub fn usage_meter(&self, prefix: &str) -> BoxFuture<'_, Result<Arc<UsageMeter>, StoreError>> {
+        let meter = lock(&self.inner.publication.meters).get_or_insert(prefix);
+        Box::pin(async move {
+            let mut is_complete = Arc::clone(&meter.is_complete).lock_owned().await;
+            if *is_complete {
+                return Ok(meter);
+            }
+            // A commit that began before the first meter does not report its changes.
+            self.write_batch(|_| ()).await?;
+            let publication = Arc::clone(&self.inner.publication);
+            // The scan completes even if its request is cancelled, so a client cannot repeat it.
+            let scan = run_blocking(move || -> Result<_, StoreError> {
+                let usage = scan_usage(&*publication.reset_meter(&meter), meter.prefix())?;
+                *lock(&meter.usage) += usage;
+                *is_complete = true;
+                Ok(meter)
+            });
+            scan.await.unwrap_or(Err(StoreError::Closed))
+        })
     }
 
     /// Waits until the snapshot meets `condition`.

@@ -34,6 +34,7 @@ mod snapshot;
 mod state;
 mod stats;
 mod table;
+mod usage;
 mod writing;
 
 #[cfg(not(unix))]
@@ -79,6 +80,8 @@ pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::StoreStats;
 pub use table::{RowRange, Table};
+pub use usage::meters::UsageMeter;
+pub use usage::scan::{scan_usage, visit_entity_usage, visit_record_usage};
 pub use writing::batch::BatchWriter;
 pub use writing::handover::{StoreFingerprint, SuspendedIncarnation};
 pub use writing::publication::Commit;

@@ -86,6 +86,7 @@ pub(crate) fn write(
                 response: None,
             }),
             pool: RecordPool::REQUESTS,
+            prefix: None,
             expires_ms: expires_ms(count),
             requested_ms: 0,
             fingerprint: None,

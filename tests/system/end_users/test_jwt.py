@@ -180,7 +180,7 @@ def test_one_user_cannot_take_all_streams(start_node, settings, issuer):
         connection.close()
 
 
-def test_a_flood_of_one_user_evicts_only_its_own_idempotency_keys(start_node, settings, issuer):
+def test_a_flood_of_one_user_evicts_no_idempotency_key(start_node, settings, issuer):
     node = start_node("one", **settings, idempotency_keys_mib=1)
 
     def count(user, ids):
@@ -194,9 +194,9 @@ def test_a_flood_of_one_user_evicts_only_its_own_idempotency_keys(start_node, se
         return response.json()["results"][0]["status"]
 
     count("bob", [0])
-    for ids in [[0], range(1, 1000), range(1000, 1500)]:
-        count("ann", ids)
-    eventually(lambda: count("ann", [0]), "applied")
+    assert count("ann", range(1000)) == "applied"
+    assert count("ann", range(1000, 1500)) == "over_quota"
+    assert count("ann", [0]) == "already_there"
     assert count("bob", [0]) == "already_there"
 
 

@@ -41,7 +41,7 @@ pub struct MergeResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<String>,
-    /// `applied`, `already_there`, `lost`, `gone`, `behind`, `too_old` or `rejected`.
+    /// `applied`, `already_there`, `lost`, `gone`, `behind`, `too_old`, `over_quota` or `rejected`.
     pub status: String,
     /// The new version of the entity, for the client's next edit.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +61,7 @@ pub struct MergeResult {
     /// its conflicts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
-    /// The reason why the edit was rejected.
+    /// The reason why the edit was rejected, or is over the quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub why: Option<String>,

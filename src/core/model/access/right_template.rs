@@ -94,6 +94,19 @@ impl RightTemplate {
         Some(limits.collect())
     }
 
+    /// Returns the start of `key` that the template gives to some user, unless that is empty.
+    #[must_use]
+    pub fn prefix_of<'a>(&self, key: &'a str) -> Option<&'a str> {
+        let mut rest = key;
+        for Segment { literal, claim } in &self.segments {
+            rest = rest.strip_prefix(literal.as_str())?;
+            if claim.is_some() {
+                rest = rest.split_once('/')?.1;
+            }
+        }
+        key.strip_suffix(rest).filter(|prefix| !prefix.is_empty())
+    }
+
     /// Returns true if the value of a claim can make the keys of a user overlap with those of the
     /// other template. For example, `{team}/` reaches all of `users/{sub}/` for the team "users".
     #[must_use]
@@ -151,6 +164,8 @@ mod tests {
         }
         let template = template("maps:t-{https://example.org/teams}/x");
         assert!(template.claims().eq(["https://example.org/teams"]));
+        assert_eq!(template.prefix_of("t-red/xy"), Some("t-red/x"));
+        assert_eq!(template.prefix_of("t-red/y"), None);
         let values = ["a/b".to_owned(), String::new()];
         let expected = Limit::prefix(Collection::Maps, "t-a%2Fb/x".to_owned());
         assert_eq!(template.expand(|_| &values), Some(vec![expected]));

@@ -6,7 +6,7 @@
 //! concurrent value with a longer TTL. Two kinds of deletions are not remembered: messages, because
 //! clients are told only of new ones, and the deletions of the system itself.
 
-use grapevine_crdt::raw::{Cell, Entity};
+use grapevine_crdt::raw::Entity;
 
 use crate::{Deletions, EntityId};
 
@@ -54,8 +54,15 @@ impl GarbageKind {
 /// Returns the approximate size of a remembered deletion. Values of a visible entity do not count,
 /// because they would be stored anyway.
 fn bytes_remembered(id: &EntityId, entity: &Entity) -> u64 {
-    let hidden = (!entity.is_visible()).then(|| entity.cells()).into_iter();
-    let values = hidden.flatten().filter_map(|(_, cell)| Cell::bytes(cell));
-    let values: usize = values.map(<[u8]>::len).sum();
-    (RECORD_BYTES + BYTES_PER_KEY_BYTE * id.key().len() + values) as u64
+    let values = if entity.is_visible() {
+        0
+    } else {
+        entity.value_bytes()
+    };
+    (overhead_bytes(id) + entity.tombstone_bytes() + values) as u64
+}
+
+/// Returns the approximate size on disk of an entity without its cells.
+pub(super) fn overhead_bytes(id: &EntityId) -> usize {
+    RECORD_BYTES + BYTES_PER_KEY_BYTE * id.key().len()
 }

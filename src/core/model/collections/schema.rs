@@ -57,13 +57,14 @@ pub struct Schema {
 
 impl Schema {
     /// The first bytes of the index rows of the core. All indexes share one table.
-    pub const CORE_INDEX_TAGS: [u8; 6] = [
+    pub const CORE_INDEX_TAGS: [u8; 7] = [
         expiry_index::TAG,
         expiry_index::DELAYED_TAG,
         expiry_index::TRANSIENT_TAG,
         expiry_index::DUPLICATES_TAG,
         idempotency::RequestRow::TAG,
         idempotency::DuplicateRow::TAG,
+        idempotency::PrefixRow::TAG,
     ];
 
     /// The schema of a node without the address book. It stores and merges contacts like all other

@@ -18,7 +18,9 @@ use grapevine_crdt::raw::{
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
-use crate::{Collection, EntityId, GrantId, IndexRules, PartitionSet, register_cell, short_hash};
+use crate::{
+    Collection, EntityId, GrantId, IndexRules, PartitionSet, Usage, register_cell, short_hash,
+};
 
 const FORMAT: u8 = 2;
 /// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
@@ -27,9 +29,7 @@ const KEY_BYTES: usize = 34;
 /// name.
 const RECORD_BYTES: usize = 400;
 
-/// The number of pools for the requests of users. Their offline edits have as many.
-const USER_POOLS: u32 = 64;
-const FIRST_USER_POOL: u32 = u32::MAX - 2 * USER_POOLS;
+const FIRST_USER_POOL: u32 = u32::MAX - 2;
 
 /// The digest of the idempotency key of a count.
 pub type CountKey = [u8; 14];
@@ -48,10 +48,14 @@ pub struct IdempotencyKey {
 pub struct RecordPool(pub u32);
 
 impl RecordPool {
-    /// The requests of all access tokens that are not public.
+    /// The requests of all access tokens without a limit.
     pub const REQUESTS: Self = Self(0);
     /// Offline edits and recoveries.
     pub const OFFLINE: Self = Self(1);
+    /// The requests of users. Each prefix has an allowance, so one user cannot fill the pool.
+    pub const USER_REQUESTS: Self = Self(FIRST_USER_POOL);
+    /// The offline edits of users.
+    pub const USER_OFFLINE: Self = Self(FIRST_USER_POOL + 1);
     /// All results of [`Self::name`].
     pub const NAMES: [&str; 4] = ["requests", "offline", "public", "users"];
 
@@ -62,17 +66,14 @@ impl RecordPool {
         Self(u32::from_be_bytes([a, b, c, d]).clamp(2, FIRST_USER_POOL - 1))
     }
 
-    /// Returns the pool for the requests, or the offline edits, of a user with a JWT. Users are
-    /// spread over several pools, so that one of them cannot evict the records of all others.
+    /// Returns true for the pool of a public token.
     #[must_use]
-    pub fn user(user: GrantId, is_offline: bool) -> Self {
-        let index = u32::from(user.digest()[0]) % USER_POOLS;
-        Self(FIRST_USER_POOL + 2 * index + u32::from(is_offline))
+    pub const fn is_public(self) -> bool {
+        matches!(self.0, 2..FIRST_USER_POOL)
     }
 
-    fn is_offline(self) -> bool {
-        let user_index = self.0.checked_sub(FIRST_USER_POOL);
-        self == Self::OFFLINE || user_index.is_some_and(|index| index % 2 == 1)
+    const fn is_offline(self) -> bool {
+        matches!(self, Self::OFFLINE | Self::USER_OFFLINE)
     }
 
     /// Returns the name that metrics have for it.
@@ -93,6 +94,8 @@ impl RecordPool {
 pub struct IdempotencyRecord {
     /// The pool whose space it uses.
     pub pool: RecordPool,
+    /// The prefix whose allowance it uses, if a user has made the request.
+    pub prefix: Option<String>,
     /// The earliest possible time of the request (milliseconds since 1970).
     pub requested_ms: u64,
     /// The time from which a request with the same key is a new one (milliseconds since 1970).
@@ -285,13 +288,46 @@ impl DuplicateRow {
     }
 }
 
-/// The rules of both indexes. Each row ends with the key of its entity.
+/// A row of the index of the requests of users, which is sorted by prefix.
+#[derive(Clone, Copy, Debug)]
+pub struct PrefixRow<'a> {
+    /// The prefix whose allowance the records use.
+    pub prefix: &'a str,
+    /// Their approximate size on disk.
+    pub usage: Usage,
+}
+
+impl<'a> PrefixRow<'a> {
+    /// The first byte of the rows. The prefix, a zero, the size and the key follow.
+    pub const TAG: u8 = 32;
+
+    /// Reads a row. Returns `None` if it is not a row of this index.
+    #[must_use]
+    pub fn read(row: &'a [u8]) -> Option<Self> {
+        let (rest, _) = row
+            .strip_prefix(&[Self::TAG])?
+            .split_last_chunk::<KEY_BYTES>()?;
+        let (prefix, bytes) = rest.split_last_chunk()?;
+        Some(Self {
+            prefix: str::from_utf8(prefix.strip_suffix(&[0])?).ok()?,
+            usage: Usage {
+                record_bytes: u16::from_be_bytes(*bytes).into(),
+                ..Usage::default()
+            },
+        })
+    }
+}
+
+/// The rules of these indexes. Each row ends with the key of its entity.
 pub(crate) const INDEX_RULES: IndexRules = IndexRules {
     version: || vec![2],
     rows: index_rows,
     key: |row| {
         let (head, key) = row.split_last_chunk::<KEY_BYTES>()?;
-        let is_ours = matches!(*head.first()?, RequestRow::TAG | DuplicateRow::TAG);
+        let is_ours = matches!(
+            *head.first()?,
+            RequestRow::TAG | DuplicateRow::TAG | PrefixRow::TAG
+        );
         str::from_utf8(key).ok().filter(|_| is_ours)
     },
 };
@@ -305,9 +341,20 @@ fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     };
     let counter = last.count.as_ref().map_or("", |count| &count.counter);
     let bytes = records().count() * (RECORD_BYTES + counter.len());
+    let bytes = u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
+    if let Some(prefix) = &last.prefix {
+        let parts: [&[u8]; 5] = [
+            &[PrefixRow::TAG],
+            prefix.as_bytes(),
+            &[0],
+            &bytes,
+            key.as_bytes(),
+        ];
+        rows.insert(parts.concat().into());
+    }
     let mut row = RequestRow::bound(last.pool);
     row.extend(last.expires_ms.to_be_bytes());
-    row.extend(u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes());
+    row.extend(bytes);
     rows.insert([&row, key.as_bytes()].concat().into());
     for request in requests
         .iter()

@@ -125,13 +125,15 @@ fn update(
 /// Deletes a key-value if it passes `check`.
 ///
 /// A key that this node does not have gets a tombstone too, because another node may have it. That
-/// tombstone needs new space, so a write without a lease leaves it out while the disk is full.
+/// tombstone needs new space, so a write without a lease leaves it out while the disk is full,
+/// or its prefix has many deletions.
 pub fn delete(
     id: &EntityId,
     writer: &mut CommandWriter<'_, '_>,
     check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
 ) -> Result<(), ServiceError> {
-    let skips_unknown_key = !writer.batch.has_space() && writer.fence.is_none();
+    let skips_unknown_key =
+        (!writer.batch.has_space() || writer.has_many_deletions(id)) && writer.fence.is_none();
     writer.write(id, |edit| {
         check(edit.entity)?;
         if skips_unknown_key && edit.entity.is_empty() {

@@ -251,8 +251,15 @@ impl Forwarding<'_> {
         let begun: PartitionSet = begun.map(|(part, _)| part.write.id.partition()).collect();
         let mut results = response.results.into_iter();
         let mut has_progressed = false;
+        // Later edits of an entity must not overtake a refused one in the next call.
+        let mut refused_edits = BTreeMap::new();
         for mut part in parts {
             let Some((outcome, follow_ups)) = results.next().flatten() else {
+                if let Some(refusal) = refused_edits.get(&part.write.id) {
+                    self.ended
+                        .push((part, Some(Err(ServiceError::clone(refusal)))));
+                    continue;
+                }
                 match (self.commits, response.full) {
                     (_, Some(Full::Turn)) => self.pending.push(part),
                     (Commits::None, _) if part.index > 0 => self.ended.push((part, None)),
@@ -269,6 +276,10 @@ impl Forwarding<'_> {
                 Err(error @ ServiceError::NoSpace(_))
                     if begun.contains(part.write.id.partition()) =>
                 {
+                    self.ended.push((part, Some(Err(error))));
+                }
+                Err(error @ ServiceError::QuotaExceeded { .. }) if part.write.is_client_edit() => {
+                    refused_edits.insert(part.write.id.clone(), error.clone());
                     self.ended.push((part, Some(Err(error))));
                 }
                 // The replica wrote nothing, and another one may accept the write.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{FeatureCommand, HintedChange};
 use crate::{
-    Caller, CounterCommand, KvCommand, Lifetime, MapCommand, Metadata, OfflineCommand,
+    Caller, CounterCommand, EditSource, KvCommand, Lifetime, MapCommand, Metadata, OfflineCommand,
     Preconditions, RecoverCommand, ServiceError, SetCommand, TopicCommand, audit::AuditEntry,
     fencing::checks,
 };
@@ -139,6 +139,14 @@ impl Write {
             Command::Feature(command) => command.lacking(vector),
             _ => 0,
         }
+    }
+
+    /// Returns true for an offline edit that is no hint.
+    pub(crate) fn is_client_edit(&self) -> bool {
+        let Command::Offline(command) = &self.command else {
+            return false;
+        };
+        matches!(command.source, EditSource::Client(_))
     }
 
     /// Returns the change that can wait as a hint, or the reason why this write cannot wait.

@@ -8,6 +8,8 @@
 //!
 //! [`Service::begin_writes`] does the first two, and [`PendingWrites::commit`] the next two.
 
+use std::sync::Arc;
+
 use grapevine_model::{PartitionSet, Role};
 use grapevine_store::CommitThread;
 use tokio::sync::RwLockReadGuard;
@@ -19,7 +21,8 @@ use super::{
     run_all,
 };
 use crate::{
-    Caller, Coordinator, RequiredWrites, Service, ServiceError, Session, sharding::Commits,
+    Caller, Coordinator, RequestQuotas, RequiredWrites, Service, ServiceError, Session,
+    access::LimitKind, sharding::Commits,
 };
 
 /// Where the writes of a request run.
@@ -39,6 +42,8 @@ pub struct PendingWrites<'a> {
     /// How many commits a replica may make for the forwarded writes.
     pub(super) replica_commits: Commits,
     shared_commits: Option<&'a SharedCommits>,
+    /// The quotas of local writes. All their commits share them.
+    quotas: Option<Arc<RequestQuotas>>,
     /// The node does not leave its cluster while this exists.
     _permit: Option<RwLockReadGuard<'a, ()>>,
 }
@@ -100,6 +105,7 @@ impl Service {
             region: self.settings.region.clone(),
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),
+            quotas: None,
             others: None,
         };
         let features = self.features.clone();
@@ -125,6 +131,7 @@ impl<'a> PendingWrites<'a> {
             writes,
             replica_commits: Commits::Many,
             shared_commits: can_share.then_some(&service.shared_commits),
+            quotas: None,
             _permit: None,
         }
     }
@@ -154,7 +161,12 @@ impl<'a> PendingWrites<'a> {
         let audit_entries = begin_audit(caller, &writes);
         let mut result = match &self.destination {
             Destination::Local => {
-                commit_in_turns(service, caller, writes, self.shared_commits).await?
+                if self.quotas.is_none() {
+                    let prefixes = service.quota_prefixes(caller, writes.iter().flatten())?;
+                    self.quotas = service.request_quotas(prefixes).await?;
+                }
+                let quotas = self.quotas.as_ref();
+                commit_in_turns(service, caller, writes, quotas, self.shared_commits).await?
             }
             Destination::Forward(required) => {
                 service.refuse_unconfirmable(caller, &mut writes);
@@ -175,6 +187,15 @@ impl<'a> PendingWrites<'a> {
                     .flatten()
                     .flat_map(|(_, receipts)| receipts),
             );
+        }
+        for outcome in &result.replies {
+            if let Err(ServiceError::QuotaExceeded { is_allowance, .. }) = outcome {
+                caller.note_refusal(if *is_allowance {
+                    LimitKind::Allowance
+                } else {
+                    LimitKind::Quota
+                });
+            }
         }
         end_audit(audit_entries, &result);
         self.writes = std::mem::take(&mut result.rest);
@@ -198,17 +219,18 @@ async fn commit_in_turns(
     service: &Service,
     caller: &Caller,
     mut writes: WriteList,
+    quotas: Option<&Arc<RequestQuotas>>,
     shared_commits: Option<&SharedCommits>,
 ) -> Result<CommitResult, ServiceError> {
     let Some(account) = &caller.account else {
-        return commit_here(service, caller, writes, shared_commits).await;
+        return commit_here(service, caller, writes, quotas, shared_commits).await;
     };
     let mut replies = Vec::new();
     let mut reply_bytes = 0;
     loop {
         let _turn = account.writer.acquire().await;
         let count = writes.len();
-        let mut result = match commit_here(service, caller, writes, shared_commits).await {
+        let mut result = match commit_here(service, caller, writes, quotas, shared_commits).await {
             Ok(result) => result,
             Err(error) if replies.is_empty() => return Err(error),
             // The client must learn that the writes of the earlier turns are stored.
@@ -233,13 +255,15 @@ async fn commit_here(
     service: &Service,
     caller: &Caller,
     writes: WriteList,
+    quotas: Option<&Arc<RequestQuotas>>,
     shared_commits: Option<&SharedCommits>,
 ) -> Result<CommitResult, ServiceError> {
     // The result of a write depends on what it reads, so the replicas must confirm that too.
     if let Some(tracker) = caller.tracker() {
         tracker.add_partitions(partitions(&writes));
     }
-    let context = service.context(caller);
+    let mut context = service.context(caller);
+    context.request.quotas = quotas.cloned();
     let account = caller.account();
     if let Some(queue) = shared_commits {
         return queue.commit(writes, context, account).await;

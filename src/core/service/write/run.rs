@@ -114,6 +114,7 @@ impl Write {
             Command::Offline(command) if request.others.is_some() => Some(command.edit_dots()),
             _ => None,
         };
+        let edit_target = self.is_client_edit().then_some(&self.id);
         batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
             let reply = run(
@@ -130,6 +131,7 @@ impl Write {
                 return Err(StoreError::Overloaded.into());
             }
             let mut reply = reply?;
+            writer.check_quotas(edit_target)?;
             if writer.is_replay {
                 reply = Reply::Replayed(Box::new(reply));
             }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
-use grapevine_crdt::raw::{Entity, Fence, FieldCell};
+use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
     Collection, EntityId, FeatureName, Grant, Role, Scope, kv,
     map::MapEdit,
@@ -11,7 +11,9 @@ use grapevine_model::{
 };
 use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
 
-use crate::{IdempotencyKeys, ServiceError, WriteReceipt, data::shared_names, fencing::checks};
+use crate::{
+    IdempotencyKeys, RequestQuotas, ServiceError, WriteReceipt, data::shared_names, fencing::checks,
+};
 
 /// The approximate size limit for all entities that one request reads to change them. All other
 /// writes wait meanwhile, because there is only one writer.
@@ -35,6 +37,8 @@ pub struct RequestContext {
     pub idempotency: Arc<IdempotencyKeys>,
     /// The access token, if the request has one.
     pub grant: Option<Arc<Grant>>,
+    /// The quotas that the writes must meet, if there are any.
+    pub quotas: Option<Arc<RequestQuotas>>,
     /// The rest of the cluster, if it has a layout and the request changes entities that have
     /// references.
     pub others: Option<Arc<dyn OtherPartitions>>,
@@ -82,6 +86,8 @@ pub struct CommandWriter<'a, 'w> {
     /// True if the command has found that its request, with its idempotency key, was made before.
     pub is_replay: bool,
     pub(crate) written: Vec<WriteReceipt>,
+    /// True if the command has written a value, so it is more than a deletion.
+    writes_values: bool,
     /// True if the command is a part of a transaction, so it cannot continue in another commit.
     pub(crate) is_in_transaction: bool,
     /// The number of members of the sets that were deleted.
@@ -104,6 +110,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             read_bytes: 0,
             is_replay: false,
             written: Vec::new(),
+            writes_values: false,
             is_in_transaction: false,
             cleared_members: 0,
             large_sets: BTreeMap::new(),
@@ -214,6 +221,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         let receipt = self.batch.write_under(fence, id, |context| {
             self.read_bytes += bytes_of(context.entity);
             let cells = edit(&context)?;
+            self.writes_values |= self.context.quotas.is_some() && has_values(id, &cells);
             let receipt = WriteReceipt::new(id, &context, &cells);
             Ok::<_, ServiceError>((cells, receipt))
         })?;
@@ -256,6 +264,24 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         self.context.scope().allows(Role::Write, id)
     }
 
+    /// Refuses the writes so far if they exceed a quota. The caller must then undo them.
+    /// `edit_target` is their entity, if they are an offline edit of a client.
+    pub(crate) fn check_quotas(
+        &mut self,
+        edit_target: Option<&EntityId>,
+    ) -> Result<(), ServiceError> {
+        match &self.context.quotas {
+            Some(quotas) => quotas.check(&mut self.batch, self.writes_values, edit_target),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns true if a prefix of `id` has no allowance left for a needless tombstone.
+    pub(crate) fn has_many_deletions(&mut self, id: &EntityId) -> bool {
+        let quotas = self.context.quotas.as_ref();
+        quotas.is_some_and(|quotas| quotas.has_many_deletions(id, &mut self.batch))
+    }
+
     fn check_reads(&self) -> Result<(), ServiceError> {
         if self.read_bytes >= MAX_READ_BYTES {
             let detail =
@@ -264,6 +290,14 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         }
         Ok(())
     }
+}
+
+/// Returns true if a write stores data of a user. The removal of a contact only stores its author.
+fn has_values(id: &EntityId, cells: &[FieldCell]) -> bool {
+    let is_removal = |change: &FieldCell| matches!(change.field, FieldKey::Removal(_));
+    id.collection().is_of_users()
+        && cells.iter().any(|change| change.cell.bytes().is_some())
+        && !cells.iter().any(is_removal)
 }
 
 /// Returns the cells that write the key-value or the map `id` again, as it is.

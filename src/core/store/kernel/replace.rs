@@ -7,6 +7,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
     EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
+    Usage,
     map::{has_conflicts, has_conflicts_after},
 };
 
@@ -34,6 +35,7 @@ pub(super) struct PreviousRows {
     /// The generations under which the entity counts in the size of its family.
     pub(super) generations: Generations,
     pub(super) copied_bytes: usize,
+    pub(super) usage: Usage,
     /// The only fields of a large entity that change, if they are known.
     pub(super) change: Option<FieldChange>,
 }
@@ -55,6 +57,7 @@ impl PreviousRows {
         Self {
             hash: stored.hash,
             copied_bytes: stored.copied_bytes,
+            usage: Usage::new(id, &stored.entity, stored.row_bytes),
             change: None,
             dots: dots_among(&stored.entity, affected.as_deref()),
             affected,
@@ -127,10 +130,10 @@ impl WriteBatch<'_> {
         }
         let found_by = self.schema.index_rows(id, entity);
         for row in old.found_by.difference(&found_by) {
-            self.put(Table::Search, row.to_vec(), None);
+            self.put_index_row(row, None);
         }
         for row in found_by.difference(&old.found_by) {
-            self.put(Table::Search, row.to_vec(), Some(layout::index_value()));
+            self.put_index_row(row, Some(layout::index_value()));
         }
         let (hash, row_bytes, row) = if entity.is_large() {
             let large = LargeEntity::new(id, entity, old.copied_bytes, old.change.as_ref())?;
@@ -150,6 +153,10 @@ impl WriteBatch<'_> {
         );
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
         self.count(partition, state, id, old, (hash, entity))?;
+        if self.usage.is_some() {
+            let difference = Usage::new(id, entity, row_bytes) - old.usage;
+            self.add_usage(id.collection(), id.key(), difference);
+        }
         if partition == PartitionId::member_list() && *id == Layout::entity_id() {
             state.layout = StoredLayout::from_entity(entity);
         }

@@ -6,7 +6,7 @@
 
 use grapevine_model::{
     Claim, EntityCells, Op, PartitionId, PartitionSet, PartitionState, Presence, ReleaseCondition,
-    Transition,
+    Transition, Usage,
 };
 
 use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::CellOrigin};
@@ -170,11 +170,13 @@ impl WriteBatch<'_> {
                 }
                 if table == Table::Entities
                     && let Ok(id) = layout::parse_entity_key(&key)
-                    && self.schema.is_indexed(&id)
+                    && (self.schema.is_indexed(&id) || self.usage.is_some())
                 {
                     let entity = layout::decode_entity(&row)?.entity;
+                    let usage = Usage::new(&id, &entity, row.len());
+                    self.add_usage(id.collection(), id.key(), Usage::default() - usage);
                     for index_row in self.schema.index_rows(&id, &entity) {
-                        self.put(Table::Search, index_row.into(), None);
+                        self.put_index_row(&index_row, None);
                     }
                 }
                 self.put(table, key, None);

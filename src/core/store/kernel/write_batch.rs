@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    CellRewrite, Claim, Op, Outcome, PartitionId, PartitionState, RewriteKind, Schema,
+    CellRewrite, Claim, Collection, Op, Outcome, PartitionId, PartitionState, PrefixRow,
+    RewriteKind, Schema, Usage,
 };
 
 use super::{
@@ -15,7 +16,10 @@ use super::{
     rewrite::tick_after,
     weight::op_bytes,
 };
-use crate::{RowValue, Rows, State, StoreError, StoredEntity, Table};
+use crate::{
+    RowValue, Rows, State, StoreError, StoredEntity, Table,
+    usage::changes::{UsageChange, UsageChanges},
+};
 
 /// The stored rows and state, with the operations of one commit on top.
 pub struct WriteBatch<'a> {
@@ -43,6 +47,8 @@ pub struct WriteBatch<'a> {
     pub(super) history_cursor: Vec<u8>,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
     pub(crate) has_space: bool,
+    /// The differences in usage; `None` if no prefix has a meter.
+    pub(crate) usage: Option<UsageChanges>,
 }
 
 /// The size of the batch at the beginning of a transaction.
@@ -57,6 +63,8 @@ struct Savepoint {
 enum Undo {
     /// The partition had this state.
     State(PartitionId, Arc<PartitionState>),
+    /// `usage` did not have its last change.
+    Usage,
     /// `dirty` did not have the row.
     Remove(Table, Vec<u8>),
     /// `dirty` had this value.
@@ -86,6 +94,7 @@ impl<'a> WriteBatch<'a> {
             start_time: Timestamp::ZERO,
             history_cursor: Vec::new(),
             has_space: true,
+            usage: None,
         }
     }
 
@@ -131,6 +140,9 @@ impl<'a> WriteBatch<'a> {
     /// Begins a transaction: operations of which all stay, or none.
     pub(crate) fn set_savepoint(&mut self) {
         self.undo.clear();
+        if let Some(usage) = &mut self.usage {
+            usage.set_savepoint();
+        }
         self.savepoint = Some(Savepoint {
             ops: self.ops.len(),
             bytes: self.bytes,
@@ -334,6 +346,11 @@ impl<'a> WriteBatch<'a> {
         for undo in self.undo.drain(retained..).rev() {
             match undo {
                 Undo::State(id, state) => self.state.set(id, PartitionState::clone(&state)),
+                Undo::Usage => {
+                    if let Some(usage) = &mut self.usage {
+                        usage.list.pop();
+                    }
+                }
                 Undo::Remove(table, key) => {
                     self.dirty[table.index()].remove(&key);
                 }
@@ -342,6 +359,32 @@ impl<'a> WriteBatch<'a> {
                 }
             }
         }
+    }
+
+    pub(super) fn add_usage(&mut self, collection: Collection, key: &str, difference: Usage) {
+        if let Some(usage) = &mut self.usage
+            && difference != Usage::default()
+        {
+            usage.list.push(UsageChange {
+                collection,
+                key: key.to_owned(),
+                difference,
+            });
+            self.undo.push(Undo::Usage);
+        }
+    }
+
+    /// Adds a new row to the search index, or deletes a stored one.
+    pub(super) fn put_index_row(&mut self, row: &[u8], value: Option<Bytes>) {
+        if let Some(PrefixRow { prefix, usage }) = PrefixRow::read(row) {
+            let difference = if value.is_some() {
+                usage
+            } else {
+                Usage::default() - usage
+            };
+            self.add_usage(Collection::IdempotencyKeys, prefix, difference);
+        }
+        self.put(Table::Search, row.to_vec(), value);
     }
 
     pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Bytes>) {

@@ -21,4 +21,5 @@ mod restart;
 pub(crate) mod schema;
 mod search;
 mod transitions;
+mod usage;
 mod wal;

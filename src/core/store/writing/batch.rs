@@ -6,13 +6,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, Timestamp};
-use grapevine_model::EntityId;
+use grapevine_model::{EntityId, Usage};
 use grapevine_telemetry::traces::WriteSpans;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
-use crate::{Edit, Rows, StoreError, WriteBatch, error::WriteError};
+use crate::{Edit, Rows, StoreError, UsageMeter, WriteBatch, error::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
@@ -73,6 +73,21 @@ impl<'w> BatchWriter<'_, 'w> {
     #[must_use]
     pub const fn has_space(&self) -> bool {
         self.write_batch.has_space
+    }
+
+    /// Returns the usage of a prefix, including the changes of this batch.
+    pub fn usage(&mut self, meter: &UsageMeter) -> Usage {
+        let changes = self.write_batch.usage.as_mut();
+        meter.usage() + changes.map_or_else(Usage::default, |changes| changes.total(meter.prefix()))
+    }
+
+    /// Returns the difference that the current [`Self::atomically`] has made to that usage.
+    #[must_use]
+    pub fn usage_change(&self, meter: &UsageMeter) -> Usage {
+        let changes = self.write_batch.usage.as_ref();
+        changes.map_or_else(Usage::default, |changes| {
+            changes.since_savepoint(meter.prefix())
+        })
     }
 
     /// Returns all rows, including the changes of this batch.

@@ -13,7 +13,8 @@ use std::{
 
 use arc_swap::ArcSwap;
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{CommitRecord, EntityId, PartitionId};
+use grapevine_model::{CommitRecord, EntityId, PartitionId, Usage};
+use grapevine_util::mutex::lock;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -27,6 +28,10 @@ use crate::{
     options::BatchLimits,
     snapshot::{Access, FrozenMemtable},
     stats::{StoreHistograms, StoreStats},
+    usage::{
+        changes::UsageChange,
+        meters::{UsageMeter, UsageMeters},
+    },
 };
 
 /// The current data, and the task of the flusher.
@@ -163,6 +168,8 @@ pub(crate) struct Publication {
     stats: Mutex<StoreStats>,
     pub(crate) histograms: StoreHistograms,
     pub(crate) disk: DiskHealth,
+    /// Their usage changes under the lock of `live`, so it belongs to the published snapshot.
+    pub(crate) meters: Mutex<UsageMeters>,
 }
 
 impl Publication {
@@ -181,12 +188,20 @@ impl Publication {
             stats: Mutex::default(),
             histograms: StoreHistograms::default(),
             disk: DiskHealth::default(),
+            meters: Mutex::default(),
         }
     }
 
     /// Returns the latest snapshot.
     pub(crate) fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.load_full()
+    }
+
+    /// Sets a meter to zero. Returns the snapshot whose usage it then lacks.
+    pub(crate) fn reset_meter(&self, meter: &UsageMeter) -> Arc<Snapshot> {
+        let _guard = self.live();
+        *lock(&meter.usage) = Usage::default();
+        self.snapshot()
     }
 
     /// Returns the counters. Do not take another lock while you hold them.
@@ -220,6 +235,7 @@ impl Publication {
     pub(crate) fn replace(&self, new: LiveData) {
         let mut live = self.live();
         *live = new;
+        *lock(&self.meters) = UsageMeters::default();
         self.snapshot.store(live.snapshot());
         drop(live);
         // The new data can include writes of a failed commit, which no watcher was told about. So
@@ -268,7 +284,7 @@ impl Publication {
     }
 
     /// Publishes a commit that is durable in the write-ahead log.
-    pub(crate) fn publish(&self, changes: Changes, mark: Mark) {
+    pub(crate) fn publish(&self, changes: Changes, usage: &[UsageChange], mark: Mark) {
         let mut live = self.live();
         let had_batch = live.has_idle_batch(&self.limits);
         // A moment names one cut, so a vector that advances without new cells is a change too.
@@ -278,6 +294,7 @@ impl Publication {
             live.changed = mark.number;
         }
         live.active.put(changes.rows, mark.number);
+        lock(&self.meters).apply(usage);
         live.state = changes.state;
         live.mark = mark;
         live.committed_at = Instant::now();

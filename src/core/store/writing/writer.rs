@@ -35,6 +35,7 @@ use crate::{
     },
     layout,
     maintenance::{confirmed_clock::ConfirmedClock, watched_clock::WatchedClock},
+    usage::changes::UsageChanges,
 };
 
 /// The maximum number of writes in one commit.
@@ -133,6 +134,7 @@ impl Writer {
             batch.limit_history_time(confirmed);
         }
         batch.has_space = self.has_space;
+        batch.usage = (!lock(&self.publication.meters).is_empty()).then(UsageChanges::default);
 
         let decided = self.fill_batch(&mut batch, iter::once(first).chain(queue));
         if batch.is_empty() {
@@ -196,12 +198,13 @@ impl Writer {
 
     /// Makes the commit durable and then visible. After an error it is not visible, and may or may
     /// not be durable.
-    fn commit(&mut self, batch: WriteBatch<'_>) -> Result<DurableCommit, StoreError> {
+    fn commit(&mut self, mut batch: WriteBatch<'_>) -> Result<DurableCommit, StoreError> {
         let Storage::Open(storage) = &mut self.storage else {
             return Err(StoreError::Closed);
         };
         let (previous, last_flushed) = self.publication.progress();
         let gc_stats = batch.collected;
+        let usage = batch.usage.take().unwrap_or_default();
         let (commit, changes) = batch.finish(previous.number + 1);
 
         let start = Instant::now();
@@ -215,7 +218,7 @@ impl Writer {
             clock: commit.clock,
         };
         let ids = changed_ids(&changes);
-        self.publication.publish(changes, mark);
+        self.publication.publish(changes, &usage.list, mark);
         self.publication.stats().commits += 1;
         self.publication.stats().collected += gc_stats;
         Ok(DurableCommit { commit, ids })

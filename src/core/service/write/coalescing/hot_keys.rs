@@ -140,12 +140,14 @@ impl HotKey<'_> {
         context: &CommitContext,
         batch: &mut BatchWriter<'_, '_>,
     ) -> Option<Reply> {
+        // A quota must refuse only the command that exceeds it.
+        let has_quotas = context.request.quotas.is_some() || self.context.request.quotas.is_some();
         match (&mut self.pending, command) {
             (PendingWrite::Count(count), Command::Counter(command)) => {
                 let mut writer = CommandWriter::new(batch.reborrow(), &context.request, None);
                 count.add(&self.id, command, &self.last_reply, &mut writer)
             }
-            (PendingWrite::Feature(pending), Command::Feature(command)) => {
+            (PendingWrite::Feature(pending), Command::Feature(command)) if !has_quotas => {
                 let earlier = pending.as_ref().and_then(Command::feature);
                 let (both, reply) = command.share(earlier, &self.last_reply)?;
                 *pending = Some(Command::Feature(both));

@@ -51,7 +51,9 @@ impl SharedCount {
                 None => self.entity.insert(writer.batch.entity(id).ok()?),
             };
             match KeyedCount::begin_with(id, entity, KeyScope::Token(key), by, writer).ok()? {
-                Lookup::New(count) if !self.keyed.contains_key(&count.id) => {
+                Lookup::New(count)
+                    if !count.needs_allowance() && !self.keyed.contains_key(&count.id) =>
+                {
                     self.keyed
                         .insert(count.id.clone(), (count, counter.clone()));
                 }

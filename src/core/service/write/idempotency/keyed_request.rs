@@ -3,8 +3,7 @@
 use grapevine_api::Counter;
 use grapevine_crdt::raw::{Acceptance, Dot, Entity};
 use grapevine_model::{
-    CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RecordPool,
-    RecordedCount, Role,
+    CountKey, EntityId, Grant, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount, Role,
 };
 
 use crate::{
@@ -63,7 +62,7 @@ impl KeyedCount {
             KeyScope::Offline(key, _) => (key, None),
         };
         let id = IdempotencyRecord::id(counter, entity.epoch(), token, key);
-        let record = new_record(scope, writer.context);
+        let record = new_record(scope, Some(counter), writer.context);
         let first = find_record(&id, &record, writer)?.and_then(|first| first.count);
         match first {
             None => Ok(Lookup::New(Self {
@@ -81,6 +80,11 @@ impl KeyedCount {
                 }
             }))),
         }
+    }
+
+    /// Returns true if the record needs space in the allowance of a prefix.
+    pub(crate) const fn needs_allowance(&self) -> bool {
+        self.record.prefix.is_some()
     }
 
     /// Records that the write `dot` has counted the request, alone or with others.
@@ -111,26 +115,40 @@ pub(crate) fn reserve_key(
     key: IdempotencyKey,
     writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
-    let record = new_record(KeyScope::Token(key), writer.context);
+    let record = new_record(KeyScope::Token(key), None, writer.context);
     writer.is_replay = find_record(id, &record, writer)?.is_some();
     if !writer.is_replay {
         writer.write(id, |edit| Ok((vec![record.put(edit.dot, edit.time)], ())))?;
+        // The writes may be under other prefixes, and have records of their own.
+        if writer.check_quotas(None).is_err() {
+            writer.batch.roll_back();
+            writer.written.clear();
+        }
     }
     Ok(Reply::Done)
 }
 
-fn new_record(scope: KeyScope, context: &RequestContext) -> IdempotencyRecord {
+fn new_record(
+    scope: KeyScope,
+    counter: Option<&EntityId>,
+    context: &RequestContext,
+) -> IdempotencyRecord {
     let is_offline = matches!(scope, KeyScope::Offline(..));
-    let pool = match context
+    let public = context
         .grant
         .as_deref()
-        .map(|grant| (grant.id(), grant.role()))
-    {
-        Some((user @ GrantId::User(_), _)) => RecordPool::user(user, is_offline),
-        _ if is_offline => RecordPool::OFFLINE,
-        Some((token, Role::Add)) => RecordPool::public(token),
-        _ => RecordPool::REQUESTS,
+        .filter(|grant| grant.role() == Role::Add);
+    // All visitors share a public token. With an allowance, one of them could stop the others.
+    let is_user = context.scope().is_limited() && public.is_none();
+    let pool = match (public, is_user, is_offline) {
+        (Some(grant), ..) => RecordPool::public(grant.id()),
+        (None, true, true) => RecordPool::USER_OFFLINE,
+        (None, true, false) => RecordPool::USER_REQUESTS,
+        (None, false, true) => RecordPool::OFFLINE,
+        (None, false, false) => RecordPool::REQUESTS,
     };
+    let quotas = context.quotas.as_deref().filter(|_| is_user);
+    let prefix = quotas.and_then(|quotas| quotas.record_prefix(counter));
     // The record covers all times at which the request may have come. Otherwise a retry on a node
     // with a right clock would look like a new request.
     let earliest_ms = context
@@ -146,6 +164,7 @@ fn new_record(scope: KeyScope, context: &RequestContext) -> IdempotencyRecord {
     };
     IdempotencyRecord {
         pool,
+        prefix: prefix.map(str::to_owned),
         requested_ms: earliest_ms,
         expires_ms,
         fingerprint,

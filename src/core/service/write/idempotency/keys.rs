@@ -31,7 +31,7 @@ pub type StableVectors = BTreeMap<PartitionId, VersionVector>;
 pub struct IdempotencyKeys {
     /// For how long a key is remembered.
     pub(crate) lifetime_ms: u64,
-    /// The pools with one name divide this space among them, for example those of public tokens.
+    /// The space of each pool. Those of public tokens divide it among them.
     max_bytes: u64,
     state: Mutex<KeysState>,
     /// A round must see the corrections of the one before it.
@@ -134,12 +134,9 @@ impl IdempotencyKeys {
             (state.usage, state.counted) = (usage, snapshot.state().clone());
         }
         let usage = &lock(&self.state).usage;
-        let mut pool_counts = BTreeMap::<&str, u64>::new();
-        for pool in usage.keys() {
-            *pool_counts.entry(pool.name()).or_default() += 1;
-        }
+        let public_pools = usage.keys().filter(|pool| pool.is_public()).count() as u64;
         let excess = usage.iter().map(|(pool, usage)| {
-            let max_bytes = self.max_bytes / pool_counts[pool.name()];
+            let max_bytes = self.max_bytes / if pool.is_public() { public_pools } else { 1 };
             (*pool, usage.bytes.saturating_sub(max_bytes))
         });
         Ok(excess.collect())

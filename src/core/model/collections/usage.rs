@@ -1,0 +1,116 @@
+//! The space that entities use, as quotas count it.
+
+use core::ops::{Add, AddAssign, Sub};
+
+use grapevine_crdt::raw::Entity;
+
+use super::garbage_kind::overhead_bytes;
+use crate::{Collection, Deletions, EntityId, GarbageKind};
+
+/// The space of some entities, or the difference that a write makes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The keys, values and conflicts, with a fixed cost for each entity.
+    pub stored_bytes: i64,
+    /// The values and their names among `stored_bytes`. No deletion adds to them.
+    pub data_bytes: i64,
+    /// The part of `stored_bytes` that would be remembered after a deletion.
+    pub reserved_bytes: i64,
+    /// Deleted data, and the traces of offline edits.
+    pub remembered_bytes: i64,
+    /// Idempotency records.
+    pub record_bytes: i64,
+    /// The number of entities that are not deleted.
+    pub entities: i64,
+}
+
+impl Usage {
+    /// Returns the usage of an entity whose encoded size is `row_bytes`.
+    #[must_use]
+    pub fn new(id: &EntityId, entity: &Entity, row_bytes: usize) -> Self {
+        let rules = id.collection().rules();
+        if !rules.is_of_users || entity.is_empty() {
+            return Self::default();
+        }
+        let total = overhead_bytes(id) + row_bytes;
+        let garbage = GarbageKind::new(id, entity);
+        let remembered_bytes = signed(garbage.map_or(0, GarbageKind::bytes));
+        if garbage.is_some() && !entity.is_visible() {
+            return Self {
+                remembered_bytes: remembered_bytes.max(signed(total)),
+                ..Self::default()
+            };
+        }
+        let value_bytes = signed(entity.value_bytes().min(entity.data_bytes()));
+        let stored_bytes = signed(total.saturating_sub(entity.tombstone_bytes()))
+            .max(signed(overhead_bytes(id)) + value_bytes);
+        let reserved_bytes = match rules.deletions {
+            Deletions::Remembered if rules.is_removed_whole => stored_bytes,
+            Deletions::Remembered => stored_bytes - value_bytes,
+            Deletions::Passing | Deletions::Local | Deletions::RetainedForever => 0,
+        };
+        Self {
+            stored_bytes,
+            data_bytes: signed(entity.data_bytes()),
+            reserved_bytes,
+            remembered_bytes,
+            record_bytes: 0,
+            entities: 1,
+        }
+    }
+
+    /// Returns the size of the remembered deletions if all the data is deleted.
+    #[must_use]
+    pub const fn bytes_after_deletion(self) -> i64 {
+        self.remembered_bytes + self.reserved_bytes
+    }
+
+    fn combine(self, other: Self, operation: impl Fn(i64, i64) -> i64) -> Self {
+        Self {
+            stored_bytes: operation(self.stored_bytes, other.stored_bytes),
+            data_bytes: operation(self.data_bytes, other.data_bytes),
+            reserved_bytes: operation(self.reserved_bytes, other.reserved_bytes),
+            remembered_bytes: operation(self.remembered_bytes, other.remembered_bytes),
+            record_bytes: operation(self.record_bytes, other.record_bytes),
+            entities: operation(self.entities, other.entities),
+        }
+    }
+}
+
+impl Add for Usage {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.combine(other, i64::saturating_add)
+    }
+}
+
+impl AddAssign for Usage {
+    fn add_assign(&mut self, other: Self) {
+        *self = *self + other;
+    }
+}
+
+impl Sub for Usage {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        self.combine(other, i64::saturating_sub)
+    }
+}
+
+/// Returns the prefix that stands for a whole collection in a quota, such as `contacts:`.
+#[must_use]
+pub fn collection_prefix(collection: Collection) -> String {
+    [collection.name(), ":"].concat()
+}
+
+/// Returns true if a key counts for the quota of `prefix`.
+#[must_use]
+pub fn counts_for(prefix: &str, collection: Collection, key: &str) -> bool {
+    key.starts_with(prefix) || prefix.strip_suffix(':') == Some(collection.name())
+}
+
+fn signed(bytes: impl TryInto<i64>) -> i64 {
+    bytes.try_into().unwrap_or(i64::MAX)
+}

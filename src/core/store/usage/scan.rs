@@ -1,0 +1,62 @@
+//! Computes usage from the stored rows.
+
+use std::ops::ControlFlow;
+
+use grapevine_model::{Collection, PartitionId, PrefixRow, Usage, counts_for};
+
+use crate::{Rows, StoreError, Table, layout, rows::try_scan};
+
+/// No UTF-8 text has this byte, so it ends the range of a prefix.
+const AFTER_TEXT: u8 = u8::MAX;
+
+/// Returns the usage of a prefix, also in partitions that are being copied or deleted.
+pub fn scan_usage(rows: &dyn Rows, prefix: &str) -> Result<Usage, StoreError> {
+    let mut total = Usage::default();
+    let add = &mut |_: Collection, _: &str, usage: Usage| total += usage;
+    for partition in PartitionId::user_partitions() {
+        visit_entity_usage(rows, partition, prefix, add)?;
+    }
+    visit_record_usage(rows, prefix, add)?;
+    Ok(total)
+}
+
+/// Calls `visit` with the key and the usage of each entity of `partition` that counts for `prefix`.
+pub fn visit_entity_usage(
+    rows: &dyn Rows,
+    partition: PartitionId,
+    prefix: &str,
+    visit: &mut dyn FnMut(Collection, &str, Usage),
+) -> Result<(), StoreError> {
+    for collection in Collection::ALL {
+        if !collection.is_of_users() {
+            continue;
+        }
+        let is_whole = counts_for(prefix, collection, "");
+        let start = if is_whole { "" } else { prefix };
+        let from = layout::collection_key(partition, collection, start);
+        let to = [&from[..], &[AFTER_TEXT]].concat();
+        try_scan(rows, Table::Entities.range(&from, &to), &mut |key, row| {
+            let id = layout::parse_entity_key(key)?;
+            let entity = layout::decode_entity(row)?.entity;
+            visit(collection, id.key(), Usage::new(&id, &entity, row.len()));
+            Ok(ControlFlow::Continue(()))
+        })?;
+    }
+    Ok(())
+}
+
+/// Like [`visit_entity_usage`], for the idempotency records of all partitions.
+pub fn visit_record_usage(
+    rows: &dyn Rows,
+    prefix: &str,
+    visit: &mut dyn FnMut(Collection, &str, Usage),
+) -> Result<(), StoreError> {
+    let from = [&[PrefixRow::TAG], prefix.as_bytes()].concat();
+    let to = [&from[..], &[AFTER_TEXT]].concat();
+    rows.scan(Table::Search.range(&from, &to), &mut |key, _| {
+        if let Some(row) = PrefixRow::read(key).filter(|row| row.prefix.starts_with(prefix)) {
+            visit(Collection::IdempotencyKeys, row.prefix, row.usage);
+        }
+        ControlFlow::Continue(())
+    })
+}
