@@ -7,7 +7,7 @@
 #     chmod 644 secrets/nodes/*
 #     docker compose up --detach --wait
 #     until docker compose exec -T one grapevine cluster wait --token-file /secrets/admin.token; do sleep 1; done
-#     docker compose exec -T one grapevine token new --role read --token-file /secrets/admin.token > secrets/prometheus/token
+#     docker compose exec -T one grapevine token new --role metrics --token-file /secrets/admin.token > secrets/prometheus/token
 #     chmod 644 secrets/prometheus/token
 #
 # The containers run as other users, so all may read the files. The mode of `secrets` protects them on the host. Directories are

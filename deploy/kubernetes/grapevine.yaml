@@ -55,6 +55,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: grapevine}
       annotations:
+        # Prometheus needs a token from `grapevine token new --role metrics`.
         prometheus.io/scrape: "true"
         prometheus.io/port: "7801"
         prometheus.io/path: /metrics

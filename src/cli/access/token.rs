@@ -119,6 +119,8 @@ struct Bootstrap {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Role {
+    /// Read only the metrics: for Prometheus
+    Metrics,
     /// Read data
     Read,
     /// Read data, count up by one, and post messages: for public web pages
@@ -302,6 +304,7 @@ const COLUMNS: &[Column<TokenInfo>] = &[
 impl From<Role> for model::Role {
     fn from(role: Role) -> Self {
         match role {
+            Role::Metrics => Self::Metrics,
             Role::Read => Self::Read,
             Role::Add => Self::Add,
             Role::Write => Self::Write,

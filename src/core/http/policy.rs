@@ -46,6 +46,8 @@ pub enum Credentials {
 impl Policy {
     /// The route needs no access token.
     pub const OPEN: Self = Self::new(None);
+    /// It needs the role `metrics`.
+    pub const METRICS: Self = Self::new(Some(Role::Metrics));
     /// It needs the role `read`, and changes no data.
     pub const READ: Self = Self::new(Some(Role::Read));
     /// It needs the role `add`.

@@ -175,7 +175,7 @@ fn system_routes() -> Routes {
         .route(Policy::ADMIN, routes!(tokens::revoke))
         .route(Policy::ADMIN, routes!(log_level::get))
         .route(Policy::ADMIN, routes!(log_level::put))
-        .route(Policy::READ, routes!(metrics::get))
+        .route(Policy::METRICS, routes!(metrics::get))
         .route(Policy::OPEN, routes!(health::ping))
         .route(Policy::OPEN, routes!(health::live))
         .route(Policy::OPEN, routes!(health::ready))

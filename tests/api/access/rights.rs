@@ -115,6 +115,8 @@ impl<'a> Operation<'a> {
             None
         } else if ADMIN.contains(&name) {
             Some("admin")
+        } else if name == "getMetrics" {
+            Some("metrics")
         } else if self.method == "get" || READ_BY_POST.contains(&name) {
             Some("read")
         } else if ADD.contains(&name) {
@@ -200,7 +202,7 @@ async fn every_operation_checks_the_rights_of_its_token() {
             check(operation, &who, response.status().as_u16(), expected);
         }
     }
-    let roles = ["read", "add", "write", "admin"];
+    let roles = ["metrics", "read", "add", "write", "admin"];
     for (index, role) in roles.into_iter().enumerate() {
         let token = token_of(&world.token(&admin, json!({"role": role})).await);
         for operation in &operations {
@@ -283,4 +285,26 @@ async fn a_limit_holds_for_every_spelling_of_a_key() {
         let status = world.status(&token, "POST", &path).await;
         assert_eq!(status != 403, is_allowed, "{path}: {status}");
     }
+}
+
+#[tokio::test]
+async fn a_token_for_metrics_has_no_rights_to_data_and_opens_no_redis_connection() {
+    let world = World::set(|config| config.redis = "127.0.0.1:0".parse().ok()).await;
+    let admin = world.first().await;
+    let token = token_of(&world.token(&admin, json!({"role": "metrics"})).await);
+    let mut redis = world.redis(&admin).await;
+    assert!(
+        redis
+            .request(&format!("AUTH {token}"))
+            .await
+            .starts_with("-NOPERM")
+    );
+    assert!(redis.request("GET key").await.starts_with("-NOAUTH"));
+    let draft = json!({"rights": [{"role": "metrics", "prefix": "a/"}]});
+    expect(
+        send(world.request(0, &admin, "POST", "/v1/tokens").json(&draft)).await,
+        422,
+    )
+    .await;
+    world.close().await;
 }

@@ -12,9 +12,9 @@ pub struct TokenDraft {
     /// A name for people.
     #[serde(default)]
     pub name: String,
-    /// The role: `read`, `add`, `write` or `admin`. It is required, unless the token has `rights`.
+    /// The role: `metrics`, `read`, `add`, `write` or `admin`. It is required without `rights`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[schema(pattern = "^(read|add|write|admin)$")]
+    #[schema(pattern = "^(metrics|read|add|write|admin)$")]
     pub role: String,
     /// Allow only this collection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -40,8 +40,8 @@ pub struct TokenDraft {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRight {
-    /// The role: `read`, `add`, `write` or `admin`.
-    #[schema(pattern = "^(read|add|write|admin)$")]
+    /// The role: `metrics`, `read`, `add`, `write` or `admin`.
+    #[schema(pattern = "^(metrics|read|add|write|admin)$")]
     pub role: String,
     /// Only this collection. In a new token, a right without it is for counters, key-values, maps,
     /// sets and topics. In a response, only a token for all data has null here.

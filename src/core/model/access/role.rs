@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "u8", try_from = "u8")]
 pub enum Role {
+    /// May read the metrics, and no data.
+    Metrics,
     /// May read.
     Read,
     /// May also count up by one and post messages. Made for public web pages: it does not show the
@@ -21,7 +23,13 @@ pub enum Role {
 
 impl Role {
     /// All roles, from the fewest rights to the most.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Add, Self::Write, Self::Admin];
+    pub const ALL: [Self; 5] = [
+        Self::Metrics,
+        Self::Read,
+        Self::Add,
+        Self::Write,
+        Self::Admin,
+    ];
 
     /// The number that is stored.
     const fn number(self) -> u8 {
@@ -30,6 +38,7 @@ impl Role {
             Self::Write => 1,
             Self::Admin => 2,
             Self::Add => 3,
+            Self::Metrics => 4,
         }
     }
 
@@ -37,6 +46,7 @@ impl Role {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Metrics => "metrics",
             Self::Read => "read",
             Self::Add => "add",
             Self::Write => "write",

@@ -69,6 +69,10 @@ fn read_rights(right: &AccessRight) -> Result<Vec<Right>, ServiceError> {
 }
 
 fn read_limit(collection: Collection, right: &AccessRight) -> Result<Limit, ServiceError> {
+    if right.role == Role::Metrics.name() {
+        let detail = "the role metrics reads no data, so it takes no collection, prefix or key";
+        return Err(ServiceError::invalid("role", detail));
+    }
     match (&right.prefix, &right.key) {
         (None, Some(key)) => Ok(Limit::key(collection, key)),
         (prefix, None) => Ok(Limit::prefix(

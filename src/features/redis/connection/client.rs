@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
+use grapevine_model::Role;
 use grapevine_service::{
     Caller, ClientAddress, RequestId, RequestSource, ServiceError, WriteTracker,
     access::{Account, LimitKind, Principal, Refusal, SharePermit},
@@ -43,6 +44,7 @@ const HELLO_WITHOUT_AUTH: RedisError = RedisError::new(
 );
 const WRONG_PASSWORD: RedisError =
     RedisError::new("WRONGPASS invalid username-password pair or user is disabled.");
+const ONLY_METRICS: RedisError = RedisError::new("NOPERM this token allows only GET /metrics");
 const BAD_NAME: RedisError =
     RedisError::new("ERR Client names cannot contain spaces, newlines or special characters.");
 
@@ -133,6 +135,7 @@ impl Client {
             id: RequestId::Generated(self.id),
         };
         (self.caller, self.refused) = match self.service.admit(token, source) {
+            Ok(caller) if caller.require(Role::Read).is_err() => (None, ONLY_METRICS),
             Ok(mut caller) => match caller.count_connection() {
                 Ok(()) => (
                     Some(caller.with_tracker(Some(self.tracker.clone()))),

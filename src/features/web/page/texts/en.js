@@ -452,7 +452,7 @@ export default {
     add: "New token",
     nameHelp: "for people, such as “till 7”",
     role: "Role",
-    roles: { read: "read", add: "read, count and post", write: "read and write", admin: "everything, also tokens" },
+    roles: { read: "read", add: "read, count and post", write: "read and write", admin: "everything, also tokens", metrics: "only read metrics" },
     limit: "Limited to",
     everything: "all data",
     prefix: "Keys that begin with",

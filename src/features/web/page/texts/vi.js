@@ -450,7 +450,7 @@ export default {
     add: "Mã mới",
     nameHelp: "để dễ nhận ra, ví dụ “quầy 7”",
     role: "Quyền",
-    roles: { read: "đọc", add: "đọc, đếm và gửi tin nhắn", write: "đọc và ghi", admin: "tất cả, kể cả mã truy cập" },
+    roles: { read: "đọc", add: "đọc, đếm và gửi tin nhắn", write: "đọc và ghi", admin: "tất cả, kể cả mã truy cập", metrics: "chỉ đọc số liệu giám sát" },
     limit: "Giới hạn",
     everything: "mọi dữ liệu",
     prefix: "Các khóa bắt đầu bằng",

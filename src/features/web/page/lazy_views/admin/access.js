@@ -4,7 +4,7 @@ import { t } from "../../texts.js";
 import { Ago, ask, Empty, Failure, html, nameOfCollection, notify, useAction, useData } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 
-const ROLES = /** @type {const} */ (["read", "add", "write", "admin"]);
+const ROLES = /** @type {const} */ (["read", "add", "write", "admin", "metrics"]);
 const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets", "topics"];
 
 export default function Access() {
