@@ -1,4 +1,4 @@
-//! The history and the conflicts of contacts name the access token of each write.
+//! Messages, and the history and the conflicts of contacts, name the access token of each write.
 
 use serde_json::{Value, json};
 
@@ -100,5 +100,51 @@ async fn a_limited_token_cannot_undo_a_merge_with_a_contact_outside_its_limit() 
         let path = format!("/v1/contacts/mine/{path}");
         assert_eq!(world.status(&limited, method, &path).await, 403, "{path}");
     }
+    world.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_token_posts_only_under_its_own_name() {
+    let world = World::set(|config| config.redis = "127.0.0.1:0".parse().ok()).await;
+    let admin = world.first().await;
+    let draft = json!({"name": "eve", "role": "write", "collection": "topics", "key": "chat"});
+    let eve = token_of(&world.token(&admin, draft).await);
+    let path = "/v1/topics/chat/messages";
+    let message = json!({"author": "ann", "body": "hi"});
+    for token in [&admin, &eve] {
+        call(&world, token, "POST", path, Some(message.clone())).await;
+    }
+    let post = json!({"collection": "topics", "op": "post", "key": "chat", "message": message});
+    call(
+        &world,
+        &eve,
+        "POST",
+        "/v1/batch",
+        Some(json!({"writes": [post]})),
+    )
+    .await;
+    // Without a retention, published messages are deleted within seconds.
+    call(
+        &world,
+        &admin,
+        "PUT",
+        "/v1/topics/chat",
+        Some(json!({"retain_count": 9})),
+    )
+    .await;
+    let mut redis = world.redis(&eve).await;
+    for command in [
+        "CLIENT SETNAME ann",
+        "PUBLISH chat a",
+        "MULTI",
+        "PUBLISH chat b",
+        "EXEC",
+    ] {
+        redis.request(command).await;
+    }
+    let page = call(&world, &admin, "GET", path, None).await;
+    let messages = page["items"].as_array().expect("a list").iter();
+    let authors: Value = messages.map(|message| message["author"].clone()).collect();
+    assert_eq!(authors, json!(["ann", "eve", "eve", "eve", "eve"]));
     world.close().await;
 }

@@ -34,7 +34,8 @@ pub struct Message {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageBody {
-    /// 1 to 256 bytes without control characters.
+    /// 1 to 256 bytes without control characters. The node replaces it by the `sub` of a JWT, or by
+    /// the name of a limited token that is not public.
     #[schema(
         min_length = 1,
         max_length = 64,

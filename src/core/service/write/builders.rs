@@ -5,7 +5,7 @@ use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Top
 
 use super::{Command, Write};
 use crate::{
-    Service, ServiceError, TopicCommand,
+    Caller, Service, ServiceError, TopicCommand, author,
     data::topics::commands::{message_draft, message_id},
 };
 
@@ -43,6 +43,25 @@ impl Service {
         };
         let id = self.next_message_id(&channel.topic())?;
         Ok(Write::new(id, Command::Topic(post)))
+    }
+
+    /// Replaces the author of a user's post, so that nobody posts under the name of another user.
+    /// The visitors of a public page have no names but those that they choose. Beside users with
+    /// JWTs, they are marked as guests.
+    pub(crate) fn stamp_author(&self, caller: &Caller, write: &mut Write) {
+        if let Command::Topic(TopicCommand::Post { draft, .. }) = &mut write.command
+            && let Some(grant) = caller.grant().filter(|_| caller.is_user())
+        {
+            if !caller.is_public() {
+                draft.set_author(author(grant));
+            } else if self.issuer().is_some() {
+                draft.set_author(format!("guest: {}", draft.author));
+            }
+        } else if let Command::Transaction(writes) = &mut write.command {
+            for write in writes {
+                self.stamp_author(caller, write);
+            }
+        }
     }
 
     /// Gives a post a new id, so that it sorts after the messages that its session has waited for.

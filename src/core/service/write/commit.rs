@@ -60,6 +60,9 @@ impl Service {
         caller.require(Role::Add)?;
         let permit = self.begin_writing()?;
         authorize(&mut writes, caller);
+        for write in writes.iter_mut().flatten() {
+            self.stamp_author(caller, write);
+        }
         let destination = self
             .wait_for_session(caller, session, partitions(&writes))
             .await?;

@@ -125,6 +125,9 @@ const rights = JSON.parse(localStorage.getItem(scoped("rights")) ?? "{}");
 export const mayWrite = rights.role !== "read";
 export const mayManage = [undefined, "admin"].includes(rights.role);
 
+/** The author of the messages of a limited token. Other tokens have none. */
+export const userName = rights.issuer || rights.rights?.some((right) => right.collection) ? rights.name || rights.id : undefined;
+
 /** The kinds of data that have a key. They are one part of the page. */
 export const DATA = /** @type {const} */ (["counters", "keys", "maps", "sets"]);
 

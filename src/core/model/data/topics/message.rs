@@ -116,6 +116,14 @@ impl MessageDraft {
         entity.is_visible().then(|| mark.rank.time().unix_ms())
     }
 
+    /// Replaces the author by a name without control characters. A long name is cut off.
+    pub fn set_author(&mut self, mut author: String) {
+        while author.len() > MAX_AUTHOR_BYTES {
+            author.pop();
+        }
+        self.author = author;
+    }
+
     /// Returns a digest of the author and the body.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {

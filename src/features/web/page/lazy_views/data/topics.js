@@ -1,5 +1,5 @@
 // Topics: read live, and write.
-import { changes, grapevine, mayWrite } from "../../data.js";
+import { changes, grapevine, mayWrite, userName } from "../../data.js";
 import { t } from "../../texts.js";
 import { Ago, ask, deleteOpenItem, Empty, Failure, html, IconButton, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
@@ -103,7 +103,7 @@ function TopicView({ name: topic }) {
 
 /** @param {any} properties */
 function Post({ topic, run, added }) {
-  const [author, setAuthor] = useState(localStorage.getItem("author") ?? "");
+  const [author, setAuthor] = useState(userName ?? localStorage.getItem("author") ?? "");
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   useUnsaved(() => Boolean(area.current?.value.trim()) && {});
   const submit = (/** @type {SubmitEvent} */ event) => {
@@ -126,6 +126,7 @@ function Post({ topic, run, added }) {
   return html`<form class="post" onSubmit=${submit}>
     <input
       required
+      readonly=${Boolean(userName)}
       maxlength="64"
       aria-label=${t.topics.author}
       placeholder=${t.topics.author}
