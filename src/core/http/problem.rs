@@ -32,6 +32,10 @@ pub(crate) const INVALID_TOKEN: HeaderValue =
 #[derive(Clone)]
 pub(crate) struct WrongRequest(pub(crate) Value);
 
+/// An extension of an error response: the JSON that a user gets in place of its body.
+#[derive(Clone)]
+pub(crate) struct RedactedProblem(pub(crate) Value);
+
 /// An error response.
 #[derive(Debug)]
 #[must_use]
@@ -40,6 +44,8 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// A description of this occurrence, for a person.
     pub detail: String,
+    /// See [`ServiceError::redact`].
+    redacted_detail: Option<&'static str>,
     field: Option<String>,
     more: Map<String, Value>,
     headers: Vec<(HeaderName, HeaderValue)>,
@@ -51,6 +57,7 @@ impl Problem {
         Self {
             kind,
             detail: detail.into(),
+            redacted_detail: None,
             field: None,
             more: Map::new(),
             headers: Vec::new(),
@@ -148,6 +155,7 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
         let own_headers = std::mem::take(&mut self.headers);
+        let redacted_detail = self.redacted_detail;
         let (status, mut body) = self.into_parts();
         let id = request_id::current();
         if let Some(id) = &id {
@@ -155,7 +163,10 @@ impl IntoResponse for Problem {
         }
         let mut response = Response::new(Body::from(body.to_string()));
         *response.status_mut() = status;
-        if matches!(
+        if let Some(detail) = redacted_detail {
+            body["detail"] = detail.into();
+            response.extensions_mut().insert(RedactedProblem(body));
+        } else if matches!(
             (status.as_u16(), body["field"].as_str()),
             (405 | 415 | 422, _) | (400, Some("body"))
         ) {
@@ -186,9 +197,10 @@ impl From<ServiceError> for Problem {
     // The lint asks for an arm when the service gets a new variant.
     #[deny(clippy::wildcard_enum_match_arm)]
     #[allow(clippy::match_same_arms, reason = "see above")]
-    fn from(error: ServiceError) -> Self {
+    fn from(mut error: ServiceError) -> Self {
         let detail = error.to_string();
-        match error {
+        let redacted_detail = error.redact();
+        let problem = match error {
             ServiceError::Malformed { field, .. } => Self::malformed(&field, detail),
             ServiceError::Invalid { field, .. } => Self::invalid(&field, detail),
             ServiceError::Forbidden(_) => {
@@ -250,6 +262,10 @@ impl From<ServiceError> for Problem {
             }
             ServiceError::Internal(_) => Self::internal(&detail),
             _ => Self::internal(&detail),
+        };
+        Self {
+            redacted_detail,
+            ..problem
         }
     }
 }

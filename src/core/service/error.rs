@@ -20,6 +20,8 @@ use super::{AccessEnded, PositionError, Tag};
 /// The name of the idempotency key in errors.
 pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
+const MISSING_FEATURE: &str = "this node was built without the feature";
+
 /// Why an operation failed. Unless a variant says otherwise, nothing was changed.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -190,6 +192,38 @@ impl From<LimitExceeded> for ServiceError {
 }
 
 impl ServiceError {
+    /// Replaces a text that is meant for operators, because it can name members, addresses, files
+    /// or the keys of others. Returns the text for users, if there is another one.
+    pub fn redact(&mut self) -> Option<&'static str> {
+        let (detail, text) = match self {
+            Self::Unavailable(detail) if !detail.starts_with(MISSING_FEATURE) => (
+                detail,
+                "this node cannot complete the request now; try again, or use another node",
+            ),
+            Self::NotReplica(detail) | Self::NoReplica(detail) => {
+                (detail, "no replica of this data can be reached")
+            }
+            Self::Timeout(detail) => (
+                detail,
+                "a replica did not respond; a write may have happened",
+            ),
+            Self::Behind { detail, .. } => (
+                detail,
+                "this node lacks writes that the request names; try again, or use another node",
+            ),
+            Self::Damaged(detail) => (detail, "this node has damaged data; use another node"),
+            Self::NoSpace(detail) => (detail, "the disk of this node is full"),
+            Self::ClockOff(detail) => (detail, "the clock of this node is wrong; use another node"),
+            Self::Gone(detail) => (
+                detail,
+                "this position can no longer be used; read all data again",
+            ),
+            _ => return None,
+        };
+        text.clone_into(detail);
+        Some(text)
+    }
+
     /// The error for a JWT that arrives before the keys of its issuer.
     #[must_use]
     pub fn no_issuer_keys() -> Self {
@@ -238,7 +272,7 @@ impl ServiceError {
     #[must_use]
     pub fn missing_feature(name: &str) -> Self {
         Self::Unavailable(format!(
-            "this node was built without the feature `{name}`; use a node that has it"
+            "{MISSING_FEATURE} `{name}`; use a node that has it"
         ))
     }
 

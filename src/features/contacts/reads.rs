@@ -67,7 +67,7 @@ impl Contacts {
         let before = before.map_err(|_not_a_time| ServiceError::foreign_cursor())?;
         let before = before.map(Timestamp::from_u64);
         let reader = self.read_entity(caller, session, &id).await?;
-        let names = NodeNames::read(self).await?;
+        let names = NodeNames::read(self, caller).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.store().history_limits().forgotten_before(now);
         long_read(caller.account(), move || {

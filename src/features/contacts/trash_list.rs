@@ -58,7 +58,7 @@ impl Contacts {
         caller.check_all(Collection::Contacts, "")?;
         let query = read_query(search)?;
         let reader = self.read(caller, session).await?;
-        let names = NodeNames::read(self).await?;
+        let names = NodeNames::read(self, caller).await?;
         let item = move |id: &str, entity: &Entity, deletion: Deletion| {
             let entity = before_deletion(entity);
             if !matches(&query, &entity, &deletion.name) {

@@ -216,7 +216,6 @@ impl Leases {
         render: impl Fn(&Lease) -> Result<Vec<u8>, ServiceError>,
     ) -> Result<Page, ServiceError> {
         caller.check_sees_cluster()?;
-        caller.require_everything()?;
         let after = request.after.unwrap_or_default();
         let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
         let leases = self

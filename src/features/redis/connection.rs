@@ -9,7 +9,10 @@ pub(crate) mod transaction;
 use std::{io, pin::pin, sync::Arc};
 
 use grapevine_server::{ArrivalDeadline, ConnectionPermit, Reservation};
-use grapevine_service::access::{LimitKind, SharePermit};
+use grapevine_service::{
+    Caller,
+    access::{LimitKind, SharePermit},
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     time::{Duration, Instant, sleep_until, timeout},
@@ -231,8 +234,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    fn put(&mut self, (index, reply): IndexedReply) {
+    fn put(&mut self, (index, mut reply): IndexedReply) {
         self.client.service.meter.record_command(index, &reply);
+        if let Reply::Error(error) = &mut reply
+            && self.client.caller().is_ok_and(Caller::is_user)
+        {
+            error.redact();
+        }
         reply.encode(self.client.protocol, &mut self.out);
     }
 

@@ -57,18 +57,14 @@ const HIDDEN_FROM_PAGES: [&str; 11] = [
     "streamLease",
 ];
 /// The operations that every token may use, however it is limited. They show only what it allows.
-const FILTERED: [&str; 13] = [
+const FILTERED: [&str; 9] = [
     "countConflicts",
     "listAllConflicts",
     "batch",
     "createTicket",
     "getChanges",
     "getCluster",
-    "getConvergence",
-    "getLayout",
-    "locateKey",
     "getOwnToken",
-    "getVoters",
     "merge",
     "watch",
 ];

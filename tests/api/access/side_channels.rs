@@ -1,4 +1,4 @@
-//! A limited token learns nothing about the values of others from figures, and hides none of them.
+//! A limited token learns nothing about the cluster or other clients, and hides no key of theirs.
 
 use serde_json::json;
 
@@ -9,29 +9,21 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limited_token_sees_no_size_and_no_digest() {
+async fn a_limited_token_sees_no_member_no_size_and_no_digest() {
     let world = World::with_nodes(2).await;
     let admin = world.first().await;
     let till = world.limited(&admin, "write", "kv", "till-7/").await;
     all_equal(&[&world.nodes[0], &world.nodes[1]]).await;
     for (token, is_limited) in [(&admin, false), (&till, true)] {
-        let mut text = String::new();
-        for path in ["/v1/cluster", "/v1/cluster/layout"] {
-            text += &expect(send(world.request(0, token, "GET", path)).await, 200)
-                .await
-                .to_string();
+        let status = send(world.request(0, token, "GET", "/v1/cluster")).await;
+        let text = expect(status, 200).await.to_string();
+        // Each name, address, version, size and digest has such a digit.
+        let has_facts = text.contains(|character| matches!(character, '1'..='9'));
+        assert_eq!(has_facts, !is_limited, "{text}");
+        assert_eq!(text.contains("node-"), !is_limited, "{text}");
+        for path in ["/metrics", "/v1/cluster/layout"] {
+            assert_eq!(world.status(token, "GET", path).await == 403, is_limited);
         }
-        let mut sizes = text.split("bytes\":").skip(1);
-        assert_eq!(
-            sizes.all(|rest| rest.starts_with('0') || rest.starts_with("null")),
-            is_limited,
-            "{text}"
-        );
-        assert_eq!(text.contains(r#""root":"""#), is_limited, "{text}");
-        assert_eq!(
-            world.status(token, "GET", "/metrics").await == 403,
-            is_limited
-        );
     }
     world.close().await;
 }
@@ -61,7 +53,10 @@ async fn a_token_for_one_collection_hides_no_key_of_another_from_redis_clients()
     ] {
         let token = world.limited(&admin, "write", collection, "").await;
         let mut limited = world.redis(&token).await;
-        assert!(!limited.request("INFO").await.contains("used_memory"));
+        let info = limited.request("INFO").await;
+        for name in ["used_memory", "grapevine_", "connected_clients", "total_"] {
+            assert!(!info.contains(name), "{info}");
+        }
         for key in ["kv", "maps", "sets", "counters"]
             .into_iter()
             .filter(|other| *other != collection)

@@ -205,3 +205,28 @@ async fn a_forwarded_batch_of_a_user_takes_several_turns_and_runs_each_write_onc
     assert!(replicas[0].store().snapshot().commit_number() > before + 1);
     close(replicas.into_iter().chain([gateway]).collect()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_errors_of_a_limited_token_name_no_member() {
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
+    let name = replicas[0].name().to_owned();
+    let (admin, _) = Holder::admin_and("read", &gateway).await;
+    let draft = json!({"role": "write", "collection": "maps"});
+    let user = Holder::create(admin.request(&gateway, "POST", "/v1/tokens").json(&draft)).await;
+    close(replicas).await;
+    sees_replicas(&gateway, 0).await;
+    let batch = json!({"writes": [{"collection": "maps", "op": "delete", "key": "a"}]});
+    for (holder, sees_names) in [(admin, true), (user, false)] {
+        for request in [
+            holder.request(&gateway, "GET", "/v1/maps/a"),
+            holder.request(&gateway, "POST", "/v1/batch").json(&batch),
+        ] {
+            let text = send(request).await.text().await.expect("a text");
+            assert!(text.contains("no-replica"), "{text}");
+            assert_eq!(text.contains(&name), sees_names, "{text}");
+        }
+    }
+    gateway.shutdown().await;
+}

@@ -7,9 +7,9 @@ use utoipa::ToSchema;
 
 use crate::ShardingStatus;
 
-/// The cluster as one node sees it. For a limited access token, all sizes in bytes are 0, `root` is
-/// empty and `remaining_ms` is null, because they depend on the values of others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// The cluster as one node sees it. A JWT or a limited token gets only `failover_urls`, and with
+/// `*` in them the `http` of each hub. The other values are then empty or 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// The node that answers.
     pub node: NodeStatus,
@@ -41,7 +41,7 @@ pub struct ClusterStatus {
 }
 
 /// The node that answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
     /// Its name.
     pub name: String,
@@ -69,7 +69,7 @@ pub struct NodeStatus {
 }
 
 /// A member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct Member {
     /// Its name.
@@ -134,7 +134,7 @@ pub struct Member {
 }
 
 /// How data gets from the answering node to a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Route {
     /// The member is the answering node.
@@ -146,6 +146,7 @@ pub enum Route {
     /// It has no connection, but a bundle has shown that it runs.
     Bundle,
     /// No way is known.
+    #[default]
     Unreachable,
 }
 
@@ -178,7 +179,7 @@ pub struct Namesakes {
 }
 
 /// The progress of garbage collection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GarbageCollection {
     /// The number of partitions, of 256, in which something was collected.
     pub partitions_collected: u64,
@@ -220,7 +221,7 @@ pub struct Divergence {
 }
 
 /// Counts of events that must never happen, since the node started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Alarms {
     /// How often the data file was damaged, and was rebuilt.
     pub damaged: u64,

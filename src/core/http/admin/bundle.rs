@@ -48,7 +48,6 @@ struct FileKeyHeader {
 )]
 pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     // The token of an old cluster can be larger than any other body.
-    request.caller.require_everything()?;
     request.caller.check_sees_cluster()?;
     let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
     let ExportBody { since } = parse(request.headers(), &bytes)?.unwrap_or_default();

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use axum::Extension;
+use axum::{Extension, http::request::Parts};
 use grapevine_api::{Check, Health};
 use grapevine_service::HealthCheck;
 use serde_json::json;
@@ -53,14 +53,21 @@ pub(crate) async fn live(Extension(state): Extension<Arc<HttpState>>) -> ApiResu
         example = json!({"status": "ready", "checks": {"clock": {"ok": true, "reason": null}}})
     ))
 )]
-pub(crate) async fn ready(Extension(state): Extension<Arc<HttpState>>) -> ApiResult {
+pub(crate) async fn ready(
+    Extension(state): Extension<Arc<HttpState>>,
+    request: Parts,
+) -> ApiResult {
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
+    let mut readiness = state.readiness();
+    if state.may_be_stranger(&request) {
+        // A reason can name members and seeds.
+        for reason in readiness.iter_mut().flat_map(|(_, reason)| reason) {
+            "send a token without a limit to see the reason".clone_into(reason);
+        }
+    }
     let checks = [("draining", draining)];
-    respond(
-        ["ready", "not ready"],
-        checks.into_iter().chain(state.readiness()),
-    )
+    respond(["ready", "not ready"], checks.into_iter().chain(readiness))
 }
 
 /// Answers 200 if all checks are good, else 503; both list the checks.

@@ -88,6 +88,19 @@ impl HttpState {
         Ok(Some(caller.with_tracker(self.write_tracker(concern))))
     }
 
+    /// Returns true if a request to an open route may come from a stranger: the node accepts JWTs,
+    /// and the request has no token without a limit.
+    pub(crate) fn may_be_stranger(&self, request: &Parts) -> bool {
+        // A health probe has no token, and must not fill the audit log with refusals.
+        let is_known = request.headers.contains_key(AUTHORIZATION)
+            || request.extensions.get() == Some(&Admission::Owner);
+        let is_operator = || {
+            self.authenticate(request, Credentials::Bearer)
+                .is_ok_and(|caller| !caller.is_user())
+        };
+        self.issuer().is_some() && !(is_known && is_operator())
+    }
+
     /// Finds out who has sent a request.
     fn authenticate(&self, request: &Parts, credentials: Credentials) -> Result<Caller, Problem> {
         let Parts {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::{
     Extension,
     extract::{Request, State},
+    http::{Method, header::CONTENT_LENGTH},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
@@ -16,8 +17,8 @@ use super::{
     write_concern,
 };
 use crate::{
-    middleware::write_headers::WriteHeaders, policy::Policy, state::HttpState,
-    suggestions::add_usage,
+    middleware::write_headers::WriteHeaders, policy::Policy, problem::RedactedProblem,
+    state::HttpState, suggestions::add_usage,
 };
 
 /// The state of [`enforce_policy`] for one route.
@@ -40,6 +41,13 @@ pub(crate) async fn enforce_policy(
     add_usage(&state, method.as_str(), &pattern, &mut response);
     if let Some(caller) = caller.as_ref().filter(|caller| caller.tracker().is_some()) {
         response = write_concern::confirmed(&state, caller, response).await;
+    }
+    if caller.as_ref().is_some_and(Caller::is_user)
+        && let Some(RedactedProblem(problem)) = response.extensions_mut().remove()
+        && method != Method::HEAD
+    {
+        response.headers_mut().remove(CONTENT_LENGTH);
+        *response.body_mut() = problem.to_string().into();
     }
     response_limit.apply(&state, response, caller).await
 }

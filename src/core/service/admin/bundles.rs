@@ -30,7 +30,6 @@ impl Service {
         since: Option<&str>,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Read)?;
-        caller.require_everything()?;
         caller.check_sees_cluster()?;
         let since = since.map(Cut::from_text).transpose();
         let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;

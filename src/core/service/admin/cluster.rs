@@ -48,9 +48,12 @@ pub type HealthCheck = (&'static str, Option<String>);
 const MAX_DAMAGED_LISTED: usize = 1_000;
 
 impl Service {
-    /// Returns the state of the cluster.
+    /// Returns the state of the cluster. A user gets only the addresses for failover.
     pub async fn cluster_status(&self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
-        caller.check_sees_cluster()?;
+        caller.check_not_public()?;
+        if caller.is_user() {
+            return Ok(self.failover_status().await);
+        }
         let members = self.cluster.members().await;
         let health = self.cluster.health().await;
         let namesakes = self.cluster.namesakes().await;
@@ -65,14 +68,10 @@ impl Service {
             lasted_ms: divergence.lasted_ms,
         });
         let snapshot = self.store.snapshot();
-        let damaged = snapshot
-            .state()
-            .damaged()
-            .iter()
-            .filter(|id| caller.may_see(id));
+        let damaged = snapshot.state().damaged().iter();
         let mut warnings = Vec::from_iter(damage_warning(&members));
         warnings.extend(self.cluster.membership_warnings());
-        let mut status = ClusterStatus {
+        Ok(ClusterStatus {
             damaged: damaged
                 .take(MAX_DAMAGED_LISTED)
                 .map(EntityId::to_string)
@@ -84,10 +83,7 @@ impl Service {
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
-            members: members
-                .into_iter()
-                .map(|status| member(status, caller))
-                .collect(),
+            members: members.into_iter().map(member).collect(),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
@@ -95,13 +91,24 @@ impl Service {
             },
             hints: self.hints.summary(self.now_ms()),
             failover_urls: self.settings.failover_urls.clone(),
+        })
+    }
+
+    async fn failover_status(&self) -> ClusterStatus {
+        let mut status = ClusterStatus {
+            failover_urls: self.settings.failover_urls.clone(),
+            warnings: vec!["a limited token does not show the state of the cluster".to_owned()],
+            ..ClusterStatus::default()
         };
-        if caller.scope().is_limited() {
-            status.node.root.clear();
-            status.collection.remembered_bytes = 0;
-            status.hints.bytes = 0;
+        if status.failover_urls.iter().any(|url| url == "*") {
+            let members = self.cluster.known_members().await.into_iter();
+            let hubs = members.filter(|member| !member.leaf);
+            status.members.extend(hubs.map(|hub| Member {
+                http: hub.http,
+                ..Member::default()
+            }));
         }
-        Ok(status)
+        status
     }
 
     /// Waits until all members have the writes that any of them has now, at most for `wait`. With
@@ -126,7 +133,7 @@ impl Service {
                 let has_copies =
                     maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
                 drop(timeout_at(until, has_copies).await);
-                let convergence = self.compare(caller, until).await?;
+                let convergence = self.compare(until).await?;
                 match self.router.map().as_deref().and_then(missing_copies) {
                     Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
                     Some(detail) => return Err(ServiceError::NotConverged(detail)),
@@ -150,7 +157,7 @@ impl Service {
         .await?
     }
 
-    async fn compare(&self, caller: &Caller, until: Instant) -> Result<Convergence, ServiceError> {
+    async fn compare(&self, until: Instant) -> Result<Convergence, ServiceError> {
         // A member that comes or goes during the comparison may have had no part in it.
         let mut absent = self.absent_members().await;
         let corrections = self.idempotency.corrections();
@@ -169,11 +176,10 @@ impl Service {
         }
         absent.extend(self.absent_members().await);
         let disagreeing = converged.err().unwrap_or_default();
-        let to_api = |status| member(status, caller);
-        let mut uncompared: Vec<Member> = absent.into_values().map(to_api).collect();
+        let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
         uncompared.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Convergence {
-            disagreeing: disagreeing.into_iter().map(to_api).collect(),
+            disagreeing: disagreeing.into_iter().map(member).collect(),
             uncompared,
         })
     }
@@ -278,7 +284,6 @@ impl Service {
     /// Adds the metrics of the store, sync, gossip and the members.
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
         caller.check_sees_cluster()?;
-        caller.require_everything()?;
         self.cluster.measure(out).await;
         measure_sharding(self.router.map().as_deref(), out);
         self.confirmations.measure(out);
@@ -359,15 +364,7 @@ fn damage_warning(members: &[MemberStatus]) -> Option<String> {
     })
 }
 
-fn member(mut member: MemberStatus, caller: &Caller) -> Member {
-    // Links are compressed. So a client could write guesses at the values of others, and see from
-    // these figures which guess was right.
-    if caller.scope().is_limited() {
-        let transfer = &mut member.transfer;
-        transfer.bytes_in = 0;
-        transfer.bytes_out = 0;
-        transfer.remaining = None;
-    }
+fn member(member: MemberStatus) -> Member {
     let (route, via) = match member.route {
         cluster::Route::Local => (Route::Local, Vec::new()),
         cluster::Route::Direct => (Route::Direct, Vec::new()),

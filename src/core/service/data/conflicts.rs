@@ -58,7 +58,7 @@ impl Service {
             })
             .collect();
         let reader = self.read(caller, session).await?;
-        let list = ConflictList::new(self, after).await?;
+        let list = ConflictList::new(self, caller, after).await?;
         reader
             .page(request.limit, move |reader| {
                 let mut page = PageBuilder::new(request.limit);
@@ -134,7 +134,7 @@ impl Service {
             return Err(ServiceError::foreign_cursor());
         }
         let reader = self.read_entity(caller, session, &id).await?;
-        let list = ConflictList::new(self, after).await?;
+        let list = ConflictList::new(self, caller, after).await?;
         long_read(caller.account(), move || {
             let mut page = PageBuilder::new(request.limit);
             if list
@@ -158,9 +158,13 @@ struct ConflictList {
 }
 
 impl ConflictList {
-    async fn new(service: &Service, after: Option<Cursor>) -> Result<Self, ServiceError> {
+    async fn new(
+        service: &Service,
+        caller: &Caller,
+        after: Option<Cursor>,
+    ) -> Result<Self, ServiceError> {
         Ok(Self {
-            names: NodeNames::read(service).await?,
+            names: NodeNames::read(service, caller).await?,
             features: service.features.clone(),
             after,
         })

@@ -7,10 +7,10 @@ use grapevine_crdt::raw::ReplicaId;
 use grapevine_store::has_store_mark;
 use uuid::Uuid;
 
-use crate::{Service, ServiceError};
+use crate::{Caller, Service, ServiceError};
 
 /// The members, by their current incarnations and by their stores.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct NodeNames {
     current: BTreeMap<ReplicaId, String>,
     stores: BTreeMap<Uuid, Member>,
@@ -28,8 +28,11 @@ impl NodeNames {
         name.cloned()
     }
 
-    /// Reads the members that this node knows now.
-    pub async fn read(service: &Service) -> Result<Self, ServiceError> {
+    /// Reads the members that this node knows now. A user gets no names.
+    pub async fn read(service: &Service, caller: &Caller) -> Result<Self, ServiceError> {
+        if caller.is_user() {
+            return Ok(Self::default());
+        }
         let members = service.cluster().known_members().await.into_iter();
         let mut current: BTreeMap<_, _> = members
             .map(|member| (member.replica, member.name))

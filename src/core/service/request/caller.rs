@@ -208,8 +208,14 @@ impl Caller {
         matches!(&self.principal, Principal::By(grant) if grant.role() == Role::Add)
     }
 
-    /// Refuses to show the state of the cluster to a token for public web pages.
+    /// Refuses to show the state of the cluster to a user.
     pub fn check_sees_cluster(&self) -> Result<(), ServiceError> {
+        self.check_not_public()?;
+        self.require_everything()
+    }
+
+    /// Refuses a token for public web pages.
+    pub fn check_not_public(&self) -> Result<(), ServiceError> {
         if self.is_public() {
             let detail = "a token with the role add does not show the state of the cluster";
             return Err(self.refuse(None, detail.to_owned()));

@@ -200,6 +200,14 @@ impl<'a> PendingWrites<'a> {
                 });
             }
         }
+        // A protocol redacts the error of a whole request, but not those inside a batch.
+        for reply in &mut result.replies {
+            if let Err(error) = reply
+                && caller.is_user()
+            {
+                error.redact();
+            }
+        }
         end_audit(audit_entries, &result);
         self.writes = std::mem::take(&mut result.rest);
         Ok(result)

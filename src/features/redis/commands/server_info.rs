@@ -1,6 +1,7 @@
 //! Commands about the server, as far as clients and monitoring tools use them.
 
 use bytes::Bytes;
+use grapevine_service::Caller;
 use grapevine_telemetry::metrics::resident_bytes;
 
 use crate::{
@@ -89,20 +90,14 @@ impl Client {
             };
             arguments.len() == 1 || arguments[1..].iter().any(is_name)
         };
+        let is_user = self.caller().ok().is_none_or(Caller::is_user);
         let mut sections = Vec::new();
         for section in SECTIONS.into_iter().filter(|section| is_requested(section)) {
             let lines = match section {
                 "Keyspace" => self.keyspace().await,
-                // Everybody may know the token of a public web page.
-                "Clients" | "Memory" | "Stats" if self.is_public() => continue,
-                // It depends on the values of others.
-                "Memory"
-                    if self
-                        .caller()
-                        .is_ok_and(|caller| caller.scope().is_limited()) =>
-                {
-                    continue;
-                }
+                // A user learns nothing about the node, or about its other clients.
+                "Clients" | "Memory" | "Stats" if is_user => continue,
+                "Server" if is_user => server_kind(),
                 _ => self.section(section),
             };
             let lines = lines.into_iter().map(|line| line + "\r\n");
@@ -129,14 +124,14 @@ impl Client {
         let (connected, accepted) = meter.connections();
         let fixed = |lines: &[&str]| lines.iter().copied().map(str::to_owned).collect();
         match name {
-            "Server" => vec![
-                format!("redis_version:{VERSION}"),
-                "redis_mode:standalone".to_owned(),
-                "server_name:grapevine".to_owned(),
-                format!("grapevine_version:{}", env!("CARGO_PKG_VERSION")),
-                format!("grapevine_node:{}", node.name),
-                format!("uptime_in_seconds:{}", node.uptime.as_secs()),
-            ],
+            "Server" => server_kind()
+                .into_iter()
+                .chain([
+                    format!("grapevine_version:{}", env!("CARGO_PKG_VERSION")),
+                    format!("grapevine_node:{}", node.name),
+                    format!("uptime_in_seconds:{}", node.uptime.as_secs()),
+                ])
+                .collect(),
             "Clients" => vec![
                 format!("connected_clients:{connected}"),
                 "blocked_clients:0".to_owned(),
@@ -173,6 +168,15 @@ impl Client {
             _ => fixed(&["cluster_enabled:0"]),
         }
     }
+}
+
+/// Returns the lines that client libraries need to connect.
+fn server_kind() -> Vec<String> {
+    vec![
+        format!("redis_version:{VERSION}"),
+        "redis_mode:standalone".to_owned(),
+        "server_name:grapevine".to_owned(),
+    ]
 }
 
 /// `CONFIG GET`. The settings of a node are not changed by clients.

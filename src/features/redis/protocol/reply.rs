@@ -22,6 +22,8 @@ pub(crate) struct RedisError {
     /// True if Redis would not have run the command and failed. Such an error aborts a transaction,
     /// because its client does not expect the other commands to run alone.
     pub(crate) is_refusal: bool,
+    /// See [`ServiceError::redact`].
+    redacted_detail: Option<&'static str>,
 }
 
 impl RedisError {
@@ -32,6 +34,7 @@ impl RedisError {
         Self {
             text: Cow::Borrowed(text),
             is_refusal: false,
+            redacted_detail: None,
         }
     }
 
@@ -49,7 +52,19 @@ impl RedisError {
     /// Returns the reply to an `EXEC` that has changed nothing because of this error.
     pub(crate) fn aborted(&self) -> Self {
         let text = format!("EXECABORT Transaction discarded because of: {}", self.text);
-        Self::from(text).into_refusal()
+        Self {
+            redacted_detail: self.redacted_detail,
+            ..Self::from(text).into_refusal()
+        }
+    }
+
+    /// Replaces the text after the first word, if it is not meant for users.
+    pub(crate) fn redact(&mut self) {
+        if let Some(detail) = self.redacted_detail
+            && let Some((word, _)) = self.text.split_once(' ')
+        {
+            self.text = format!("{word} {detail}").into();
+        }
     }
 }
 
@@ -58,12 +73,13 @@ impl From<String> for RedisError {
         Self {
             text: Cow::Owned(text),
             is_refusal: false,
+            redacted_detail: None,
         }
     }
 }
 
 impl From<ServiceError> for RedisError {
-    fn from(error: ServiceError) -> Self {
+    fn from(mut error: ServiceError) -> Self {
         if let ServiceError::Internal(_) = error {
             tracing::error!(%error, "a Redis command failed");
         }
@@ -77,7 +93,11 @@ impl From<ServiceError> for RedisError {
             ServiceError::CrossPartition => "CROSSSLOT",
             _ => "ERR",
         };
-        Self::from(format!("{word} {error}")).into_refusal()
+        let refusal = Self::from(format!("{word} {error}")).into_refusal();
+        Self {
+            redacted_detail: error.redact(),
+            ..refusal
+        }
     }
 }
 

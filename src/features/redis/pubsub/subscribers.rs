@@ -128,7 +128,7 @@ impl Subscribers {
         only: Option<BTreeSet<Subject>>,
     ) -> Result<Counts, ServiceError> {
         caller.require(Role::Read)?;
-        caller.check_sees_cluster()?;
+        caller.check_not_public()?;
         let call = SubscribersCall(only);
         let ours = service.store().identity().store_id;
         let statuses = service.cluster().members().await;
@@ -149,7 +149,7 @@ impl Subscribers {
         counts.retain(|subject, _| match subject {
             Subject::Channel(name) => Channel::new(name)
                 .is_ok_and(|channel| caller.may_see(&channel.topic().settings_id())),
-            Subject::Pattern(_) => true,
+            Subject::Pattern(_) => !caller.is_user(),
         });
         Ok(counts)
     }

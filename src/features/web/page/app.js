@@ -45,7 +45,7 @@ function Frame() {
     const allowed = views.filter(mayOpen);
     return allowed.length ? [{ part: /** @type {keyof typeof PARTS} */ (part), views: allowed }] : [];
   });
-  const name = /** @type {keyof typeof VIEWS} */ (first in VIEWS ? first : parts[0].views[0]);
+  const name = /** @type {keyof typeof VIEWS} */ (first in VIEWS ? first : (parts[0]?.views[0] ?? "offline"));
   const { data: status, error } = useData(readStatus, [], { everyMs: 5_000 });
   useShortcuts();
   useLateResults();
@@ -73,7 +73,7 @@ function Frame() {
       </ul>
       ${name === "contacts" && html`<${ContactsMenu} route=${rest} />`}
       <div class="device">
-        <${Connection} node=${status?.node.name} isLost=${isUnreachable(error)} />
+        <${Connection} node=${status && (status.node.name || location.host)} isLost=${isUnreachable(error)} />
         <${SignOut} />
       </div>
     </nav>

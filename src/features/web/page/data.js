@@ -140,7 +140,8 @@ export function viewOf(collection) {
 export function mayOpen(view) {
   const { collection, key } = rights;
   const hasData = !collection || (viewOf(collection) === view && !key);
-  return view === "cluster" || (hasData && (!["access", "transfer"].includes(view) || mayManage));
+  if (view === "cluster") return !userName;
+  return hasData && (!["access", "transfer"].includes(view) || mayManage);
 }
 
 /**

@@ -21,7 +21,6 @@ impl Service {
         name: &str,
         page: PageRequest,
     ) -> Result<Page, ServiceError> {
-        caller.require_everything()?;
         caller.check_sees_cluster()?;
         let collection = collection(name)?;
         self.features.require(collection)?;

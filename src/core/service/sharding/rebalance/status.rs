@@ -41,10 +41,7 @@ pub fn cluster_layout<'a>(
         } else {
             full_layout(service, &members).await
         };
-        // Sizes depend on the values of all clients.
-        if !caller.scope().is_limited() {
-            add_sizes(service, map.as_deref(), &members, &mut layout).await;
-        }
+        add_sizes(service, map.as_deref(), &members, &mut layout).await;
         layout
             .members
             .sort_by(|one, other| one.name.cmp(&other.name));

@@ -413,7 +413,7 @@ test("a closed cluster asks for a token, and the page shows what the token allow
   await page.getByLabel("Access token").fill(limited.token);
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByRole("option").filter({ hasText: "visits" }).waitFor();
-  assert.deepEqual(await page.locator(".nav li").allTextContents(), ["Data", "Cluster"]);
+  assert.deepEqual(await page.locator(".nav li").allTextContents(), ["Data"]);
   await page.getByRole("option").click();
   await page.locator(".big-value", { hasText: "1" }).waitFor();
   assert.equal(await page.locator(".detail button, [data-new]").count(), 0, "nothing to change it with");
