@@ -13,7 +13,7 @@ use super::{
     terminal::failure,
 };
 use crate::{
-    access::{cert, secret, token},
+    access::{cert, secret, token, users},
     backup::{
         bundle, command,
         dump::{self, load},
@@ -36,6 +36,7 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("topic", &["topics"]),
     ("lease", &["leases"]),
     ("token", &["tokens"]),
+    ("users", &["user"]),
     ("list", &["ls"]),
     ("members", &["list", "ls"]),
     ("get", &["show"]),
@@ -93,6 +94,7 @@ enum CliCommand {
     Dump(dump::Dump),
     Load(load::Load),
     Token(token::AccessTokenArgs),
+    Users(users::UsersArgs),
     #[command(subcommand)]
     Secret(secret::SecretCommand),
     #[command(subcommand)]
@@ -172,6 +174,7 @@ pub fn run() -> ExitCode {
             CliCommand::Dump(dump) => dump.run().await,
             CliCommand::Load(load) => load.run().await,
             CliCommand::Token(token) => token.run().await,
+            CliCommand::Users(users) => users.run().await,
             CliCommand::Completions(completions) => completions.run::<Cli>(),
             CliCommand::Man(man) => man.run::<Cli>(),
         }?;

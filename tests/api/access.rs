@@ -15,4 +15,5 @@ mod shares;
 mod side_channels;
 mod tokens;
 mod undo;
+mod users;
 pub(crate) mod world;

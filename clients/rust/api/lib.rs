@@ -50,6 +50,9 @@ pub use admin::recovery::{
 pub use admin::tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };
+pub use admin::users::{
+    BlockBody, PrefixInfo, PurgeBody, PurgeReport, QuotaBody, UserInfo, UsersReport,
+};
 pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};
 pub use data::counters::{Counter, Tally, TallyBody};

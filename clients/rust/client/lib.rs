@@ -52,6 +52,7 @@ pub use admin::bundle::Bundles;
 pub use admin::cluster::{Cluster, Convergence};
 pub use admin::dump::RawData;
 pub use admin::tokens::Tokens;
+pub use admin::users::Users;
 pub use client::Client;
 pub use connection::address::NodeAddress;
 pub use connection::call::{Condition, Tagged};
@@ -69,10 +70,11 @@ pub use grapevine_api::{
     ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted,
     HintsSummary, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
     ImportReport, ImportUndoReport, KeptContact, KeyLocation, KeyReplica, LayoutBlock, Member,
-    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, RebalanceBody,
-    RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
-    RejectedProperty, Replacement, RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo,
-    TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, WriteConcern,
+    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, PrefixInfo, PurgeBody,
+    PurgeReport, RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions,
+    RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement, RestoreResult, Route,
+    ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport,
+    UserInfo, UsersReport, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -1,5 +1,6 @@
-//! The commands for certificates, cluster secrets and access tokens.
+//! The commands for certificates, cluster secrets, access tokens and users.
 
 pub(crate) mod cert;
 pub(crate) mod secret;
 pub(crate) mod token;
+pub(crate) mod users;

@@ -12,8 +12,8 @@ use std::{
 
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
-    AccessTokenEpoch, Bearer, Collection, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
-    InvalidGrant, closed_id, closing, is_closed,
+    AccessTokenEpoch, Bearer, Collection, EntityId, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
+    InvalidGrant, UserRule, closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
@@ -21,6 +21,8 @@ use grapevine_store::{
 };
 use grapevine_util::clock::WallClock as _;
 use rand::{TryRng as _, rngs::SysRng};
+
+use crate::user_rules::is_blocked;
 
 /// The maximum number of grants of a cluster, without expired and suspended ones.
 /// Concurrent requests may slightly exceed it.
@@ -268,7 +270,7 @@ impl Grants {
         stored(&self.store.snapshot(), id)
     }
 
-    /// Returns true if the grant `id` exists, and is not suspended. It may have expired.
+    /// Returns true if the grant `id` exists, and is not suspended or blocked. It may have expired.
     pub fn is_active(&self, id: GrantId) -> Result<bool, StoreError> {
         Ok(find(&self.store.snapshot(), id)?.is_some())
     }
@@ -276,6 +278,16 @@ impl Grants {
     /// Returns the current epoch.
     pub fn epoch(&self) -> Result<AccessTokenEpoch, StoreError> {
         epoch(&self.store.snapshot())
+    }
+
+    /// Sets or removes the [`UserRule`] in the entity `id`.
+    pub async fn set_rule(&self, id: EntityId, value: Option<u64>) -> Result<(), GrantError> {
+        self.write(move |writer, _| {
+            Ok(writer.write(&id, |edit| {
+                Ok::<_, GrantError>((UserRule::write(edit.entity, value, edit.dot, edit.time), ()))
+            })?)
+        })
+        .await
     }
 
     /// Revokes a grant. Returns false if this node knows neither the grant nor its revocation.
@@ -291,12 +303,13 @@ fn revoke(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<bool, GrantEr
     })?)
 }
 
-/// Reads the grant `id` from a snapshot, unless it is suspended.
+/// Reads the grant `id` from a snapshot, unless it is suspended or blocked.
 pub(super) fn find(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
     let Some(grant) = stored(snapshot, id)? else {
         return Ok(None);
     };
-    Ok((!grant.is_suspended(epoch(snapshot)?)).then_some(grant))
+    let is_refused = grant.is_suspended(epoch(snapshot)?) || is_blocked(snapshot, &grant)?;
+    Ok((!is_refused).then_some(grant))
 }
 
 fn stored(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {

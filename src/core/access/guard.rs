@@ -18,6 +18,7 @@ use std::{
 use grapevine_model::{Bearer, Grant, GrantId, PartitionId, PartitionState, closed_id, is_closed};
 use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
+use grapevine_util::mutex::lock;
 
 use crate::{
     InvalidJwt, Issuer, User,
@@ -25,6 +26,7 @@ use crate::{
     grants::{MAX_GRANTS, find},
     limits::refusals::Refusals,
     tickets::{TICKET_VALID_FOR_MS, Tickets},
+    user_rules::is_blocked,
 };
 
 const NOT_POISONED: &str = "no holder of the lock panics";
@@ -201,6 +203,7 @@ impl Guard {
         if principal.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
+        self.check_block(&principal)?;
         Ok(principal)
     }
 
@@ -243,6 +246,7 @@ impl Guard {
         if expires_ms <= now_ms || principal.has_expired(now_ms) {
             return Err(Refusal::Expired);
         }
+        self.check_block(&principal)?;
         Ok(principal)
     }
 
@@ -254,7 +258,10 @@ impl Guard {
             Principal::Owner => true,
             Principal::Open => self.open_until_first_token && matches!(self.is_closed(), Ok(false)),
             Principal::By(_) | Principal::User(_) if principal.has_expired(now_ms) => false,
-            Principal::User(user) => self.issuer().is_some_and(|issuer| issuer.has_key_of(user)),
+            Principal::User(user) => {
+                self.issuer().is_some_and(|issuer| issuer.has_key_of(user))
+                    && self.check_block(principal).is_ok()
+            }
             Principal::By(grant) => {
                 let snapshot = self.store.snapshot();
                 let stamp = Stamp::new(&snapshot);
@@ -274,6 +281,21 @@ impl Guard {
     #[must_use]
     pub fn knows_tokens(&self) -> bool {
         self.store.snapshot().state().has_met_cluster()
+    }
+
+    /// Refuses the JWT of a blocked user. A blocked access token is not found in the first place.
+    fn check_block(&self, principal: &Principal) -> Result<(), Refusal> {
+        let Principal::User(user) = principal else {
+            return Ok(());
+        };
+        let snapshot = self.store.snapshot();
+        let stamp = Some(Stamp::new(&snapshot).0);
+        let mut unblocked_at = lock(&user.unblocked_at);
+        if *unblocked_at != stamp && is_blocked(&snapshot, user.grant()).map_err(Refusal::Store)? {
+            return Err(Refusal::BadJwt(InvalidJwt::Blocked));
+        }
+        *unblocked_at = stamp;
+        Ok(())
     }
 
     /// Returns the grant of a token.

@@ -19,6 +19,7 @@ mod jwt;
 mod limits;
 mod request;
 mod tickets;
+mod user_rules;
 
 pub use grants::{AccessEnded, GrantError, Grants, first_grant, random_first_token};
 pub use guard::{Guard, Principal, Refusal};
@@ -31,3 +32,4 @@ pub use limits::{
     users::{UserLimits, UserRequests, Users},
 };
 pub use request::{ClientAddress, RequestId, RequestSource};
+pub use user_rules::{is_blocked, user_rules};

@@ -269,9 +269,6 @@ settings! {
     /// Prefixes under which a user may only read; repeat the flag, or separate them with commas
     #[serde(skip)]
     jwt_read: Vec<RightTemplate>, "TEMPLATE", right_template();
-    /// Users whose JWTs are refused, by their claim `sub`; repeat the flag, or separate them with
-    /// commas
-    jwt_blocked_users as "jwt-blocked-user": Vec<String>, "USER", claim_value();
 
     [no settings]
     /// The secrets that the node shares with its cluster. It sends with the first one. They are no

@@ -41,7 +41,7 @@ const PROBLEM: &str = "#/components/schemas/Problem";
         (name = "batches", description = "Many writes in one request"),
         (name = "offline", description = "Changes since the last read, and offline edits"),
         (name = "admin: cluster", description = "Members, sharding and repairs"),
-        (name = "admin: access", description = "Access tokens"),
+        (name = "admin: access", description = "Access tokens and users"),
         (name = "admin: backups", description = "Backups, and bundles that carry data as files"),
         (name = "admin: health", description = "Health checks, metrics and this description")
     )

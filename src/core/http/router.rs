@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use crate::{
     admin::{
         bundle::{self, MAX_IMPORT_TIME},
-        metadata, recovery, tokens, unbind,
+        metadata, recovery, tokens, unbind, users,
     },
     cluster::{
         health, hints, layout, log_level,
@@ -148,6 +148,8 @@ fn transfer_routes() -> Routes {
         .route(Policy::READ, routes!(metadata::list))
         .route(Policy::ADMIN, routes!(metadata::post))
         .route(long_job, routes!(unbind::post))
+        .route(long_job, routes!(users::purge))
+        .route(long_job, routes!(users::get))
 }
 
 /// The routes for operators.
@@ -173,6 +175,8 @@ fn system_routes() -> Routes {
         .route(Policy::READ, routes!(tokens::create_ticket))
         .route(Policy::ADMIN, routes!(tokens::get))
         .route(Policy::ADMIN, routes!(tokens::revoke))
+        .route(Policy::ADMIN, routes!(users::block))
+        .route(Policy::ADMIN, routes!(users::quota))
         .route(Policy::ADMIN, routes!(log_level::get))
         .route(Policy::ADMIN, routes!(log_level::put))
         .route(Policy::METRICS, routes!(metrics::get))

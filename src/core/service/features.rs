@@ -47,6 +47,9 @@ pub trait FeatureCollection: Sync {
     /// Returns the conflicts of an entity; `None` if it is deleted.
     fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>>;
 
+    /// Returns the command that deletes an entity.
+    fn deletion(&self) -> Command;
+
     /// Writes an offline edit, with [`OfflineCommand::merge`].
     fn merge_offline(
         &self,

@@ -9,8 +9,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
-    CommandWriter, Feature, FeatureCollection, FeatureCommand, HintedChange, OfflineCommand,
-    RecoverCommand, Reply, ServiceError, Write, cbor,
+    Command, CommandWriter, Feature, FeatureCollection, FeatureCommand, HintedChange,
+    OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
 };
 use grapevine_store::{Rows, StoreError};
 use serde_json::{Value, json};
@@ -59,6 +59,10 @@ impl FeatureCollection for Hooks {
 
     fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>> {
         entity.is_visible().then(|| conflicts(entity))
+    }
+
+    fn deletion(&self) -> Command {
+        ContactCommand::Delete.into()
     }
 
     fn merge_offline(

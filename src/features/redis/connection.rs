@@ -15,7 +15,7 @@ use grapevine_service::{
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
-    time::{Duration, Instant, sleep_until, timeout},
+    time::{Duration, Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -38,6 +38,9 @@ const READ_BYTES: [usize; 2] = [8 * 1_024, 256 * 1_024];
 const SMALL_BYTES: usize = 64 * 1_024;
 /// How long a client that must leave may still send.
 const LINGER: Duration = Duration::from_secs(1);
+/// An idle connection of a user checks at this period whether the user was blocked.
+const ACCESS_CHECK_PERIOD: Duration = Duration::from_secs(1);
+
 /// A connection of a client.
 pub(super) struct Connection<S> {
     stream: S,
@@ -97,6 +100,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     None => std::future::pending().await,
                 }
             };
+            let user = self
+                .client
+                .caller()
+                .ok()
+                .filter(|caller| caller.is_user())
+                .cloned();
             let buffer = self.decoder.space(read_bytes);
             let spare = buffer.capacity() - buffer.len();
             tokio::select! {
@@ -115,6 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let late = "the rest of the command or transaction did not arrive in time";
                     self.end(format!("ERR Protocol error: {late}"));
                 }
+                () = access_ended(user) => {}
                 () = &mut closed => return Ok(()),
             }
             // A stranger cannot keep its permit by reading slowly.
@@ -271,6 +281,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         }
         self.stream.flush().await
+    }
+}
+
+/// Waits until `user` is no longer admitted; for ever without a user.
+async fn access_ended(user: Option<Caller>) {
+    let Some(user) = user else {
+        return std::future::pending().await;
+    };
+    while user.check_valid().is_ok() {
+        sleep(ACCESS_CHECK_PERIOD).await;
     }
 }
 

@@ -15,7 +15,9 @@ use std::{
 use grapevine_cluster::Member;
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Entity, ReplicaId};
-use grapevine_model::{AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId};
+use grapevine_model::{
+    AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId, UserRule,
+};
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
 use grapevine_util::{codec, mutex::lock};
 use uuid::Uuid;
@@ -40,7 +42,7 @@ struct AuditedCollection {
     entries: BTreeMap<String, AuditedEntry>,
 }
 
-/// A token, a member, or the epoch of the tokens.
+/// A token, a member, a rule for a user, or the epoch of the tokens.
 #[derive(PartialEq, Eq)]
 struct AuditedEntry {
     /// A description; `None` if it was revoked or removed.
@@ -224,6 +226,10 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<AuditedEntry> {
         })
     } else if *id == AccessTokenEpoch::entity_id() {
         Some("all tokens were revoked, except those that an admin confirms".to_owned())
+    } else if UserRule::Block.subject(id).is_some() {
+        UserRule::read(entity).map(|_| "a block".to_owned())
+    } else if UserRule::Quota.subject(id).is_some() {
+        UserRule::read(entity).map(|bytes| format!("a quota of {bytes} bytes"))
     } else {
         grant = Grant::read(GrantId::parse(id.key())?, entity);
         grant

@@ -15,7 +15,11 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 21] = [
+const ADMIN: [&str; 25] = [
+    "getUsers",
+    "setUserBlock",
+    "setQuota",
+    "purgeUserData",
     "loadMetadata",
     "confirmToken",
     "revokeAllTokens",

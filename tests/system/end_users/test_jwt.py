@@ -122,11 +122,6 @@ def test_a_ticket_opens_only_streams_until_its_key_is_removed(node, issuer):
     assert status(node, None, f"/v1/watch?ticket={ticket}") == 401
 
 
-def test_a_blocked_user_is_refused(start_node, settings, issuer):
-    node = start_node("one", **settings, jwt_blocked_user="bob")
-    assert [status(node, issuer.token(user)) for user in ["ann", "bob"]] == [200, 401]
-
-
 @contextlib.contextmanager
 def serve_https(program, directory):
     """Serves the files of a directory with a new certificate, and yields the URL."""

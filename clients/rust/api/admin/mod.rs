@@ -6,3 +6,4 @@ pub(crate) mod hints;
 pub(crate) mod layout;
 pub(crate) mod recovery;
 pub(crate) mod tokens;
+pub(crate) mod users;

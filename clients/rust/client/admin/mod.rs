@@ -4,3 +4,4 @@ pub(crate) mod bundle;
 pub(crate) mod cluster;
 pub(crate) mod dump;
 pub(crate) mod tokens;
+pub(crate) mod users;

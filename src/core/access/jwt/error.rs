@@ -18,7 +18,7 @@ pub enum InvalidJwt {
     /// The claim with this name is missing or wrong.
     #[error("the claim `{0}` of this JWT is missing, or this node does not accept its value")]
     Claim(String),
-    /// The settings block the user.
+    /// An admin has blocked the user.
     #[error("this user is blocked")]
     Blocked,
     /// The claims have too many values.

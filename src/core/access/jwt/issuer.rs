@@ -24,6 +24,8 @@ const MAX_CACHE_WEIGHT: usize = 200_000;
 pub struct User {
     grant: Arc<Grant>,
     claims: Claims,
+    /// The last stamp of the guard at which the user was not blocked.
+    pub(crate) unblocked_at: Mutex<Option<u64>>,
 }
 
 impl User {
@@ -74,7 +76,6 @@ pub struct Issuer {
     name: String,
     audience: String,
     templates: Vec<(Role, RightTemplate)>,
-    blocked_users: Vec<String>,
     /// `None` until the keys were loaded once.
     keys: watch::Sender<Option<Arc<KeySet>>>,
     unknown_key: Notify,
@@ -98,11 +99,15 @@ impl Issuer {
             name,
             audience: config.jwt_audience.clone()?,
             templates: write.chain(read).collect(),
-            blocked_users: config.jwt_blocked_users.clone(),
             keys: watch::Sender::new(None),
             unknown_key: Notify::new(),
             cache: Mutex::default(),
         })
+    }
+
+    /// Returns the templates of `jwt_write` and `jwt_read`.
+    pub fn right_templates(&self) -> impl Iterator<Item = &RightTemplate> {
+        self.templates.iter().map(|(_, template)| template)
     }
 
     /// Returns the current keys; `None` if they were never loaded.
@@ -173,16 +178,7 @@ impl Issuer {
             .is_some_and(|keys| keys.contains(&user.claims.key))
     }
 
-    /// Returns true if the settings block the user with this claim `sub`.
-    #[must_use]
-    pub fn blocks(&self, subject: &str) -> bool {
-        self.blocked_users.iter().any(|blocked| blocked == subject)
-    }
-
     fn user(&self, claims: Claims) -> Result<Arc<User>, InvalidJwt> {
-        if self.blocks(&claims.subject) {
-            return Err(InvalidJwt::Blocked);
-        }
         let mut rights = Vec::new();
         for (role, template) in &self.templates {
             let limits = template
@@ -199,6 +195,10 @@ impl Issuer {
         };
         let id = GrantId::user(&claims.issuer, &claims.subject);
         let grant = Arc::new(Grant::transient(id, draft, claims.issued_ms));
-        Ok(Arc::new(User { grant, claims }))
+        Ok(Arc::new(User {
+            grant,
+            claims,
+            unblocked_at: Mutex::default(),
+        }))
     }
 }

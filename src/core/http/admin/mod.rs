@@ -5,3 +5,4 @@ pub(crate) mod metadata;
 pub(crate) mod recovery;
 pub(crate) mod tokens;
 pub(crate) mod unbind;
+pub(crate) mod users;

@@ -249,6 +249,12 @@ impl Grant {
         &self.name
     }
 
+    /// Returns true if the holder is a user: the grant is limited, or is for public pages.
+    #[must_use]
+    pub fn is_user(&self) -> bool {
+        self.scope.is_limited() || self.role == Role::Add
+    }
+
     /// Returns the role.
     #[must_use]
     pub const fn role(&self) -> Role {

@@ -107,6 +107,18 @@ impl RightTemplate {
         key.strip_suffix(rest).filter(|prefix| !prefix.is_empty())
     }
 
+    /// Returns the prefixes that belong to the user `subject` alone. A template without the claim
+    /// `sub` gives none. Returns `None` if they also depend on another claim.
+    #[must_use]
+    pub fn own_prefixes(&self, subject: &str) -> Option<Vec<Limit>> {
+        if self.claims().all(|claim| claim != SUBJECT) {
+            return Some(Vec::new());
+        }
+        let values = [subject.to_owned()];
+        self.expand(|_| values.as_slice())
+            .filter(|_| self.claims().all(|claim| claim == SUBJECT))
+    }
+
     /// Returns true if the value of a claim can make the keys of a user overlap with those of the
     /// other template. For example, `{team}/` reaches all of `users/{sub}/` for the team "users".
     #[must_use]

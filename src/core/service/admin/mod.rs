@@ -3,6 +3,8 @@
 pub(crate) mod bundles;
 pub(crate) mod cluster;
 pub(crate) mod metadata;
+pub(crate) mod purge;
 pub(crate) mod recovery;
 pub(crate) mod token_rights;
 mod tokens;
+mod users;

@@ -5,7 +5,7 @@ use grapevine_model::{Bearer, Collection, Grant, GrantId, Role};
 
 use crate::{
     Caller, DataView, Page, PageRequest, Service, ServiceError,
-    access::{GrantError, Grants, Principal},
+    access::{GrantError, Grants, Principal, is_blocked},
     admin::token_rights::{grant_draft, info},
     data::to_api,
 };
@@ -105,9 +105,7 @@ impl Service {
         };
         let id = grant.id();
         let is_active = match id {
-            GrantId::User(_) => self
-                .issuer()
-                .is_none_or(|issuer| !issuer.blocks(grant.name())),
+            GrantId::User(_) => !is_blocked(&self.store.snapshot(), grant)?,
             GrantId::Token(_) => self.grants.is_active(id)?,
         };
         let refusal =
@@ -115,7 +113,15 @@ impl Service {
         is_active.then_some(()).ok_or_else(refusal)
     }
 
-    fn grants_for(&self, caller: &Caller) -> Grants {
+    /// Returns true if this node knows that an admin has blocked the client.
+    #[must_use]
+    pub fn has_blocked(&self, caller: &Caller) -> bool {
+        caller
+            .grant()
+            .is_some_and(|grant| is_blocked(&self.store.snapshot(), grant).unwrap_or(false))
+    }
+
+    pub(super) fn grants_for(&self, caller: &Caller) -> Grants {
         self.grants
             .for_request(caller.grant().map(|grant| &**grant))
     }

@@ -39,6 +39,8 @@ pub enum Command {
     LoadMetadata(Box<Metadata>),
     /// Unbinds a key-value or a map from its lease, in this epoch or a later one.
     Unbind(u64),
+    /// Deletes an entity with its conflicts, as one step of the purge of a prefix.
+    Purge,
     /// Records the idempotency key of a batch, so that no other batch can use it.
     ReserveKey(IdempotencyKey),
     /// Makes all of these writes, or none. With a layout, they must be in one partition.
@@ -191,6 +193,7 @@ impl Write {
             | Command::Counter(_)
             | Command::Offline(_)
             | Command::Unbind(_)
+            | Command::Purge
             | Command::LoadMetadata(_)
             | Command::Recover(_) => caller.check_for(role, &self.id),
         }
@@ -219,6 +222,7 @@ impl Write {
             Command::Recover(_) => "recover",
             Command::LoadMetadata(_) => "load metadata",
             Command::Unbind(_) => "unbind",
+            Command::Purge => "purge",
             Command::ReserveKey(_) => return Vec::new(),
             Command::Transaction(writes) => {
                 return writes
@@ -257,6 +261,7 @@ impl Command {
             Self::Recover(_)
             | Self::LoadMetadata(_)
             | Self::Unbind(_)
+            | Self::Purge
             | Self::Counter(CounterCommand::Purge) => Role::Admin,
             Self::Counter(command) if command.only_adds() => Role::Add,
             // Each write of a transaction is checked too.

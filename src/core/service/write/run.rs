@@ -10,8 +10,11 @@ use super::{
 };
 use crate::{
     CounterCommand, Features, Preconditions, Reader, ServiceError, WriteReceipt, Writes,
-    access::Account, admin::metadata::command, data::sets::commands::refuse_large_sets,
-    fencing::checks::check_holder, offline::command::EditDots,
+    access::Account,
+    admin::{metadata::command, purge::command::purge_entity},
+    data::sets::commands::refuse_large_sets,
+    fencing::checks::check_holder,
+    offline::command::EditDots,
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
@@ -170,6 +173,7 @@ fn run(
         },
         Command::LoadMetadata(data) => command::load(id, *data, features, writer),
         Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
+        Command::Purge => purge_entity(id, writer),
         Command::ReserveKey(key) => reserve_key(id, key, writer),
         Command::Transaction(parts) => run_transaction(parts, features, writer),
     }

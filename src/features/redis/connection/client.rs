@@ -93,6 +93,11 @@ impl Client {
     pub(crate) fn check_access(&mut self) {
         let is_valid = |caller: &Caller| caller.check_valid().is_ok();
         if !self.caller.as_ref().is_some_and(is_valid) {
+            // After an expiry or a revocation, the client can send another token.
+            self.has_ended |= self
+                .caller
+                .as_ref()
+                .is_some_and(|caller| self.service.has_blocked(caller));
             self.admit(None);
         }
     }

@@ -1,0 +1,126 @@
+//! Shows an admin who uses the most, and stores blocks and quotas.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use grapevine_api::{BlockBody, PrefixInfo, QuotaBody, UserInfo, UsersReport};
+use grapevine_model::{EntityId, Grant, GrantId, Right, Role, UserRule};
+
+use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api, long_read};
+
+/// Maximum length of a list that is extended by the prefixes or users with a rule.
+const MAX_ROWS: usize = 10_000;
+
+impl Service {
+    /// Returns the `limit` largest prefixes and busiest users of this node, and those with a rule.
+    pub async fn users_report(
+        &self,
+        caller: &Caller,
+        limit: usize,
+    ) -> Result<UsersReport, ServiceError> {
+        caller.require(Role::Admin)?;
+        let prefixes = self.largest_prefixes(usize::MAX).await?.into_iter();
+        let prefixes = prefixes.map(|usage| PrefixInfo {
+            prefix: usage.prefix,
+            bytes: usage.stored_bytes,
+            deleted_bytes: usage.remembered_bytes,
+            quota_bytes: usage.quota_bytes,
+            has_own_quota: usage.is_custom,
+        });
+        let prefixes = shortlist(prefixes.collect(), limit, |info: &PrefixInfo| {
+            info.has_own_quota
+        });
+        let mut users = shortlist(self.users_by_requests().await?, limit, |info| {
+            info.blocked_at.is_some()
+        });
+        for info in &mut users {
+            info.token_name = self
+                .token_of_user(&info.user)?
+                .map(|grant| grant.name().to_owned());
+        }
+        Ok(UsersReport { prefixes, users })
+    }
+
+    async fn users_by_requests(&self) -> Result<Vec<UserInfo>, ServiceError> {
+        let snapshot = self.store.snapshot();
+        let blocks = long_read(None, move || Ok(user_rules(&snapshot, UserRule::Block)?)).await?;
+        let mut users = BTreeMap::<String, UserInfo>::new();
+        for (user, since_ms) in blocks {
+            users.entry(user).or_default().blocked_at = Some(to_api::time(since_ms));
+        }
+        for counts in self.users().requests() {
+            let info = users.entry(counts.name).or_default();
+            info.requests += counts.requests;
+            info.refused += counts.refused;
+        }
+        let mut users: Vec<_> = users
+            .into_iter()
+            .map(|(user, info)| UserInfo { user, ..info })
+            .collect();
+        users.sort_by_key(|info| Reverse(info.requests));
+        Ok(users)
+    }
+
+    fn token_of_user(&self, user: &str) -> Result<Option<Grant>, ServiceError> {
+        Ok(GrantId::parse(user).map_or(Ok(None), |id| self.grants.find(id))?)
+    }
+
+    /// Blocks or unblocks a user.
+    pub async fn set_block(&self, caller: &Caller, body: BlockBody) -> Result<(), ServiceError> {
+        caller.require(Role::Admin)?;
+        let id = rule_id(UserRule::Block, "user", &body.user)?;
+        if !body.blocked {
+            return self.set_rule(caller, "users unblock", id, None).await;
+        }
+        if self
+            .token_of_user(&body.user)?
+            .is_some_and(|grant| !grant.is_user())
+        {
+            let detail = "a token without a limit cannot be blocked; revoke it";
+            return Err(ServiceError::invalid("user", detail));
+        }
+        self.set_rule(caller, "users block", id, Some(self.now_ms()))
+            .await
+    }
+
+    /// Sets the quota of a prefix, or restores the default.
+    pub async fn set_quota(&self, caller: &Caller, body: QuotaBody) -> Result<(), ServiceError> {
+        caller.require(Role::Admin)?;
+        let id = rule_id(UserRule::Quota, "prefix", &body.prefix)?;
+        if let (Some(_), prefix) = Right::split_collection(&body.prefix)
+            && !prefix.is_empty()
+        {
+            let detail = format!("a quota covers its prefix in all collections; write {prefix}");
+            return Err(ServiceError::invalid("prefix", detail));
+        }
+        self.set_rule(caller, "users quota", id, body.bytes).await
+    }
+
+    async fn set_rule(
+        &self,
+        caller: &Caller,
+        operation: &'static str,
+        id: EntityId,
+        value: Option<u64>,
+    ) -> Result<(), ServiceError> {
+        let _writing = self.begin_writing()?;
+        let audited = caller.begin(Role::Admin, operation).with_entity(&id);
+        let result = self.grants_for(caller).set_rule(id, value).await;
+        audited.record(result.map_err(ServiceError::from))
+    }
+}
+
+fn rule_id(kind: UserRule, field: &str, subject: &str) -> Result<EntityId, ServiceError> {
+    let id = kind.entity_id(subject).ok().filter(|_| !subject.is_empty());
+    id.ok_or_else(|| ServiceError::invalid(field, format!("{field} is empty or too long")))
+}
+
+/// Returns the first `limit` rows, and the later ones that have a rule.
+fn shortlist<T>(mut rows: Vec<T>, limit: usize, has_rule: impl Fn(&T) -> bool) -> Vec<T> {
+    let rest = rows.split_off(limit.min(rows.len()));
+    rows.extend(
+        rest.into_iter()
+            .filter(has_rule)
+            .take(MAX_ROWS.saturating_sub(limit)),
+    );
+    rows
+}
