@@ -21,6 +21,7 @@ const VIEWS = {
   topics: lazy("data/topics"),
   cluster: lazy("admin/cluster"),
   access: lazy("admin/access"),
+  users: lazy("admin/users"),
   transfer: lazy("admin/transfer"),
   offline: lazy("offline"),
 };
@@ -30,7 +31,7 @@ const PARTS = /** @type {const} */ ({
   data: DATA,
   topics: ["topics"],
   cluster: ["cluster"],
-  access: ["access"],
+  access: ["access", "users"],
   transfer: ["transfer"],
 });
 

@@ -141,7 +141,7 @@ export function mayOpen(view) {
   const { collection, key } = rights;
   const hasData = !collection || (viewOf(collection) === view && !key);
   if (view === "cluster") return !userName;
-  return hasData && (!["access", "transfer"].includes(view) || mayManage);
+  return hasData && (!["access", "users", "transfer"].includes(view) || mayManage);
 }
 
 /**

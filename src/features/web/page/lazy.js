@@ -26,6 +26,7 @@ const NESTED = [
   "texts/import",
   "lazy_views/admin/transfer_job",
   "texts/transfer",
+  "texts/users",
   "vendor/qr",
   "../client/app/patches",
   "../client/app/set_aside",

@@ -95,6 +95,7 @@ const VIEWS = [
     "topics/id/news",
     "cluster",
     "access",
+    "users",
     "offline",
   ],
 ];

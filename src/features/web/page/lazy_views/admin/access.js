@@ -1,7 +1,7 @@
 // Access tokens: who may do what.
 import { createFirstToken, grapevine } from "../../data.js";
 import { t } from "../../texts.js";
-import { Ago, ask, Empty, Failure, html, nameOfCollection, notify, useAction, useData } from "../../ui.js";
+import { Ago, ask, Empty, Failure, html, link, nameOfCollection, notify, useAction, useData } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 
 const ROLES = /** @type {const} */ (["read", "add", "write", "admin", "metrics"]);
@@ -24,6 +24,7 @@ export default function Access() {
   };
   return html`<div class="page">
     <h1>${t.nav.access}</h1>
+    <p><a class="button" href=${link("users")}>${t.nav.users}</a></p>
     <${Failure} error=${error ?? failure} />
     ${secret && html`<${Secret} token=${secret} />`}
     ${

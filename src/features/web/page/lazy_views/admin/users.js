@@ -1,0 +1,98 @@
+// Shows who stores and requests the most. An admin sets quotas, blocks users and purges prefixes here.
+import { grapevine } from "../../data.js";
+import { TEXTS } from "../../texts/users.js";
+import { formatNumber, formatSize, language, t } from "../../texts.js";
+import { Ago, ask, Failure, html, notify, useAction, useData } from "../../ui.js";
+
+const texts = TEXTS[language];
+const PATH = "/v1/admin/users";
+const SCAN_TIMEOUT_MS = 3_600_000;
+
+/** @returns {Promise<{ prefixes: any[], users: any[] }>} */
+const readReport = () => grapevine.request("GET", PATH, { timeoutMs: SCAN_TIMEOUT_MS });
+
+/** @param {string} user @param {boolean} blocked */
+const setBlocked = (user, blocked) => grapevine.request("PUT", `${PATH}/block`, { json: { user, blocked } });
+
+/** @param {Record<string, string>} fields */
+function setQuota({ prefix, megabytes }) {
+  const bytes = megabytes ? Math.round(Number(megabytes) * 1e6) : null;
+  return grapevine.request("PUT", `${PATH}/quota`, { json: { prefix, bytes } });
+}
+
+/** @param {string} prefix */
+async function purge(prefix) {
+  if (!(await ask(texts.confirmPurge(prefix), { help: texts.purgeHelp, yes: texts.purge, no: t.common.cancel }))) return;
+  /** @type {{ deleted: number }} */
+  const report = await grapevine.request("POST", `${PATH}/purge`, { json: { prefix }, timeoutMs: SCAN_TIMEOUT_MS });
+  notify(texts.purged(formatNumber(report.deleted)));
+}
+
+export default function Users() {
+  // The node scans its data for each report, so a change of the data does not reload it.
+  const { data, error, reload } = useData(readReport, [], { isLive: false });
+  const { run, isRunning, error: failure } = useAction();
+  const button = (/** @type {string} */ label, /** @type {() => Promise<unknown>} */ act) =>
+    html`<button type="button" class="link" disabled=${isRunning} onClick=${() => run(() => act().then(reload))}>${label}</button>`;
+  const prefixes = data?.prefixes.map(({ prefix, bytes, deleted_bytes, quota_bytes, has_own_quota }) => [
+    html`<span class="mono">${prefix}</span>`,
+    formatSize(bytes),
+    formatSize(deleted_bytes),
+    (quota_bytes === null ? texts.noQuota : formatSize(Number(quota_bytes))) + (has_own_quota ? "" : ` (${texts.default})`),
+    prefix.endsWith("/") && button(texts.purge, () => purge(prefix)),
+  ]);
+  const users = data?.users.map(({ user, token_name, requests, refused, blocked_at }) => [
+    html`${token_name} <div class="mono">${user}</div>`,
+    formatNumber(requests),
+    formatNumber(refused),
+    blocked_at && html`<${Ago} at=${blocked_at} />`,
+    button(blocked_at ? texts.unblock : texts.block, () => setBlocked(user, !blocked_at)),
+  ]);
+  return html`<div class="page">
+    <h1>${t.nav.users}</h1>
+    <p class="muted">${texts.help}</p>
+    <${Failure} error=${error ?? failure} />
+    <${Table} title=${texts.prefixes} columns=${[texts.prefix, texts.stored, texts.deletions, texts.quota]} rows=${prefixes} />
+    <${Form} label=${texts.setQuota} act=${setQuota} done=${reload}>
+      <label>${texts.prefix}<input name="prefix" required autocomplete="off" /></label>
+      <label>${texts.newQuota}<input name="megabytes" type="number" min="0" step="any" placeholder=${texts.default} /></label>
+    </${Form}>
+    <${Table} title=${texts.users} columns=${[texts.user, texts.requests, texts.refused, texts.blocked]} rows=${users} />
+    <${Form} label=${texts.block} act=${(/** @type {{ user: string }} */ { user }) => setBlocked(user, true)} done=${reload}>
+      <label>${texts.user}<input name="user" required autocomplete="off" placeholder=${texts.userHelp} /></label>
+    </${Form}>
+  </div>`;
+}
+
+/** Each row ends with a button, which has no heading. @param {{ title: string, columns: string[], rows?: unknown[][] }} properties */
+function Table({ title, columns, rows }) {
+  if (!rows?.length) return html`<h2>${title}</h2>${rows && html`<p class="muted">${texts.empty}</p>`}`;
+  return html`<h2>${title}</h2>
+    <div class="scroll-x" tabindex="0" role="region" aria-label=${title}>
+      <table>
+        <thead><tr>${columns.map((name) => html`<th scope="col">${name}</th>`)}<td></td></tr></thead>
+        <tbody>
+          ${rows.map(([name, ...cells]) => html`<tr><th scope="row">${name}</th>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`)}
+        </tbody>
+      </table>
+    </div>`;
+}
+
+/** @param {any} properties */
+function Form({ label, act, done, children }) {
+  const { run, isRunning, error } = useAction();
+  const submit = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    const form = /** @type {HTMLFormElement} */ (event.target);
+    run(async () => {
+      await act(Object.fromEntries(new FormData(form)));
+      form.reset();
+      done();
+    });
+  };
+  return html`<form class="card" onSubmit=${submit}>
+    <div class="columns">${children}</div>
+    <${Failure} error=${error} />
+    <div class="actions"><button disabled=${isRunning}>${label}</button></div>
+  </form>`;
+}

@@ -1,0 +1,56 @@
+// The texts for users and quotas. Only admins load them.
+
+const en = {
+  help: "The figures are those of this node. Quotas, blocks and purges apply to all nodes.",
+  prefixes: "Largest prefixes",
+  prefix: "Prefix",
+  stored: "Stored",
+  deletions: "Remembered deletions",
+  quota: "Quota",
+  newQuota: "Quota in MB",
+  setQuota: "Set the quota",
+  default: "default",
+  noQuota: "none",
+  purge: "Purge",
+  confirmPurge: (/** @type {string} */ prefix) => `Delete everything under “${prefix}”?`,
+  purged: (/** @type {string} */ count) => `Deleted items: ${count}`,
+  purgeHelp: "The data and its conflicts are deleted on all nodes. Backups keep them. Block the user first.",
+  users: "Most requests",
+  user: "User",
+  userHelp: "sub of a JWT, or id of a token",
+  requests: "Requests since the start",
+  refused: "Refused by a limit",
+  blocked: "Blocked",
+  block: "Block",
+  unblock: "Unblock",
+  empty: "There is nothing to show yet.",
+};
+
+/** @type {typeof en} */
+const vi = {
+  help: "Số liệu là của máy này. Hạn mức, lệnh chặn và lệnh xóa sạch áp dụng cho mọi máy.",
+  prefixes: "Các tiền tố lớn nhất",
+  prefix: "Tiền tố",
+  stored: "Đã lưu",
+  deletions: "Dấu xóa còn giữ",
+  quota: "Hạn mức",
+  newQuota: "Hạn mức (MB)",
+  setQuota: "Đặt hạn mức",
+  default: "mặc định",
+  noQuota: "không có",
+  purge: "Xóa sạch",
+  confirmPurge: (prefix) => `Xóa mọi thứ dưới “${prefix}”?`,
+  purged: (count) => `Đã xóa ${count} mục`,
+  purgeHelp: "Dữ liệu và các xung đột sẽ bị xóa trên mọi máy. Bản sao lưu vẫn còn giữ chúng. Hãy chặn người dùng trước.",
+  users: "Nhiều yêu cầu nhất",
+  user: "Người dùng",
+  userHelp: "sub của JWT, hoặc id của mã truy cập",
+  requests: "Số yêu cầu từ khi khởi động",
+  refused: "Bị từ chối do giới hạn",
+  blocked: "Bị chặn",
+  block: "Chặn",
+  unblock: "Bỏ chặn",
+  empty: "Chưa có gì để hiển thị.",
+};
+
+export const TEXTS = { en, vi };

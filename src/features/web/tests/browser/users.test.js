@@ -1,0 +1,37 @@
+// The view of users and quotas.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Grapevine } from "../../../../../clients/javascript/src/client.js";
+import { Cluster } from "../../../../../clients/javascript/tests/cluster.js";
+import { barriers, startBrowser, visit } from "../browser.js";
+
+test("an admin sets a quota, blocks a user and purges a prefix", async (t) => {
+  const [cluster, browser] = await Promise.all([Cluster.start(1), startBrowser()]);
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  const [{ url }] = cluster.nodes;
+  const admin = new Grapevine({ nodes: url });
+  admin.token = (await admin.tokens.createFirst()).token;
+  const { token } = await admin.tokens.create({ name: "Eve's phone", rights: [{ role: "write", prefix: "users/eve/" }] });
+  const eve = new Grapevine({ nodes: url, token });
+  await eve.kv.put("users/eve/note", "x".repeat(50_000));
+
+  const { page, errors } = await visit(browser, `${url}/#/access`, { token: admin.token });
+  await page.getByRole("link", { name: "Users and quotas" }).click();
+  await page.getByLabel("Prefix", { exact: true }).fill("users/eve/");
+  await page.getByLabel("Quota in MB").fill("2");
+  await page.getByRole("button", { name: "Set the quota" }).click();
+  const prefix = page.getByRole("row", { name: "users/eve/" });
+  await prefix.getByText("2 MB").waitFor();
+
+  const user = page.getByRole("row", { name: "Eve's phone" });
+  await user.getByRole("button", { name: "Block" }).click();
+  await user.getByRole("button", { name: "Unblock" }).waitFor();
+  await assert.rejects(eve.kv.list(), { status: 401 });
+  assert.deepEqual(await barriers(page), []);
+
+  await prefix.getByRole("button", { name: "Purge" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Purge" }).click();
+  await page.getByText("Deleted items: 1").waitFor();
+  assert.deepEqual((await admin.kv.list()).items, []);
+  assert.deepEqual(errors, []);
+});
