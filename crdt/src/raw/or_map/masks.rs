@@ -168,7 +168,7 @@ impl Entity {
             return cell.value.clone();
         };
         let is_masked = self
-            .nested_fields(entry.name)
+            .nested_fields(&entry.path())
             .flat_map(|(_, field)| field.cells())
             .any(|cell| matches!(content(cell), Some(Content::Mask(values)) if values.contains(&entry.id())));
         if !is_masked {

@@ -34,12 +34,12 @@ impl Entity {
             .collect()
     }
 
-    /// Returns the nested values, creations and masks of the field `name`.
+    /// Returns the nested values, creations and masks at `path` and below it.
     pub(super) fn nested_fields(
         &self,
-        name: &str,
+        path: &Path<'_>,
     ) -> impl Iterator<Item = (&FieldKey, &Field)> + use<'_> {
-        self.fields_with_prefix(format!("{PATH_PREFIX}{}", Path::from(name)))
+        self.fields_with_prefix(format!("{PATH_PREFIX}{path}"))
     }
 
     /// Returns the fields that have several cells. In a large entity, it visits few others.

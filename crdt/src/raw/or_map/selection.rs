@@ -40,7 +40,7 @@ impl<'a> Selection<'a> {
     /// Adds the values, creations and masks at the field `name` and below it.
     pub(super) fn add_values(&mut self, entity: &'a Entity, name: &str) {
         self.fields.extend(entity.fields.get(&value_key(name)));
-        self.fields.extend(entity.nested_fields(name));
+        self.fields.extend(entity.nested_fields(&name.into()));
         if let Some(root) = entity.fields.root() {
             self.add_range(root, &KeyRange::single_values(name));
         }

@@ -2,6 +2,8 @@
 //!
 //! Law: a rewritten cell replaces its old version on every node.
 
+use std::collections::BTreeSet;
+
 use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, MergeRule, Rank,
     ReplicaId, Seq, Timestamp,
@@ -64,6 +66,14 @@ pub(super) fn rewrite(
     old.sort_by(|(a, left, _), (b, right, _)| {
         (left.rank, left.dot, a).cmp(&(right.rank, right.dot, b))
     });
+    let before = entity.clone();
+    let replaced: BTreeSet<_> = old
+        .iter()
+        .map(|(field, cell, _)| (field, cell.dot))
+        .collect();
+    if !replaced.is_empty() {
+        entity.retain(|key, stored| !replaced.contains(&(key, stored.dot)));
+    }
     for (field, cell, mut seen) in old {
         // The new cell replaces the old one by its causal context, or in a register by its time.
         let min_time = if field.attribute().is_some() {
@@ -77,9 +87,8 @@ pub(super) fn rewrite(
             TimePolicy::Replaced(first) => first.max(tick_after(allocator.latest)?),
         };
         allocator.latest = allocator.latest.max(time);
-        entity.retain(|key, stored| *key != field || stored.dot != cell.dot);
         let dot = allocator.next_dot()?;
-        let value = entity.rewritten_value(&field, &cell);
+        let value = before.rewritten_value(&field, &cell);
         entity.merge_cell(FieldCell::new(field, Rank::at(time), dot, seen, value));
     }
     Ok(())
