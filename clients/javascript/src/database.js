@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "./error.js";
 
-/** @import { SetMember } from "./types.js" */
+/** @import { Edit, PendingEdit, SetMember } from "./types.js" */
 
 /** Stands between the key of a set and a member: a copy keeps each member by itself. */
 export const MEMBER_SEPARATOR = "\u0000";
@@ -84,6 +84,26 @@ export function rowKey({ collection, key, member, value }) {
   return collection === "sets"
     ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
     : key;
+}
+
+/** @param {Edit} edit */
+export const entityOf = (edit) => `${edit.collection} ${rowKey(edit)}`;
+
+/**
+ * Returns the edits in `queue` for each entity of `edits`, the oldest first.
+ * @param {IDBObjectStore} queue
+ * @param {Edit[]} edits
+ */
+export async function waitingEdits(queue, edits) {
+  /** @type {Map<string, PendingEdit[]>} */
+  const byEntity = new Map(edits.map((edit) => [entityOf(edit), []]));
+  // All members of a set have the same key.
+  const keys = new Map(
+    edits.map(({ collection, key }) => [`${collection} ${key}`, [collection, key]]),
+  );
+  const reads = [...keys.values()].map((key) => resultOf(queue.index("entity").getAll(key)));
+  for (const edit of (await Promise.all(reads)).flat()) byEntity.get(entityOf(edit))?.push(edit);
+  return byEntity;
 }
 
 /** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */

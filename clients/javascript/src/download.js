@@ -70,7 +70,10 @@ export async function download(client, database, scope, { signal, onChange, uplo
     ]);
     // Another tab has sent edits, and has no results yet. If the page contains these edits, the copy
     // would apply them a second time.
-    if (page?.items.length && waiting?.isSent) {
+    const next = waiting?.overQuota
+      ? (await resultOf(edits.getAll())).find((edit) => !edit.overQuota)
+      : waiting;
+    if (page?.items.length && next?.isSent) {
       await upload();
       continue;
     }

@@ -14,9 +14,9 @@ const isText = (value) => typeof value === "string";
 /** True for `{ $replace: value }`, which stores the value as a whole. @param {any} value */
 const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
 /** True if a patch merges it by members. @param {unknown} value @returns {value is Fields} */
-const hasMembers = (value) => isObject(value) && !isReplacement(value);
+export const hasMembers = (value) => isObject(value) && !isReplacement(value);
 /** @param {any} value */
-const literal = (value) => (isReplacement(value) ? value.$replace : value);
+export const literal = (value) => (isReplacement(value) ? value.$replace : value);
 /** @param {unknown} object @param {string} name */
 export const memberOf = (object, name) =>
   isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
@@ -84,9 +84,8 @@ const EMPTY_CONTACT = {
  */
 export function checkEdit(given) {
   /** @type {PendingEdit} */
-  const { seq, id, at, version, base, creates, not_after, name, isSent, ...edit } = readJson(
-    writeJson(given),
-  );
+  const { seq, id, at, version, base, creates, not_after, name, isSent, overQuota, ...edit } =
+    readJson(writeJson(given));
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
   if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
@@ -136,6 +135,9 @@ export function overlaps(one, other) {
   if (!hasMembers(one) || !hasMembers(other)) return true;
   return Object.entries(other).some(([name, value]) => overlaps(memberOf(one, name), value));
 }
+
+/** @param {Edit} edit */
+export const isRemoval = ({ op }) => op === "remove" || op === "delete";
 
 /** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
 export function isMerged({ status }) {
@@ -249,7 +251,7 @@ function editedValue(value, edit) {
 }
 
 /** Returns the fields of a map after a put. @param {Record<string, any>} [fields] */
-function putFields(fields = {}) {
+export function putFields(fields = {}) {
   const given = Object.entries(fields).filter(([, value]) => value !== null);
   return Object.fromEntries(given.map(([name, value]) => [name, literal(value)]));
 }
@@ -260,7 +262,7 @@ function putFields(fields = {}) {
  * @param {any} patch
  * @returns {any}
  */
-function mergePatch(value, patch) {
+export function mergePatch(value, patch) {
   if (!hasMembers(patch)) return literal(patch);
   const fields = new Map(Object.entries(isObject(value) ? value : {}));
   for (const [name, change] of Object.entries(patch)) {

@@ -15,7 +15,7 @@ const MAX_FILTERS = 20;
  * Calls `sync` until `signal` is aborted. Returns a function that asks for a call soon.
  * @param {Grapevine} client
  * @param {{ collection: string, prefix: string }[]} scopes
- * @param {() => Promise<void>} sync
+ * @param {() => Promise<boolean>} sync Returns false if it must run again after a pause.
  * @param {AbortSignal} signal
  */
 export function runSyncLoop(client, scopes, sync, signal) {
@@ -51,7 +51,7 @@ export function runSyncLoop(client, scopes, sync, signal) {
       const woken = new Promise((resolve) => pause.signal.addEventListener("abort", resolve));
       // Without a stream, the copy polls. Its state has the error, if that concerns the data too.
       const failed = await sync().then(
-        () => !hasStream,
+        (isDone) => !isDone || !hasStream,
         () => true,
       );
       if (pause.signal.aborted) continue;

@@ -89,8 +89,9 @@ export class SyncedStore extends EventTarget {
   async start() {
     await this.#count();
     const { signal } = this.#stopping;
-    if (!signal.aborted)
-      this.#syncSoon = runSyncLoop(this.#client, this.#scopes, () => this.sync(), signal);
+    // No event says that the nodes have space again.
+    const sync = () => this.#queueSync().then(() => !this.#uploader.quotaError);
+    if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
   }
 
   /** Sends no more requests. Reads and edits still work. */
@@ -237,7 +238,7 @@ export class SyncedStore extends EventTarget {
     // Counting in the database takes longer with each edit that waits.
     const counts = old || isDraft || joined ? undefined : { waiting: this.state.waiting + 1 };
     await this.#changed([{ collection, key }], counts);
-    if (this.state.isOnline) this.sync().catch(() => {});
+    if (this.state.isOnline) this.#queueSync().catch(() => {});
     else this.#syncSoon();
     return edit.id;
   }
@@ -280,6 +281,11 @@ export class SyncedStore extends EventTarget {
   }
 
   sync() {
+    this.#uploader.endQuotaPause();
+    return this.#queueSync();
+  }
+
+  #queueSync() {
     this.#queued ??= Promise.resolve(this.#running)
       .catch(() => {})
       .then(() => {
@@ -298,9 +304,7 @@ export class SyncedStore extends EventTarget {
       signal.throwIfAborted();
       if (!this.state.isOnline) await this.#uploader.probe();
       await this.#uploader.repeatSinceDownload();
-      const upload = async () => {
-        while (await this.#send());
-      };
+      const upload = () => this.#uploader.sendAll((sent) => this.#onSent(sent));
       await upload();
       await this.#downloadAfter;
       const options = { signal, upload, onChange: this.#changed.bind(this) };
@@ -314,7 +318,10 @@ export class SyncedStore extends EventTarget {
       const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
       // Nothing tells what has changed in a collection that is not copied.
       if (partial.length) this.#emit("change");
-      this.#set({ isOnline: true, error: undefined, partial, syncedAt: new Date().toISOString() });
+      const error = this.#uploader.quotaError;
+      // The loop must begin to poll.
+      if (error && !this.state.error) this.#syncSoon();
+      this.#set({ isOnline: true, error, partial, syncedAt: new Date().toISOString() });
     } catch (error) {
       if (signal.aborted) return;
       const { kind, field } = /** @type {GrapevineError} */ (error);
@@ -337,13 +344,10 @@ export class SyncedStore extends EventTarget {
     }
   }
 
-  /** Sends some of the edits that wait. Returns false if there are none. */
-  async #send() {
-    const sent = await this.#uploader.send();
-    if (!sent) return false;
+  /** @param {import("./upload.js").SentEdits} sent */
+  async #onSent(sent) {
     await this.#changed([...sent.merged, ...sent.failed]);
     for (const [name, detail] of Object.entries(sent)) if (detail.length) this.#emit(name, detail);
-    return true;
   }
 
   /**

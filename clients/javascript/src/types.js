@@ -145,7 +145,8 @@
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
  *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean,
- *   mergedMs?: number }} PendingEdit `name` is that of the contact before the edit.
+ *   mergedMs?: number, overQuota?: string }} PendingEdit `name` is that of the contact before the
+ *   edit. With `overQuota`, the edit waits for space on the nodes, and the text says why.
  */
 /**
  * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: unknown,
@@ -182,7 +183,8 @@
  * @property {number} failed How many of these have an edit that was not applied.
  * @property {string} [syncedAt] When the copy last got all changes.
  * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
- *   the browser's `QuotaExceededError`.
+ *   the browser's `QuotaExceededError`. The kind `quota-exceeded` says that some edits wait for
+ *   space on the nodes, while all else synchronizes.
  */
 
 export {};

@@ -3,13 +3,16 @@
 // After a reload or a lost session, the copy may reach a node that lacks its last merged edits. So
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
-import { begin, committed, resultOf, rowKey } from "./database.js";
-import { applyEdit, isMerged, lostFields } from "./edits.js";
+import { begin, committed, entityOf, resultOf, rowKey, waitingEdits } from "./database.js";
+import { applyEdit, isMerged, isRemoval, lostFields } from "./edits.js";
 import { formatJson } from "./util.js";
 
 /** @import { GrapevineError } from "./error.js" */
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Edit, PendingEdit } from "./types.js" */
+
+/** @typedef {{ merged: PendingEdit[], failed: PendingEdit[] }} SentEdits */
+/** @typedef {{ skipped: number }} QueueCursor The edits up to this `seq` exceed the quota. */
 
 /** A request takes this many edits, and about this many characters. */
 const MAX_EDITS = 500;
@@ -23,8 +26,7 @@ const MAX_RECENT_CHARS = 250_000;
 /** Maximum number of outcomes of merged edits that are retained until somebody has read them. */
 const MAX_MERGED_OUTCOMES = 200;
 
-/** @param {Edit} edit */
-const entityOf = (edit) => `${edit.collection} ${rowKey(edit)}`;
+const loadOverQuota = () => import("./app/over_quota.js");
 
 /** In `meta`, the version after the last own edit of an entity. @param {Edit} edit */
 export const ownVersionKey = (edit) => ["own", entityOf(edit)];
@@ -35,6 +37,8 @@ export class Uploader {
   #database;
   #signal;
   #maxEdits = MAX_EDITS;
+  /** @type {{ error: GrapevineError, retryAt: number } | undefined} */
+  #suspension;
 
   /** @param {Grapevine} client @param {IDBDatabase} database @param {AbortSignal} signal */
   constructor(client, database, signal) {
@@ -54,19 +58,54 @@ export class Uploader {
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
+  /** Says why some edits wait for space, if any do. */
+  get quotaError() {
+    return this.#suspension?.error;
+  }
+
+  /** Ends the pause of the edits that exceeded the quota. */
+  endQuotaPause() {
+    if (this.#suspension) this.#suspension.retryAt = 0;
+  }
+
+  /**
+   * Sends the edits that wait. Those that exceeded the quota come last, if their pause is over.
+   * @param {(sent: SentEdits) => Promise<void>} onSent Is called after each request.
+   */
+  async sendAll(onSent) {
+    const sendQueue = async () => {
+      const cursor = { skipped: 0 };
+      for (let sent = await this.#send(cursor); sent; sent = await this.#send(cursor)) {
+        if (sent.merged.some(isRemoval)) this.endQuotaPause();
+        await onSent(sent);
+      }
+      return cursor.skipped > 0;
+    };
+    const hasSuspendedEdits = await sendQueue();
+    if (!hasSuspendedEdits) this.#suspension = undefined;
+    else if (performance.now() >= (this.#suspension?.retryAt ?? 0)) {
+      const { readSuspension, resume } = await loadOverQuota();
+      await resume(this.#database);
+      await sendQueue();
+      this.#suspension = await readSuspension(this.#database);
+    }
+  }
+
   /**
    * Sends some of the edits that wait, and returns them. Returns nothing if there are none.
-   * @returns {Promise<{ merged: PendingEdit[], failed: PendingEdit[] } | undefined>}
+   * @param {QueueCursor} cursor
+   * @returns {Promise<SentEdits | undefined>}
    */
-  async send() {
+  async #send(cursor) {
     const { edits: queue, meta } = begin(this.#database, "readwrite", "edits", "meta");
-    const batch = fitting(await resultOf(queue.getAll(null, this.#maxEdits)), MAX_EDITS_CHARS);
+    const batch = fitting(await nextEdits(queue, cursor, this.#maxEdits), MAX_EDITS_CHARS);
     if (batch.length === 0) {
       this.#maxEdits = MAX_EDITS;
       return undefined;
     }
     const recent = await readRecent(meta);
-    for (const edit of batch) if (!edit.isSent) queue.put({ ...edit, isSent: true });
+    for (const { overQuota, ...edit } of batch)
+      if (!edit.isSent || overQuota) queue.put({ ...edit, isSent: true });
     await committed(queue);
     let results;
     try {
@@ -75,7 +114,7 @@ export class Uploader {
       if (!isRefusal(error)) throw error;
       // One edit must not hold up the others.
       this.#maxEdits = 1;
-      if (batch.length > 1) return this.send();
+      if (batch.length > 1) return this.#send(cursor);
       results = [{ status: "rejected", why: /** @type {Error} */ (error).message }];
     }
     for (const [index, result] of results.entries()) {
@@ -85,9 +124,13 @@ export class Uploader {
     }
     this.#signal.throwIfAborted();
     await this.#storeResults(batch, results);
+    const refused = batch.flatMap((edit, index) =>
+      isOverQuota(results[index]) ? { ...edit, overQuota: results[index].why } : [],
+    );
+    if (refused.length) await (await loadOverQuota()).suspend(this.#database, refused);
     return {
       merged: batch.filter((_, index) => isMerged(results[index])),
-      failed: batch.filter((_, index) => !isMerged(results[index])),
+      failed: batch.filter((_, index) => !isMerged(results[index]) && !isOverQuota(results[index])),
     };
   }
 
@@ -138,7 +181,7 @@ export class Uploader {
 
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
-    const edits = batch.map(({ seq, isSent, mergedMs, name, ...edit }) => edit);
+    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, ...edit }) => edit);
     let sent = new Date();
     const json = {
       // Each attempt reads the clock. A node would take an old `now` for a slow clock, and give the
@@ -178,6 +221,7 @@ export class Uploader {
     for (const [index, result] of results.entries()) {
       const edit = batch[index];
       const { collection } = edit;
+      if (isOverQuota(result)) continue;
       // Another tab may have sent it too.
       if (!queued.includes(edit.seq)) continue;
       pending.delete(edit.seq);
@@ -206,13 +250,13 @@ export class Uploader {
     }
     // Later edits of the same entity were made with these in view.
     if (!(await resultOf(pending.getKey(IDBKeyRange.lowerBound(0))))) versions.clear();
-    const updates = [...versions.values()].map(async ({ edit, version }) => {
-      const waiting = await resultOf(pending.index("entity").getAll([edit.collection, edit.key]));
-      for (const next of waiting)
-        if (rowKey(next) === rowKey(edit) && next.version === edit.version)
-          pending.put({ ...next, version });
-    });
-    await Promise.all(updates);
+    const waiting = await waitingEdits(
+      pending,
+      [...versions.values()].map(({ edit }) => edit),
+    );
+    for (const [entity, { edit, version }] of versions)
+      for (const next of waiting.get(entity) ?? [])
+        if (next.version === edit.version) pending.put({ ...next, version });
     meta.put(fitting(recent.slice(-MAX_RECENT).reverse(), MAX_RECENT_CHARS).reverse(), "recent");
     if (results.some(({ later }) => later)) {
       const merged = (await resultOf(outcomes.getAll())).filter(isMerged);
@@ -220,6 +264,29 @@ export class Uploader {
     }
     await committed(outcomes);
   }
+}
+
+/** @param {{ status: string }} result */
+const isOverQuota = ({ status }) => status === "over_quota";
+
+/**
+ * Returns the next edits to send. It skips those that exceeded the quota, unless their entity has a
+ * new edit.
+ * @param {IDBObjectStore} queue
+ * @param {QueueCursor} cursor
+ * @param {number} count
+ * @returns {Promise<PendingEdit[]>}
+ */
+async function nextEdits(queue, cursor, count) {
+  const edits = await resultOf(queue.getAll(IDBKeyRange.lowerBound(cursor.skipped, true), count));
+  const ready = edits.filter((edit) => !edit.overQuota);
+  if (edits[0]?.overQuota) {
+    cursor.skipped = ready.length ? ready[0].seq - 1 : edits.at(-1).seq;
+    return nextEdits(queue, cursor, count);
+  }
+  if (!cursor.skipped && ready.length === edits.length) return edits;
+  const all = [...(await waitingEdits(queue, ready)).values()].flat();
+  return all.sort((one, other) => one.seq - other.seq).slice(0, count);
 }
 
 /**

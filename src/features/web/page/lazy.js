@@ -29,6 +29,7 @@ const NESTED = [
   "texts/users",
   "vendor/qr",
   "../client/app/patches",
+  "../client/app/over_quota",
   "../client/app/set_aside",
 ];
 /** The paths of the modules that are loaded on demand. */

@@ -1,0 +1,99 @@
+// Edits that exceed the quota. They stay in the queue, so the copy still shows them.
+//
+// The edits of one entity must arrive in order, so later ones wait too. But a later edit may delete
+// the entity or make it smaller. So the waiting edits are joined, and the result gets a new try.
+
+import { begin, committed, entityOf, resultOf, waitingEdits } from "../database.js";
+import { hasMembers, isRemoval, literal, memberOf, mergePatch, putFields } from "../edits.js";
+import { GrapevineError } from "../error.js";
+import { formatJson } from "../util.js";
+
+/** @import { PendingEdit } from "../types.js" */
+
+/** The pause before a new try grows with the size of the edits, to spare a metered link. */
+const MIN_PAUSE_MS = 2_000;
+const MAX_PAUSE_MS = 600_000;
+const RETRY_CHARS_PER_MS = 20;
+
+/**
+ * Joins the edits of each entity in `refused`. If there is nothing to join, it suspends them.
+ * @param {IDBDatabase} database
+ * @param {PendingEdit[]} refused Each has its reason in `overQuota`.
+ */
+export async function suspend(database, refused) {
+  const { edits: queue } = begin(database, "readwrite", "edits");
+  const reasons = new Map(refused.toReversed().map((edit) => [entityOf(edit), edit.overQuota]));
+  for (const [entity, edits] of await waitingEdits(queue, refused)) {
+    const joined = joinAll(edits);
+    const overQuota = joined.length === edits.length ? reasons.get(entity) : undefined;
+    for (const { seq } of edits) queue.delete(seq);
+    for (const edit of joined) queue.put({ ...edit, overQuota });
+  }
+  await committed(queue);
+}
+
+/** Lets the next upload send all suspended edits. @param {IDBDatabase} database */
+export async function resume(database) {
+  const { edits: queue } = begin(database, "readwrite", "edits");
+  for (const { overQuota, ...edit } of await resultOf(queue.getAll()))
+    if (overQuota) queue.put(edit);
+  await committed(queue);
+}
+
+/**
+ * Returns why edits are suspended, and when to try again, as `performance.now()`.
+ * @param {IDBDatabase} database
+ */
+export async function readSuspension(database) {
+  const { edits: queue } = begin(database, "readonly", "edits");
+  const edits = (await resultOf(queue.getAll())).filter((edit) => edit.overQuota);
+  if (edits.length === 0) return undefined;
+  const chars = edits.reduce((sum, edit) => sum + formatJson(edit).length, 0);
+  return {
+    error: new GrapevineError(edits[0].overQuota, { kind: "quota-exceeded", status: 403 }),
+    retryAt: performance.now() + Math.min(MIN_PAUSE_MS + chars / RETRY_CHARS_PER_MS, MAX_PAUSE_MS),
+  };
+}
+
+/** Returns fewer edits with the same effect, if it can. @param {PendingEdit[]} edits */
+function joinAll(edits) {
+  const lastRemoval = edits.findLastIndex(isRemoval);
+  if (lastRemoval >= 0) return edits.slice(lastRemoval);
+  const result = edits.slice(0, 1);
+  for (const edit of edits.slice(1)) {
+    const joined = join(result[result.length - 1], edit);
+    if (joined) result.pop();
+    result.push(joined ?? edit);
+  }
+  return result;
+}
+
+/** @param {PendingEdit} first @param {PendingEdit} second @returns {PendingEdit | undefined} */
+function join(first, second) {
+  if (second.op === "put") return second;
+  const { patch, creates, ...rest } = second;
+  if (second.collection !== "maps" || creates?.some((path) => path.length === 0)) return undefined;
+  // With the newer version, the first edit would replace values that the person had not seen.
+  const edit = { ...rest, version: first.version };
+  if (first.op === "patch") {
+    const paths = first.creates && creates && [...first.creates, ...creates];
+    return { ...edit, patch: joinPatches(first.patch, patch), creates: paths };
+  }
+  const fields = Object.entries(mergePatch(putFields(first.fields), patch)).map(([name, value]) => [
+    name,
+    value === null || literal(value) !== value ? { $replace: value } : value,
+  ]);
+  if (fields.length === 0) return { ...edit, op: "remove" };
+  return { ...edit, op: "put", fields: Object.fromEntries(fields) };
+}
+
+/** Joins two merge patches. @param {unknown} first @param {unknown} second @returns {any} */
+function joinPatches(first, second) {
+  if (second === undefined) return first;
+  if (first === undefined || !hasMembers(second)) return second;
+  if (!hasMembers(first)) return { $replace: mergePatch(literal(first), second) };
+  const names = Object.keys({ ...first, ...second });
+  return Object.fromEntries(
+    names.map((name) => [name, joinPatches(memberOf(first, name), memberOf(second, name))]),
+  );
+}
