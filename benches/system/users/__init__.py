@@ -1,0 +1,1 @@
+"""An honest user beside a hostile one."""
