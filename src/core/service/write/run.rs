@@ -1,5 +1,7 @@
 //! Runs the writes of one request on the writer thread.
 
+use std::time::{Duration, Instant};
+
 use grapevine_model::EntityId;
 use grapevine_store::{BatchWriter, StoreError};
 use serde::{Deserialize, Serialize};
@@ -20,6 +22,12 @@ use crate::{
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
 /// are refused before they run, because even a small write may return a large entity.
 pub(super) const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
+
+/// A transaction cannot take turns with other users. That of a limited token is refused when it has
+/// passed both limits. The size alone would refuse many cheap changes of one map, and the time
+/// alone would refuse small transactions on a busy machine.
+const LONG_TRANSACTION_BYTES: usize = 16 * 1_024 * 1_024;
+const LONG_TRANSACTION_TIME: Duration = Duration::from_millis(200);
 
 /// Writes in their order. A write that could not be parsed, or that was refused, has its error.
 pub type WriteList = Vec<Result<Write, ServiceError>>;
@@ -186,10 +194,18 @@ fn run_transaction(
 ) -> Result<Reply, ServiceError> {
     let mut replies = Vec::with_capacity(parts.len());
     let mut bytes = 0;
+    let start = Instant::now();
     writer.is_in_transaction = true;
     for write in parts {
         if !replies.is_empty() && writer.batch.check_space().is_err() {
             let detail = "the transaction changes too much data for one commit";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        if writer.context.scope().is_limited()
+            && writer.read_bytes > LONG_TRANSACTION_BYTES
+            && start.elapsed() > LONG_TRANSACTION_TIME
+        {
+            let detail = "the transaction reads too much data; split it";
             return Err(ServiceError::too_large(None, detail));
         }
         writer.cleared_members = 0;
