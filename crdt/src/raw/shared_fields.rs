@@ -12,7 +12,8 @@ use crate::raw::{
     cell_totals::{CellTotals, Sign},
     dot_index::DotIndex,
     or_map::{
-        Chunk, ChunkSummary, MapSummary, VersionIndex, further_slot_bytes, further_slots_bytes,
+        Chunk, ChunkSummary, MapSummary, MaskCandidates, VersionIndex, further_slot_bytes,
+        further_slots_bytes,
     },
     pairs, tree,
 };

@@ -64,7 +64,7 @@ pub use part::Part;
 pub use path::Path;
 pub use shared_lifetimes::SharedLifetimes;
 pub(crate) use slot::Slot;
-pub(crate) use summary::{Chunk, ChunkSummary, MapSummary};
+pub(crate) use summary::{Chunk, ChunkSummary, MapSummary, MaskCandidates};
 pub(crate) use version_index::VersionIndex;
 pub use view::{LiveField, OrMapView};
 pub use write::OrMapWrite;

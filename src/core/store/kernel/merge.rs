@@ -122,7 +122,7 @@ impl WriteBatch<'_> {
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
-        let exceeded_limit = match entity.data_bytes().cmp(&old_data_bytes) {
+        let exceeded_limit = match data_bytes.cmp(&old_data_bytes) {
             Ordering::Greater => self.origin.exceeded_limit(&entity, row_bytes),
             Ordering::Equal if row_bytes > old_row_bytes => {
                 self.origin.exceeded_bookkeeping_limit(row_bytes)
