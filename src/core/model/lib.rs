@@ -96,7 +96,6 @@ pub use replication::hash::{short_hash, shorten};
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
 pub use replication::rejoin::{CellRewrite, Rejoin, RewriteKind};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};
-pub use replication::withheld_counters::WithheldCounters;
 pub use replication::{
     Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
     Root,

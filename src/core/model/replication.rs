@@ -8,7 +8,6 @@ pub(crate) mod hash;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
 pub(crate) mod rejoin_builder;
-pub(crate) mod withheld_counters;
 
 use core::fmt;
 
@@ -323,6 +322,12 @@ impl EntityCells {
         cells
             .map(|change| CELL_BYTES + change.cell.bytes().map_or(0, <[u8]>::len))
             .sum()
+    }
+
+    /// Returns the approximate size of the key and the cells in memory, in bytes.
+    #[must_use]
+    pub fn weight_with_key(&self) -> usize {
+        self.id.key().len() + self.weight()
     }
 
     /// Returns true for a counter with a write that `vector` does not cover. A node with that

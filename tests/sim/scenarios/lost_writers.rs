@@ -12,7 +12,7 @@ use crate::{
     invariants::Invariant,
     reference::partition_contents::PartitionContents,
     scenarios::transfers::{ids_in_one_partition, world},
-    world::{SimEvent, World, fault::Fault},
+    world::{SimEvent, World, fault::Fault, settings::Settings},
 };
 
 const WRITER: usize = 0;
@@ -126,6 +126,41 @@ fn retries_count_once_if_counters_change_after_the_records_of_a_pull() {
     }
 }
 
+/// Two counters change after the records of a pull, which has no space for them. They also have
+/// older slots of another replica.
+fn pull_without_space(fault: Option<Fault>, pages: usize) -> Scenario {
+    let mut settings = Settings::directed(3);
+    settings.engine.max_withheld_bytes = 0;
+    let mut scenario = Scenario::new(World::new(42, Some(settings), fault));
+    scenario.world.new_incarnation(WRITER);
+    scenario.send_pages(RECEIVER, 4);
+    scenario.count(1, 2);
+    scenario.count(2, 2);
+    scenario.send_pages(RECEIVER, pages);
+    scenario
+}
+
+#[test]
+fn retries_count_once_if_changed_counters_have_no_space_to_wait() {
+    for pages in 1..=12 {
+        pull_without_space(None, pages).assert_exact(RECEIVER, pages);
+    }
+    let world = pull_without_space(Some(Fault::StoresCountersAtOnce), 1).world;
+    assert_eq!(world.violations[0].0, Invariant::Together);
+}
+
+#[test]
+fn a_pull_fetches_the_counters_again_that_it_has_dropped() {
+    let world = pull_without_space(None, 20).world;
+    assert_eq!(world.first_failure(), Ok(()));
+    assert_eq!(
+        world.nodes[RECEIVER].state.root(),
+        world.nodes[WRITER].state.root()
+    );
+    let world = pull_without_space(Some(Fault::ForgetsDroppedCounters), 20).world;
+    assert_eq!(world.violations[0].0, Invariant::Incorporation);
+}
+
 #[test]
 fn retries_count_once_wherever_the_import_of_a_bundle_ends() {
     for pages in 1..=6 {
@@ -143,9 +178,9 @@ fn retries_count_once_wherever_the_import_of_a_bundle_ends() {
     }
 }
 
-#[test]
-fn a_rejoin_stores_no_count_before_its_record() {
-    let mut world = world(3, None);
+/// The receiver was evicted, and has just connected to the writer.
+fn before_rejoin(fault: Option<Fault>) -> Scenario {
+    let mut world = world(3, fault);
     // A node without any data of the partition would pull it.
     let earlier = ids_in_one_partition(Collection::Counters, 4).remove(3);
     world.write_durably(RECEIVER, &earlier, Change::Increment(1));
@@ -157,6 +192,23 @@ fn a_rejoin_stores_no_count_before_its_record() {
     world.read_member_lists();
     world.network.join();
     world.connect(WRITER, RECEIVER);
+    scenario
+}
+
+#[test]
+fn the_check_finds_a_rejoin_that_stores_counters_at_once() {
+    let mut world = before_rejoin(Some(Fault::StoresCountersAtOnce)).world;
+    for _ in 0..3 {
+        world.agree();
+        world.keep_member_list(RECEIVER);
+    }
+    assert_eq!(world.violations[0].0, Invariant::Together);
+}
+
+#[test]
+fn a_rejoin_stores_no_count_before_its_record() {
+    let mut scenario = before_rejoin(None);
+    let world = &mut scenario.world;
     let is_late_page = |event: &SimEvent| {
         matches!(event, SimEvent::Serves(.., Request::State(request))
             if request.cursor.as_ref().map(EntityId::collection)

@@ -18,6 +18,10 @@ pub(crate) enum Fault {
     OmitsExpiredRecords,
     /// Each page of a pull has all counters, although their idempotency records may follow.
     SendsCountersEarly,
+    /// Pulls and rejoins store each counter when it arrives.
+    StoresCountersAtOnce,
+    /// A pull does not fetch the counters again that had no space to wait.
+    ForgetsDroppedCounters,
     /// Cells of a peer overwrite the held ones.
     Overwrites,
     /// A deletion on the member list counts before the write has completely arrived.
@@ -208,6 +212,8 @@ impl Fault {
             excludes_evicted_replicas: fault != Some(Self::TrustsEvictedReplicas),
             waits_for_horizon: fault != Some(Self::IgnoresHorizons),
             waits_for_poll: fault != Some(Self::IgnoresPolls),
+            withholds_counters: fault != Some(Self::StoresCountersAtOnce),
+            refetches_counters: fault != Some(Self::ForgetsDroppedCounters),
         }
     }
 }

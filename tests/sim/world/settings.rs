@@ -97,6 +97,7 @@ impl Settings {
                 stalled_after_ms: 1_500,
                 max_pulls_per_peer: rng.random_range(1..=64),
                 max_pulls: rng.random_range(2..=128),
+                max_withheld_bytes: if nodes % 2 == 0 { 1 } else { usize::MAX },
                 max_parked_records: rng.random_range(0..=64),
                 max_pushes_applying: rng.random_range(1..=64),
                 collect_period_ms: rng.random_range(100..=2_000),

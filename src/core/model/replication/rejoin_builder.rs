@@ -8,8 +8,8 @@
 use grapevine_crdt::raw::VersionVector;
 
 use crate::{
-    CellName, Claim, Collection, Deletions, EntityCells, EntityId, EntityState, Frontier, Op,
-    PartitionId, Rejoin, WithheldCounters,
+    CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId,
+    Rejoin,
 };
 
 /// Maximum number of bytes of keys and dots that the builder buffers for one partition. A partition
@@ -43,7 +43,6 @@ pub struct RejoinBuilder {
     cause: RejoinCause,
     names: Vec<(EntityId, Vec<CellName>)>,
     bytes: usize,
-    counters: WithheldCounters,
 }
 
 impl RejoinBuilder {
@@ -54,7 +53,6 @@ impl RejoinBuilder {
             cause,
             names: Vec::new(),
             bytes: 0,
-            counters: WithheldCounters::default(),
         }
     }
 
@@ -72,7 +70,6 @@ impl RejoinBuilder {
 
     /// Records the cell names of `entities`, which may come in any order. Returns their cells,
     /// which the caller stores with [`Claim::Nothing`]: the version vector rises only at the end.
-    /// Counters wait for the end too, because a peer sends their idempotency records after them.
     pub fn add(&mut self, entities: impl IntoIterator<Item = EntityState>) -> Vec<EntityCells> {
         let mut cells = Vec::new();
         for entity in entities {
@@ -90,9 +87,6 @@ impl RejoinBuilder {
                 self.names.push((entity.id, entity.names));
             }
         }
-        self.counters.withhold(&mut cells, |entity| {
-            entity.id.collection() == Collection::Counters
-        });
         cells
     }
 
@@ -123,10 +117,6 @@ impl RejoinBuilder {
             returning: self.cause != RejoinCause::Frontier,
             rewrite: None,
         };
-        Op {
-            partition,
-            entities: self.counters.release(),
-            claim: Claim::Rejoin(Box::new(rejoin)),
-        }
+        Op::from_claim(partition, Claim::Rejoin(Box::new(rejoin)))
     }
 }

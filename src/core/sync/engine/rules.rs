@@ -58,6 +58,10 @@ macro_rules! rules {
             $visibility waits_for_horizon: bool,
             /// A barrier uses only reports that were made after it began.
             $visibility waits_for_poll: bool,
+            /// Pulls and rejoins store no counter before its idempotency records.
+            $visibility withholds_counters: bool,
+            /// The next pass of a pull fetches the counters that had no space to wait.
+            $visibility refetches_counters: bool,
         }
     };
 }
@@ -94,6 +98,8 @@ impl Default for Rules {
             excludes_evicted_replicas: true,
             waits_for_horizon: true,
             waits_for_poll: true,
+            withholds_counters: true,
+            refetches_counters: true,
         }
     }
 }

@@ -45,6 +45,9 @@ pub struct EngineConfig {
     /// one that waits for the earlier ones, and [`MAX_PAGES_APPLYING`](super::MAX_PAGES_APPLYING)
     /// that wait to be committed.
     pub max_pulls: usize,
+    /// Maximum number of bytes of counters that wait for their idempotency records, in each pull
+    /// and in repairs. Further counters are fetched again.
+    pub max_withheld_bytes: usize,
     /// Maximum number of push records of a peer that are parked while their partition is pulled.
     pub max_parked_records: usize,
     /// Maximum number of push records of a peer that wait to be committed.
@@ -70,6 +73,7 @@ impl Default for EngineConfig {
             stalled_after_ms: 20_000,
             max_pulls_per_peer: 64,
             max_pulls: 128,
+            max_withheld_bytes: 16 * 1024 * 1024,
             max_parked_records: 4_096,
             max_pushes_applying: 16_384,
             collect_period_ms: 5_000,

@@ -9,6 +9,7 @@
 //!   partitions that differ. `scope` says which partitions two nodes exchange at all.
 //! - `pull` is one pull, and `pulls` runs all of them. `pull_order` chooses the next one,
 //!   `pull_window` adapts their number to the link, and `pull_messages` encodes and decodes.
+//!   `withheld_counters` has the counters that wait for their idempotency records.
 //! - `rejoin` is one rejoin, and `rejoins` runs them in turn.
 //! - `transfers` starts and stops pulls, rejoins and repairs together.
 //! - `serve` is the other side: it turns the message of a peer into a `request` for the driver.
@@ -31,3 +32,4 @@ pub(super) mod scope;
 pub(super) mod serve;
 pub(super) mod transfers;
 pub(super) mod vector_encoding;
+mod withheld_counters;

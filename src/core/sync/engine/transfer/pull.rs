@@ -13,11 +13,14 @@
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
-    Presence, Transition, WithheldCounters,
+    Presence, Transition,
 };
 
-use super::request_encoding::RequestEncoding;
-use crate::{PageId, engine::Now};
+use super::{request_encoding::RequestEncoding, withheld_counters::WithheldCounters};
+use crate::{
+    PageId,
+    engine::{EngineConfig, Now},
+};
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once
 /// one of them is durable.
@@ -186,6 +189,7 @@ impl Pull {
         mut page: DeltaPage,
         vector: HashedVector,
         announced: Timestamp,
+        config: &EngineConfig,
     ) -> Option<Op> {
         self.awaiting = false;
         self.encoding.reset();
@@ -199,9 +203,11 @@ impl Pull {
         let ends_records = !matches!(self.cursor, Some(Cursor::Counters(_)))
             && matches!(page.next, None | Some(Cursor::Counters(_)));
         let released = ends_records.then(|| self.withheld.release());
-        if !clean {
-            let has_changed = |entity: &EntityCells| entity.has_counts_beyond(vector.vector());
-            self.withheld.withhold(&mut page.entities, has_changed);
+        if !clean && config.rules.withholds_counters {
+            let has_changed = |entity: &mut EntityCells| entity.has_counts_beyond(vector.vector());
+            for counter in page.entities.extract_if(.., has_changed) {
+                self.withheld.add(counter, config);
+            }
         }
         page.entities.extend(released.into_iter().flatten());
         self.cursor = page.next;
@@ -215,7 +221,7 @@ impl Pull {
             return None;
         }
         if page.next.is_none() {
-            self.base.join(vector);
+            self.base.join(&self.withheld.end_pass(vector));
             self.first = None;
             self.passes += 1;
         }

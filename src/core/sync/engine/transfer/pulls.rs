@@ -261,7 +261,7 @@ impl Pulls {
             return Ok(PullOutcome::BehindFrontier);
         }
         let was_in_records = pull.reads_records();
-        let op = pull.take(page, vector.clone(), announced);
+        let op = pull.take(page, vector.clone(), announced, &cluster.config);
         let reaches_records = pull.reads_records() && !was_in_records;
         cluster.peers.record_vector(step, sender, partition, vector);
         if let Some(op) = op {

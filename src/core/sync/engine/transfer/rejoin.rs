@@ -2,19 +2,24 @@
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    EntityCells, EntityId, Frontier, HashedVector, Op, PartitionId, RejoinBuilder, RejoinCause,
-    StatePage,
+    Claim, Collection, EntityCells, EntityId, Frontier, HashedVector, MAX_REJOIN_BYTES, Op,
+    PartitionId, RejoinBuilder, RejoinCause, StatePage,
 };
 
 use super::request_encoding::RequestEncoding;
 use crate::{
     PageId,
     engine::{
-        Now,
+        Now, Rules,
+        apply_queue::Purpose,
         peers::{validate, violation::Violation},
         step::Step,
     },
 };
+
+/// Maximum number of bytes of counters that wait for their idempotency records. A slot is four
+/// times as large as its name, so an honest peer reaches the limit of the names first.
+const MAX_COUNTER_BYTES: usize = 5 * MAX_REJOIN_BYTES;
 
 /// The transfer of a peer's whole state of a partition.
 #[derive(Debug)]
@@ -33,6 +38,10 @@ pub(crate) struct RejoinSession {
     /// The vector of the first page.
     pub(super) vector: Option<HashedVector>,
     pub(super) builder: RejoinBuilder,
+    /// The counters of each page. They are stored last, because their idempotency records are on
+    /// later pages.
+    pub(super) counter_pages: Vec<Vec<EntityCells>>,
+    counter_bytes: usize,
     /// The GC frontier of the last page, once it has arrived.
     pub(super) frontier: Option<Frontier>,
     pub(super) announced: Timestamp,
@@ -62,6 +71,8 @@ impl RejoinSession {
             cursor: None,
             vector: None,
             builder: RejoinBuilder::new(cause),
+            counter_pages: Vec::new(),
+            counter_bytes: 0,
             frontier: None,
             announced: Timestamp::ZERO,
             pending_applies: 0,
@@ -110,6 +121,7 @@ impl RejoinSession {
         page: StatePage,
         vector: HashedVector,
         announced: Timestamp,
+        rules: Rules,
     ) -> Vec<EntityCells> {
         self.is_request_in_flight = false;
         self.encoding.reset();
@@ -119,7 +131,34 @@ impl RejoinSession {
         if page.next.is_none() {
             self.frontier = Some(page.frontier);
         }
-        self.builder.add(page.entities)
+        let must_wait = |entity: &EntityCells| {
+            entity.id.collection() == Collection::Counters && rules.withholds_counters
+        };
+        let entities = self.builder.add(page.entities).into_iter();
+        let (counters, others): (Vec<_>, Vec<_>) = entities.partition(must_wait);
+        if !counters.is_empty() {
+            self.counter_bytes += counters
+                .iter()
+                .map(EntityCells::weight_with_key)
+                .sum::<usize>();
+            self.counter_pages.push(counters);
+        }
+        others
+    }
+
+    pub(super) const fn is_too_large(&self) -> bool {
+        self.builder.is_too_large() || self.counter_bytes > MAX_COUNTER_BYTES
+    }
+
+    /// Stores cells without claiming them.
+    pub(super) fn store(&mut self, step: &mut Step<'_>, entities: Vec<EntityCells>) {
+        self.pending_applies += 1;
+        let op = Op {
+            partition: self.partition,
+            entities,
+            claim: Claim::Nothing,
+        };
+        step.apply(Purpose::StatePage(self.id), op, self.announced);
     }
 
     /// Returns the operation that finishes the rejoin.

@@ -3,7 +3,7 @@
 //!
 //! The peer sends, page by page, the dots of all its cells, and the cells that our vector does not
 //! cover. The cells are stored as they arrive, but our vector does not cover (*claim*) them yet.
-//! The dots are collected in memory. Once every page is durable, one operation ([`Claim::Rejoin`])
+//! The dots are collected in memory. Once every page is durable, one operation (`Claim::Rejoin`)
 //! finishes the rejoin: it deletes what the peer covers but does not have, and keeps what only
 //! this node has.
 //!
@@ -22,7 +22,7 @@
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{Claim, Frontier, Op, PartitionId, PartitionSet, RejoinCause, StatePage};
+use grapevine_model::{Frontier, PartitionId, PartitionSet, RejoinCause, StatePage};
 
 use super::{probes, rejoin::RejoinSession, scope, vector_encoding};
 use crate::{
@@ -193,8 +193,8 @@ impl Rejoins {
             next: compact.next,
         };
         rejoin.check(&page, announced, step)?;
-        let cells = rejoin.accept_page(page, vector, announced);
-        if rejoin.builder.is_too_large() {
+        let cells = rejoin.accept_page(page, vector, announced, cluster.config.rules);
+        if rejoin.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
             step.commands.push(EngineCommand::Warn(reason));
             self.running = None;
@@ -202,13 +202,7 @@ impl Rejoins {
             return Ok(false);
         }
         if !cells.is_empty() {
-            rejoin.pending_applies += 1;
-            let op = Op {
-                partition,
-                entities: cells,
-                claim: Claim::Nothing,
-            };
-            step.apply(Purpose::StatePage(rejoin.id), op, announced);
+            rejoin.store(step, cells);
         }
         Ok(true)
     }
@@ -246,6 +240,10 @@ impl Rejoins {
             return None;
         };
         if rejoin.pending_applies > 0 {
+            return None;
+        }
+        if let Some(counters) = rejoin.counter_pages.pop() {
+            rejoin.store(step, counters);
             return None;
         }
         if horizon::is_needed(cluster, rejoin.partition, frontier) {
