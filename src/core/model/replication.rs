@@ -72,7 +72,8 @@ pub enum Claim {
     /// Moves the partition to or from this node.
     Transition(Transition),
     /// Like [`Self::Repair`], with whole copies of damaged entities, which are then intact again. A
-    /// copy has no cells if the entity was deleted and garbage-collected.
+    /// copy has no cells if the entity was deleted and garbage-collected. The copy of a counter is
+    /// ignored until its new counts have arrived in another way, with their idempotency records.
     Restore,
 }
 

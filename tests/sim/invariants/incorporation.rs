@@ -41,7 +41,8 @@ fn check_partition(world: &World, number: usize, partition: PartitionId) -> Resu
     let fences = &writes.fences;
     for (id, writes) in &writes.entities {
         let stored = read_entity(&node.rows, id).expect("rows in memory can be read");
-        if stored.is_none() && world.may_lack_record(number, id) {
+        if state.damaged.contains_key(id) || (stored.is_none() && world.may_lack_record(number, id))
+        {
             continue;
         }
         let mut stored = stored.unwrap_or_default();

@@ -46,7 +46,7 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntr
     for op in commit.ops.iter().filter(|op| op.partition == partition) {
         let cells = op.entities.iter().filter(|cells| cells.id == *id);
         for (fence, cell) in cells.flat_map(|of| of.cells.iter().map(|cell| (&of.fence, cell))) {
-            if !vector.covers(cell.cell.dot) || op.claim == Claim::Repair {
+            if !vector.covers(cell.cell.dot) || matches!(op.claim, Claim::Repair | Claim::Restore) {
                 entity.merge_under(fence.as_ref(), [cell.clone()]);
             }
         }

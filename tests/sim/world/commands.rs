@@ -97,6 +97,9 @@ impl World {
     /// Applies the current fault to an operation on its way to the writer.
     fn spoil(&mut self, number: usize, mut op: Op) -> Op {
         self.spoil_rejoin(number, &mut op);
+        if self.fault == Some(Fault::MergesEarlyCopies) && op.claim == Claim::Restore {
+            op.claim = Claim::Repair;
+        }
         if self.fault == Some(Fault::LosesEntities) && self.rng.random_bool(0.1) {
             op.entities.pop();
         }

@@ -18,6 +18,10 @@ pub(crate) enum Fault {
     OmitsExpiredRecords,
     /// Each page of a pull has all counters, although their idempotency records may follow.
     SendsCountersEarly,
+    /// A node merges the copy of a damaged counter although it has new counts.
+    MergesEarlyCopies,
+    /// A node tries only the newest copy of a damaged counter.
+    DiscardsEarlyCopies,
     /// Pulls and rejoins store each counter when it arrives.
     StoresCountersAtOnce,
     /// A pull does not fetch the counters again that had no space to wait.
@@ -212,6 +216,7 @@ impl Fault {
             excludes_evicted_replicas: fault != Some(Self::TrustsEvictedReplicas),
             waits_for_horizon: fault != Some(Self::IgnoresHorizons),
             waits_for_poll: fault != Some(Self::IgnoresPolls),
+            retains_copies: fault != Some(Self::DiscardsEarlyCopies),
             withholds_counters: fault != Some(Self::StoresCountersAtOnce),
             refetches_counters: fault != Some(Self::ForgetsDroppedCounters),
         }

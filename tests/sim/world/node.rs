@@ -236,6 +236,10 @@ impl View for NodeView<'_> {
         self.0.inventory()
     }
 
+    fn damaged(&self) -> PartitionSet {
+        self.0.damaged().iter().map(EntityId::partition).collect()
+    }
+
     fn has_space(&self) -> bool {
         self.3
     }
@@ -547,9 +551,9 @@ impl Node {
 
 fn applied(ticket: Ticket, outcome: Result<Outcome, StoreError>) -> Completion {
     match outcome {
-        Err(StoreError::BelowFrontier { .. } | StoreError::NotReplica(_)) => {
-            Completion::Refused(ticket)
-        }
+        Err(
+            StoreError::BelowFrontier { .. } | StoreError::NotReplica(_) | StoreError::Damaged(_),
+        ) => Completion::Refused(ticket),
         outcome => Completion::Applied(ticket, outcome.expect("rows in memory can be read")),
     }
 }

@@ -27,15 +27,20 @@ impl WriteBatch<'_> {
     }
 
     /// Merges the copies of damaged entities, which are then intact again. Returns true if anything
-    /// changed.
+    /// changed. A counter stays damaged if its copy would bring counts without their records.
     pub(super) fn restore(
         &mut self,
         partition: PartitionId,
         state: &mut PartitionState,
         entities: &[EntityCells],
     ) -> Result<bool, StoreError> {
-        let mut changed = self.repair(partition, state, entities)?;
-        for EntityCells { id, .. } in entities {
+        let mut changed = false;
+        for copy in entities {
+            if self.has_new_counts(partition, state, copy)? {
+                continue;
+            }
+            changed |= self.repair(partition, state, std::slice::from_ref(copy))?;
+            let id = &copy.id;
             if Arc::make_mut(&mut state.damaged).remove(id).is_some() {
                 // The history shows the copy as a change, which an undo would take back.
                 self.forget_history(partition, id)?;
@@ -43,6 +48,26 @@ impl WriteBatch<'_> {
             }
         }
         Ok(changed)
+    }
+
+    /// Returns true for a counter with a write that no transfer has brought yet.
+    fn has_new_counts(
+        &self,
+        partition: PartitionId,
+        state: &PartitionState,
+        copy: &EntityCells,
+    ) -> Result<bool, StoreError> {
+        if !copy.has_counts_beyond(&state.vector) {
+            return Ok(false);
+        }
+        // The vector may never cover the write: its writer can be lost, and a rejoin cannot end
+        // while an entity is damaged. But the row has all cells that arrived after the damage.
+        let mut entity = self.load(partition, &copy.id)?.entity;
+        let uncovered = copy
+            .cells
+            .iter()
+            .filter(|change| !state.vector.covers(change.cell.dot));
+        Ok(entity.merge_under(copy.fence.as_ref(), uncovered.cloned()))
     }
 
     /// Stores an entity that has no row yet, with its rows in all indexes.

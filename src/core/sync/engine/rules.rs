@@ -58,6 +58,8 @@ macro_rules! rules {
             $visibility waits_for_horizon: bool,
             /// A barrier uses only reports that were made after it began.
             $visibility waits_for_poll: bool,
+            /// A copy of a damaged counter that has come too early is tried again.
+            $visibility retains_copies: bool,
             /// Pulls and rejoins store no counter before its idempotency records.
             $visibility withholds_counters: bool,
             /// The next pass of a pull fetches the counters that had no space to wait.
@@ -98,6 +100,7 @@ impl Default for Rules {
             excludes_evicted_replicas: true,
             waits_for_horizon: true,
             waits_for_poll: true,
+            retains_copies: true,
             withholds_counters: true,
             refetches_counters: true,
         }

@@ -9,12 +9,16 @@
 //! Entities that the disk has damaged need no listing. They are fetched in the same way, from a
 //! peer whose vector covers the writes that were lost ([`Claim::Restore`]).
 //!
+//! The store ignores the copy of a counter until a transfer has brought its new counts with their
+//! idempotency records. Each fresh copy of a busy counter has new counts, so the next attempt
+//! begins with the copy of this one.
+//!
 //! Invariants: a node does one repair at a time. A page of a listing is compared before the next
 //! one is requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{CausalContext, ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId, PartitionSet};
 
 use super::{
@@ -25,7 +29,7 @@ use super::{
 use crate::{
     PageId,
     engine::{
-        Comparison, EngineCommand, KnownVector, View,
+        Comparison, EngineCommand, EngineConfig, KnownVector, View,
         apply_queue::Purpose,
         cluster_state::ClusterState,
         membership::{evictions::Relation, relation},
@@ -48,8 +52,14 @@ pub(crate) struct Repairs {
 #[derive(Debug, Default)]
 struct RestoreAttempts {
     schedule: Attempts,
-    /// True if the peer has sent all copies that it had at some attempt.
+    /// True if the peer has sent all copies that it had at some attempt, and none was early.
     has_fetched: bool,
+    /// True if a copy of the last attempt had counts that our vector did not cover.
+    has_early_copy: bool,
+    /// Such copies, each with the lost writes that it replaces.
+    early_copies: Vec<(EntityCells, CausalContext)>,
+    /// The clock of the peer when it sent them.
+    announced: Timestamp,
 }
 
 impl Repairs {
@@ -148,13 +158,66 @@ impl Repairs {
             }
             return;
         }
+        let restore = self.restore_attempts.entry((peer, partition)).or_default();
+        restore.has_early_copy = false;
+        let ours = step.view.partition(partition);
+        let entities: Vec<_> = std::mem::take(&mut restore.early_copies)
+            .into_iter()
+            .filter(|(copy, lost)| ours.damaged.get(&copy.id) == Some(lost))
+            .map(|(copy, _)| copy)
+            .collect();
+        let id = step.request_ids.allocate();
         self.running = Some(RepairSession {
             claim: Claim::Restore,
+            phase: RepairPhase::Commit,
             is_listing_complete: true,
             ids,
-            ..RepairSession::new(step.request_ids.allocate(), peer, partition)
+            ..RepairSession::new(id, peer, partition)
         });
-        self.advance(step, cluster, rejoins);
+        if entities.is_empty() {
+            self.advance(step, cluster, rejoins);
+        } else {
+            let op = Op {
+                partition,
+                entities,
+                claim: Claim::Restore,
+            };
+            step.apply(Purpose::Repair(id), op, restore.announced);
+        }
+    }
+
+    /// Retains the copies in `op` that the store may ignore, for the next attempt.
+    fn retain_early_copies(
+        &mut self,
+        view: &dyn View,
+        config: &EngineConfig,
+        peer: ReplicaId,
+        op: &Op,
+        announced: Timestamp,
+    ) {
+        let mut bytes: usize = self
+            .restore_attempts
+            .values()
+            .flat_map(|restore| &restore.early_copies)
+            .map(|(copy, _)| copy.weight_with_key())
+            .sum();
+        let restore = self
+            .restore_attempts
+            .entry((peer, op.partition))
+            .or_default();
+        restore.announced = restore.announced.max(announced);
+        let ours = view.partition(op.partition);
+        for copy in &op.entities {
+            if let Some(lost) = ours.damaged.get(&copy.id)
+                && copy.has_counts_beyond(&ours.vector)
+            {
+                restore.has_early_copy = true;
+                if bytes < config.max_withheld_bytes && config.rules.retains_copies {
+                    bytes += copy.weight_with_key();
+                    restore.early_copies.push((copy.clone(), lost.clone()));
+                }
+            }
+        }
     }
 
     /// Handles a page of a peer's visible entities.
@@ -237,7 +300,11 @@ impl Repairs {
             entities,
             claim: repair.claim.clone(),
         };
-        step.apply(Purpose::Repair(repair.id), op, announced);
+        let id = repair.id;
+        if op.claim == Claim::Restore {
+            self.retain_early_copies(step.view, &cluster.config, sender, &op, announced);
+        }
+        step.apply(Purpose::Repair(id), op, announced);
         Ok(())
     }
 
@@ -264,7 +331,7 @@ impl Repairs {
                     .restore_attempts
                     .get_mut(&(repair.peer, repair.partition))
             {
-                restore.has_fetched = true;
+                restore.has_fetched = !restore.has_early_copy;
             }
             let id = repair.id;
             self.end(step, cluster, rejoins, id);
