@@ -130,6 +130,7 @@ fn messages() -> Vec<Message> {
         serial: 18,
         root,
         cut: from_fields(&(writers, vec![partition], 19_u64, 20_u128)),
+        unclaimed: vec![(partition, 25)],
         settled: true,
         kind: grapevine_sync::ReportKind::Full,
         catching_up: true,

@@ -243,7 +243,7 @@ pub struct DeltaPage {
 pub struct PartitionSummary {
     /// A sum of hashes over the entries of the version vector.
     pub vector_hash: u128,
-    /// A sum of hashes over the visible entities.
+    /// A sum of hashes over the visible entities and the unclaimed dots.
     pub digest: u128,
     /// See [`PartitionState::is_open`](crate::PartitionState::is_open).
     pub open: bool,

@@ -81,6 +81,9 @@ pub struct Report {
     pub root: Root,
     /// The writes that the origin had.
     pub cut: CompactCut,
+    /// The hash of the unclaimed dots of each open partition without damage, sorted. Empty while
+    /// the origin is catching up.
+    pub unclaimed: Vec<(PartitionId, u128)>,
     /// True if the origin refused data from every store that its member list showed as evicted, and
     /// had stored all that it had accepted from them before.
     pub settled: bool,
@@ -127,12 +130,24 @@ impl Report {
         kind: ReportKind,
         cut: CompactCut,
     ) -> Self {
+        let unclaimed = cut
+            .open
+            .iter()
+            .filter_map(|id| {
+                let state = view.partition(*id);
+                state
+                    .damaged
+                    .is_empty()
+                    .then_some((*id, state.unclaimed_hash))
+            })
+            .collect();
         Self {
             origin,
             store,
             serial,
             root: view.root(),
             cut,
+            unclaimed,
             settled: false,
             kind,
             catching_up: false,
@@ -176,6 +191,7 @@ impl Report {
         };
         is_list(&self.links, |peer| *peer)
             && is_list(&self.polls_seen, |poll| poll.0)
+            && is_list(&self.unclaimed, |entry| entry.0)
             && has_valid_size
             && self.cut.is_sorted()
             && self.shards.as_ref().is_none_or(ShardReport::is_valid)

@@ -65,8 +65,11 @@ impl PartitionContents {
                 self.dots()
             ));
         }
-        let terms = self.log.iter().map(|(dot, id)| state.record_term(id, *dot));
-        if terms.fold(self.digest(), u128::wrapping_add) != state.digest {
+        let terms = self.log.keys().map(|dot| state.unclaimed_term(*dot));
+        if terms.fold(0, u128::wrapping_add) != state.unclaimed_hash {
+            return Err("the hash of the unclaimed dots is wrong".to_owned());
+        }
+        if self.digest() != state.digest {
             return Err("the digest does not match the held entities".to_owned());
         }
         if self.unclaimed(&state.vector) != state.unclaimed {

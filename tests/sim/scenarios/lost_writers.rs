@@ -278,3 +278,83 @@ fn a_full_pool_plans_only_deletions_that_the_store_makes() {
     });
     assert_eq!(operations, [1, 0]);
 }
+
+/// The writer is lost and forgotten. Only the receiver has its edit of the first of two contacts,
+/// which the others have removed.
+fn removals_beside_an_unclaimed_edit(mut world: World) -> (World, Vec<EntityId>) {
+    let ids = ids_in_one_partition(Collection::Contacts, 3);
+    for id in &ids[..2] {
+        world.write_durably(RECEIVER, id, Change::Set("name", 1));
+    }
+    world.gather();
+    world.cut_off(&[WRITER]);
+    world.connect(RECEIVER, OTHER);
+    for id in [&ids[0], &ids[2]] {
+        world.write_durably(WRITER, id, Change::Set("note", 2));
+    }
+    for id in &ids[..2] {
+        world.write_durably(RECEIVER, id, Change::Remove);
+    }
+    world.agree();
+    world.network.join();
+    world.connect(WRITER, RECEIVER);
+    while !world.open(RECEIVER, ids[0].partition()) {
+        assert!(world.pick(|_| true), "the first page arrives");
+    }
+    world.cut_off(&[WRITER]);
+    world.evict_for_long(RECEIVER, &[WRITER]);
+    (world, ids)
+}
+
+/// Lets the remaining nodes report and collect for some minutes, without the `delayed` events.
+fn collect_but(world: &mut World, delayed: impl Fn(&SimEvent) -> bool) {
+    for _ in 0..8 {
+        for node in [RECEIVER, OTHER] {
+            world.keep_member_list(node);
+        }
+        world.tick(61_000);
+        world.settle_but(&delayed);
+    }
+}
+
+fn hubs_and_fleet(fault: Option<Fault>) -> [World; 2] {
+    let fleet = Settings {
+        leaves: [OTHER].into(),
+        ..Settings::directed(3)
+    };
+    [world(3, fault), World::new(42, Some(fleet), fault)]
+}
+
+#[test]
+fn unclaimed_cells_of_a_forgotten_writer_do_not_block_garbage_collection() {
+    for world in hubs_and_fleet(None) {
+        let (mut world, ids) = removals_beside_an_unclaimed_edit(world);
+        collect_but(&mut world, |_| false);
+        for node in [RECEIVER, OTHER] {
+            assert!(world.open(node, ids[0].partition()));
+            assert!(!world.holds(node, &ids[1]));
+            assert_eq!(world.shows(node, &ids[0]).len(), 2);
+        }
+        // The writer was not lost after all.
+        world.reunite();
+        world.converge();
+        assert!(world.all_show(&ids[1], &[]));
+        assert!(world.all_show(&ids[2], &[("note", 2)]));
+    }
+}
+
+#[test]
+fn no_node_collects_a_contact_that_an_unclaimed_edit_on_another_node_revives() {
+    for fault in [None, Some(Fault::CollectsWithoutUnclaimed)] {
+        for world in hubs_and_fleet(fault) {
+            let (mut world, ids) = removals_beside_an_unclaimed_edit(world);
+            // Without summaries, no node begins to pull the edit.
+            collect_but(&mut world, |event| {
+                matches!(event, SimEvent::Arrives(packet)
+                    if matches!(packet.message, Message::Summaries { .. }))
+            });
+            assert!(!world.open(OTHER, ids[0].partition()));
+            assert_eq!(world.holds(OTHER, &ids[0]), fault.is_none());
+        }
+    }
+}

@@ -18,6 +18,8 @@ pub(crate) enum Fault {
     OmitsExpiredRecords,
     /// Each page of a pull has all counters, although their idempotency records may follow.
     SendsCountersEarly,
+    /// A node collects although it lacks unclaimed cells of a member.
+    CollectsWithoutUnclaimed,
     /// A node merges the copy of a damaged counter although it has new counts.
     MergesEarlyCopies,
     /// A node tries only the newest copy of a damaged counter.
@@ -216,6 +218,7 @@ impl Fault {
             excludes_evicted_replicas: fault != Some(Self::TrustsEvictedReplicas),
             waits_for_horizon: fault != Some(Self::IgnoresHorizons),
             waits_for_poll: fault != Some(Self::IgnoresPolls),
+            compares_unclaimed: fault != Some(Self::CollectsWithoutUnclaimed),
             retains_copies: fault != Some(Self::DiscardsEarlyCopies),
             withholds_counters: fault != Some(Self::StoresCountersAtOnce),
             refetches_counters: fault != Some(Self::ForgetsDroppedCounters),

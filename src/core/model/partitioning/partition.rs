@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_crdt::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector};
 
 use crate::{
-    Collection, EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout,
+    EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout,
     replication::hash::short_hash,
 };
 
@@ -23,10 +23,12 @@ pub struct PartitionState {
     pub vector: VersionVector,
     /// The wrapping sum of [`vector_term`] over the vector's entries.
     pub vector_hash: u128,
-    /// The wrapping sum of the hashes of the partition's entities, and of [`Self::record_term`].
+    /// The wrapping sum of the hashes of the partition's entities.
     pub digest: u128,
     /// The number of dots that have a row in `log` but that the vector does not cover.
     pub unclaimed: u64,
+    /// The wrapping sum of [`Self::unclaimed_term`] over these dots.
+    pub unclaimed_hash: u128,
     /// The number of applied steps that changed something. Within one open store, equal numbers
     /// mean equal content, so the pages of a delta are compared by it. Numbers of different stores
     /// cannot be compared.
@@ -60,29 +62,27 @@ impl PartitionState {
     pub fn summary(&self) -> PartitionSummary {
         PartitionSummary {
             vector_hash: self.vector_hash,
-            digest: self.digest,
+            // Records and deleted entities have no hash. If they are unclaimed, no vector shows
+            // that a peer lacks them either.
+            digest: self.digest.wrapping_add(self.unclaimed_hash),
             open: self.is_open(),
         }
     }
 
     /// Returns true if the vector does not describe the stored cells: there are more, or some are
-    /// damaged. Then the digest cannot be compared, and no member may collect garbage.
+    /// damaged. Then the digest cannot be compared.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.unclaimed > 0 || !self.damaged.is_empty()
     }
 
-    /// Returns the share in the digest of the write `dot` to `id`, if it is an unclaimed
-    /// idempotency record, and otherwise 0.
-    ///
-    /// Records have no hash, because each node deletes them at its own time. But no node deletes an
-    /// unclaimed one, and no vector shows that a peer lacks it.
+    /// Returns the share of a stored write in `unclaimed_hash`; 0 if the vector covers it.
     #[must_use]
-    pub fn record_term(&self, id: &EntityId, dot: Dot) -> u128 {
-        if id.collection() == Collection::IdempotencyKeys && !self.vector.covers(dot) {
-            vector_term(dot.replica, dot.seq)
-        } else {
+    pub fn unclaimed_term(&self, dot: Dot) -> u128 {
+        if self.vector.covers(dot) {
             0
+        } else {
+            vector_term(dot.replica, dot.seq)
         }
     }
 

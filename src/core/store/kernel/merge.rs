@@ -33,7 +33,7 @@ impl WriteBatch<'_> {
             for (replica, upto) in claimed.raised_above(&state.vector) {
                 let (count, terms) = self.sum_unclaimed(id, state, Dot::new(replica, upto))?;
                 state.unclaimed = state.unclaimed.saturating_sub(count);
-                state.digest = state.digest.wrapping_sub(terms);
+                state.unclaimed_hash = state.unclaimed_hash.wrapping_sub(terms);
             }
         }
         state.join(claimed);
@@ -225,8 +225,8 @@ impl WriteBatch<'_> {
         Ok(())
     }
 
-    /// Returns the number of unclaimed log rows of a replica up to `last`, and their share in the
-    /// digest. It includes the changes of this batch.
+    /// Returns the number of unclaimed log rows of a replica up to `last`, and their share in
+    /// `unclaimed_hash`. It includes the changes of this batch.
     fn sum_unclaimed(
         &self,
         partition: PartitionId,
@@ -240,10 +240,9 @@ impl WriteBatch<'_> {
         let mut count: u64 = 0;
         let mut terms: u128 = 0;
         let range = Table::Log.range_after(&from, &end);
-        try_scan(self, range, &mut |key, value| {
-            let id = layout::parse_log_value(partition, value)?;
+        try_scan(self, range, &mut |key, _| {
             count += 1;
-            terms = terms.wrapping_add(state.record_term(&id, layout::parse_log_key(key)?));
+            terms = terms.wrapping_add(state.unclaimed_term(layout::parse_log_key(key)?));
             Ok(ControlFlow::Continue(()))
         })?;
         Ok((count, terms))

@@ -103,13 +103,17 @@ impl WriteBatch<'_> {
             self.put(Table::Log, layout::log_key(partition, *dot), None);
             let uncovered = !state.vector.covers(*dot);
             state.unclaimed = state.unclaimed.saturating_sub(u64::from(uncovered));
-            state.digest = state.digest.wrapping_sub(state.record_term(id, *dot));
+            state.unclaimed_hash = state
+                .unclaimed_hash
+                .wrapping_sub(state.unclaimed_term(*dot));
         }
         for dot in difference(&dots, &old.dots) {
             let value = layout::log_value(id);
             self.put(Table::Log, layout::log_key(partition, *dot), Some(value));
             state.unclaimed += u64::from(!state.vector.covers(*dot));
-            state.digest = state.digest.wrapping_add(state.record_term(id, *dot));
+            state.unclaimed_hash = state
+                .unclaimed_hash
+                .wrapping_add(state.unclaimed_term(*dot));
         }
         let key = layout::entity_key(partition, id);
         let deleted = GarbageKind::new(id, entity);

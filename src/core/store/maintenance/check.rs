@@ -113,7 +113,7 @@ fn check_entity(
     for dot in stored.entity.dots() {
         sums.dots += 1;
         sums.unclaimed += u64::from(!recorded.vector.covers(dot));
-        sums.digest = sums.digest.wrapping_add(recorded.record_term(&id, dot));
+        sums.digest = sums.digest.wrapping_add(recorded.unclaimed_term(dot));
         let row = rows.get(Table::Log, &layout::log_key(partition, dot))?;
         if let Some(problem) = log_problem(row.as_deref(), &id, dot) {
             find(problem);
@@ -223,7 +223,7 @@ fn check_sums(
         ));
     }
     let recorded = state.partition(partition);
-    if recorded.digest != sums.digest {
+    if recorded.summary().digest != sums.digest {
         find("the digest is not the sum of the hashes of the entities".to_owned());
     }
     let vector = recorded.hashed();

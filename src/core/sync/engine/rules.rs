@@ -58,6 +58,8 @@ macro_rules! rules {
             $visibility waits_for_horizon: bool,
             /// A barrier uses only reports that were made after it began.
             $visibility waits_for_poll: bool,
+            /// A report with unclaimed cells counts only if this node has the same ones.
+            $visibility compares_unclaimed: bool,
             /// A copy of a damaged counter that has come too early is tried again.
             $visibility retains_copies: bool,
             /// Pulls and rejoins store no counter before its idempotency records.
@@ -100,6 +102,7 @@ impl Default for Rules {
             excludes_evicted_replicas: true,
             waits_for_horizon: true,
             waits_for_poll: true,
+            compares_unclaimed: true,
             retains_copies: true,
             withholds_counters: true,
             refetches_counters: true,

@@ -70,6 +70,7 @@ struct StoredPartition {
     frontier_hash: u128,
     digest: u128,
     unclaimed: u64,
+    unclaimed_hash: u128,
     steps: u64,
     garbage: u64,
     remembered: u64,
@@ -135,6 +136,7 @@ impl StateRows {
             state.frontier_hash = stored.frontier_hash;
             state.digest = stored.digest;
             state.unclaimed = stored.unclaimed;
+            state.unclaimed_hash = stored.unclaimed_hash;
             state.steps = stored.steps;
             state.garbage = stored.garbage;
             state.remembered = stored.remembered;
@@ -238,6 +240,7 @@ impl<'txn> StateWriter<'txn> {
             frontier_hash: state.frontier_hash,
             digest: state.digest,
             unclaimed: state.unclaimed,
+            unclaimed_hash: state.unclaimed_hash,
             steps: state.steps,
             garbage: state.garbage,
             remembered: state.remembered,

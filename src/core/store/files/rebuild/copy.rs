@@ -166,6 +166,7 @@ impl Target {
             let empty = PartitionState {
                 digest: 0,
                 unclaimed: 0,
+                unclaimed_hash: 0,
                 garbage: 0,
                 remembered: 0,
                 remembered_bytes: 0,

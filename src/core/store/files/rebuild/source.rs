@@ -165,7 +165,7 @@ fn read_entities(
         let mut logged = missing.get(&id).into_iter().flatten();
         if logged.all(|dot| dots.binary_search(dot).is_ok()) {
             missing.remove(&id);
-            let terms = dots.iter().map(|dot| state.record_term(&id, *dot));
+            let terms = dots.iter().map(|dot| state.unclaimed_term(*dot));
             digest = terms.fold(digest.wrapping_add(stored.hash), u128::wrapping_add);
             visit(Item::Entity(id, stored.entity))?;
         }
@@ -173,7 +173,7 @@ fn read_entities(
     if missing.is_empty() {
         // The digest leaves out deleted entities.
         let has_all_deleted = has_log || entities.is_complete(partition) || state.vector.is_empty();
-        let is_complete = digest == state.digest && has_all_deleted;
+        let is_complete = digest == state.summary().digest && has_all_deleted;
         return if is_complete {
             Ok(())
         } else {

@@ -25,8 +25,8 @@
 //!   eviction and was *settled*: it had read its member list, and all data that it had accepted
 //!   before was stored. So the report covers all that the origin will ever get from the evicted
 //!   store. No timeout is involved.
-//! - **Reports must be complete.** A report does not count if its sender had cells that its vector
-//!   did not cover.
+//! - **Reports must be complete.** If its sender had cells that its vector did not cover, a report
+//!   counts only if we have the same ones. The store collects no entity with such a cell.
 //!
 //! With a layout, only owners collect user data, and "every member" means every replica. Each
 //! report must be under our layout, and no owner may lack the partition (invariant 19).

@@ -14,7 +14,7 @@ use super::leaves::Stability;
 use crate::{
     Message, Report, ReportKind, ShardStatus, StableCut,
     engine::{
-        BlockCause, BlockedBy, GcProgress, KnownVector, Now, Snapshot, View,
+        BlockCause, BlockedBy, GcProgress, KnownVector, Now, Rules, Snapshot, View,
         cluster_state::ClusterState, reports::stored::StoredReport, step::Step,
     },
     report::MAX_BLOCKERS,
@@ -165,7 +165,8 @@ impl StabilityTracker {
                 None => Some(BlockCause::Silent),
                 Some((stored, _)) if is_moving(cluster, &stored.report, partition) => Some(lagging),
                 Some((stored, _))
-                    if has_partition(stored) && stored.report.cut.open().contains(&partition) =>
+                    if has_partition(stored)
+                        && lacks_unclaimed(rules, &stored.report, partition, &state) =>
                 {
                     Some(BlockCause::Open)
                 }
@@ -222,10 +223,15 @@ impl StabilityTracker {
         }
         let stability = hub.stability.as_ref()?;
         self.found.extend(stability.blockers.iter().copied());
-        let reported = cluster.reports.stored(hub.replica)?.current_vectors()?;
+        let stored = cluster.reports.stored(hub.replica)?;
+        let reported = stored.current_vectors()?;
         let ours = view.partition(partition);
         if rules.covers_hub && !ours.vector.includes(reported[partition.index()].vector()) {
             self.found.entry(hub.replica).or_insert(BlockCause::Ahead);
+            return None;
+        }
+        if lacks_unclaimed(rules, &stored.report, partition, &ours) {
+            self.found.entry(hub.replica).or_insert(BlockCause::Open);
             return None;
         }
         let member_list = view.summary(PartitionId::member_list()).vector_hash;
@@ -347,6 +353,18 @@ impl StabilityTracker {
         }
         status
     }
+}
+
+/// Returns true if the origin of a report had damage, or unclaimed cells that this node may lack.
+fn lacks_unclaimed(
+    rules: Rules,
+    report: &Report,
+    partition: PartitionId,
+    ours: &PartitionState,
+) -> bool {
+    let has_same =
+        ours.unclaimed > 0 && report.unclaimed.contains(&(partition, ours.unclaimed_hash));
+    rules.compares_unclaimed && report.cut.open().contains(&partition) && !has_same
 }
 
 /// Returns why a reachable member blocks if this node does not know its vectors.

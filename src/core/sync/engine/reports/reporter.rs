@@ -401,6 +401,10 @@ fn with_status(
     }
     report.settled = cluster.members.is_settled(step);
     report.catching_up = transfers.is_fetching() && !report.cut.open().is_empty();
+    if report.catching_up {
+        // The hashes change with each page, so they would only cost bytes.
+        report.unclaimed.clear();
+    }
     report.lacks_copy = transfers.repairs.lacks_copy(cluster, step.view);
     report.poll = cluster.reports.own_poll();
     report.polls_seen = cluster.reports.open_polls().take(MAX_REPORTED).collect();
