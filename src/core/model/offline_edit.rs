@@ -90,6 +90,9 @@ pub struct OfflineEdit {
     pub at_ms: i64,
     /// The version of the entity that the client had read. Empty if it had read nothing of it.
     pub version: EntityVersion,
+    /// False if the client may have invented the version. The edit then cancels only the writes
+    /// that its replica has.
+    pub is_version_trusted: bool,
     /// The client's own estimate of the time of the edit by the clocks of the nodes.
     not_after_ms: Option<i64>,
     /// An earlier edit of the entity that the node must have.
@@ -192,6 +195,7 @@ impl OfflineEdit {
             target,
             at_ms,
             version: EntityVersion::default(),
+            is_version_trusted: true,
             not_after_ms: None,
             follows: None,
             operation,
@@ -324,9 +328,12 @@ impl OfflineEdit {
         context: MergeContext<'_>,
         change: impl FnOnce(&mut OrMapWrite<'_>) -> T,
     ) -> (Vec<FieldCell>, T) {
-        let observation = self.observation(context.own);
-        let is_behind = self.version.lacking(context.vector) > 0;
+        let mut observation = self.observation(context.own);
+        let is_behind = self.is_version_trusted && self.version.lacking(context.vector) > 0;
         let write = map.write(context.dot, context.time, context.time.unix_ms());
+        if !self.is_version_trusted {
+            write.limit_generation(&mut observation);
+        }
         let mut write = write.offline(&observation, *offline, is_behind);
         let result = change(&mut write);
         (write.finish(), result)

@@ -3,7 +3,8 @@
 //! The derivation is `derive_key` of BLAKE3 (section 2.3 of its specification), a KDF like HKDF.
 //! The context names the use. The key material is the secret (32 bytes), followed by the name of
 //! the cluster. All secrets have the same length, so no two pairs give the same material. The
-//! key of files leaves the name out, because a restore learns it only from the file.
+//! key of files leaves the name out, because a restore learns it only from the file. So does the
+//! key of versions, so that a copy of a cluster has the same dump.
 
 use core::fmt;
 
@@ -13,6 +14,7 @@ use super::{Fingerprint, Secret};
 
 const GOSSIP_CONTEXT: &str = "grapevine 2026 gossip datagrams v1";
 const TICKET_CONTEXT: &str = "grapevine 2026 tickets v1";
+const VERSION_CONTEXT: &str = "grapevine 2026 entity versions v1";
 const FILE_CONTEXT: &str = "grapevine 2026 sealed files v1";
 const PEER_CONTEXT: &str = "grapevine 2026 peer connections v1";
 
@@ -31,6 +33,8 @@ pub struct SecretKeys {
     pub peer: Key,
     /// The key that signs tickets for live streams.
     pub tickets: Key,
+    /// The key that signs the versions of entities.
+    pub versions: Key,
     /// The key from which each bundle and backup gets its own.
     pub files: Key,
 }
@@ -69,6 +73,7 @@ impl SecretKeys {
             gossip: key(GOSSIP_CONTEXT, secret, cluster),
             peer: key(PEER_CONTEXT, secret, cluster),
             tickets: key(TICKET_CONTEXT, secret, cluster),
+            versions: key(VERSION_CONTEXT, secret, ""),
             files: key(FILE_CONTEXT, secret, ""),
         }
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod command;
 mod edit_ids;
+pub(crate) mod signer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,12 +14,14 @@ use std::{
 
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_crdt::raw::{Dot, Rank, Timestamp};
-use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
+use grapevine_model::{
+    Collection, EditOutcome, EntityId, EntityVersion, OfflineEdit, PartitionSet, Role,
+};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 use uuid::Uuid;
 
-use self::edit_ids::with_user_ids;
+use self::{edit_ids::with_user_ids, signer::VersionSigner};
 use super::{
     Caller, Command, EditSource, Features, OfflineCommand, PendingWrites, Reply, Service,
     ServiceError, Session, Write, Writes,
@@ -64,6 +67,28 @@ impl OfflineWindow {
     }
 }
 
+/// The entity of one edit, and the index of its result.
+struct EditTarget {
+    index: usize,
+    id: EntityId,
+    is_version_trusted: bool,
+}
+
+impl EditTarget {
+    fn sign_versions(&self, result: &mut MergeResult, signer: &VersionSigner) {
+        // The version of the result can repeat the numbers that the client has sent.
+        if let Some(version) = result.version.as_mut().filter(|_| self.is_version_trusted) {
+            signer.sign(&self.id, version);
+        }
+        // In a map, the value of a later edit is JSON that a client has written.
+        if self.id.collection() == Collection::Kv {
+            for winner in result.later.iter_mut().flatten() {
+                signer.sign_json(&self.id, &mut winner.value);
+            }
+        }
+    }
+}
+
 impl Service {
     pub(crate) fn offline_window(&self) -> Result<OfflineWindow, ServiceError> {
         Ok(OfflineWindow {
@@ -71,26 +96,6 @@ impl Service {
             max_age_ms: self.checkpoints.position_ttl_ms(),
             forgotten: Rank::at(self.checkpoints.horizon()?.time),
         })
-    }
-
-    /// Refuses `edits` if their client has just read writes of a node with a faster clock, which
-    /// this node lacks. An edit cancels no write that is later than its arrival.
-    pub(crate) fn refuse_early_edits<'e>(
-        &self,
-        mut edits: impl Iterator<Item = &'e OfflineEdit>,
-    ) -> Result<(), ServiceError> {
-        let snapshot = self.store.snapshot();
-        if edits.any(|edit| {
-            self.is_near_future(edit.version.latest_time()) && lacking(edit, &snapshot) > 0
-        }) {
-            return Err(ServiceError::Behind {
-                field: "edits".to_owned(),
-                detail: "a version is later than the clock of this node, and its writes have not \
-                         arrived; try again, or ask another node"
-                    .to_owned(),
-            });
-        }
-        Ok(())
     }
 
     /// Merges the edits of an offline client, whose clock is `ahead_ms` ahead of ours. Returns
@@ -120,21 +125,27 @@ impl Service {
         if let Destination::Local = destination {
             let missing =
                 |snapshot: &Snapshot| edits.iter().map(|(_, edit)| lacking(edit, snapshot)).sum();
-            if self.wait_until(caller, missing).await.is_err() {
-                self.refuse_early_edits(edits.iter().map(|(_, edit)| edit))?;
-            }
+            let _not_here = self.wait_until(caller, missing).await;
         }
         let window = self.offline_window()?;
-        let mut indices = Vec::new();
+        let mut targets = Vec::new();
         let mut writes = Vec::new();
         let mut own = BTreeMap::new();
-        for (index, edit) in edits {
+        for (index, mut edit) in edits {
             let id = edit.target.clone();
+            edit.is_version_trusted = given[index]["version"]
+                .as_str()
+                .is_none_or(|version| self.signer.verify(&id, version));
+            let target = EditTarget {
+                index,
+                id: id.clone(),
+                is_version_trusted: edit.is_version_trusted,
+            };
             let time = edit.adjusted_time(ahead_ms, now_ms);
             let source = EditSource::Client(with_user_ids(caller, &given[index]));
             let own = Arc::clone(own.entry(id.clone()).or_default());
             if let Some(write) = window.write(edit, source, time, own) {
-                indices.push(index);
+                targets.push(target);
                 writes.push(Ok(write));
             } else {
                 caller
@@ -145,15 +156,19 @@ impl Service {
             }
         }
 
-        let mut indices = indices.into_iter();
+        let mut targets = targets.into_iter();
         let mut written = Writes::default();
         let mut later_bytes = 0;
         let mut pending = PendingWrites::authorized(self, caller, destination, writes);
         while !pending.is_empty() {
             for reply in pending.commit().await?.take_replies(&mut written) {
-                let result = &mut results[indices.next().expect("each write has an index")];
+                let target = targets.next().expect("each write has a target");
+                let result = &mut results[target.index];
                 match reply {
-                    Ok(reply) => set_reply(result, reply, &mut later_bytes),
+                    Ok(reply) => {
+                        set_reply(result, reply, &mut later_bytes);
+                        target.sign_versions(result, &self.signer);
+                    }
                     Err(
                         error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
                     ) => {

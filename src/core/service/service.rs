@@ -25,6 +25,7 @@ use crate::{
     access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
     audit,
     calls::Router,
+    offline::signer::VersionSigner,
     quota::{limits::QuotaLimits, overrides::OverrideCache},
     request::limits::Limits,
     write::concern::Confirmations,
@@ -168,6 +169,7 @@ pub struct Service {
     pub(crate) grants: Grants,
     /// The cluster secrets, which seal bundles and backups.
     pub(crate) keyring: Keyring,
+    pub(crate) signer: VersionSigner,
     /// The changes that the audit log records.
     audit: AuditLog,
     pub(crate) settings: Settings,
@@ -228,6 +230,7 @@ impl Service {
             ),
             guard: Arc::new(guard),
             grants: Grants::for_node(store.clone(), peers),
+            signer: VersionSigner::new(keyring.clone()),
             keyring,
             audit: options.audit,
             settings: Settings {

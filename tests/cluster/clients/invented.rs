@@ -5,7 +5,7 @@ mod inputs;
 use std::time::Duration;
 
 use grapevine_crdt::raw::{Deadline, Origin, ReplicaId, Timestamp};
-use grapevine_model::{Collection, EntityId, EntityVersion, SessionToken};
+use grapevine_model::SessionToken;
 use grapevine_util::clock::{SystemClock, WallClock};
 use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use serde_json::{Value, json};
@@ -15,19 +15,11 @@ use self::inputs::{DAY_MS, Invention};
 use crate::support::{
     nodes::{Kind, TestCluster, TestNode},
     responses::{body, expect, send},
-    wait::eventually,
 };
 
 /// Starts nodes that sync only on demand, and never wait. The clock of the first is 30 s ahead.
 async fn start() -> TestCluster {
-    let mut cluster = TestCluster::with_kind(Kind::Manual);
-    for name in ["0", "1"] {
-        let node = cluster.start(name, &[]);
-        let node = node.service(|options| options.token_wait = Duration::ZERO);
-        cluster.nodes.push(node.await);
-    }
-    cluster.sync().await;
-    cluster
+    TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await
 }
 
 fn replica(node: &TestNode) -> ReplicaId {
@@ -41,17 +33,17 @@ fn merge_body(mut edit: Value, age_ms: i64) -> Value {
     json!({"now": age_ms, "edits": [edit]})
 }
 
-async fn merge(node: &TestNode, edit: Value, age_ms: i64) {
+/// Returns the version in the result of an edit that must be applied.
+async fn merge(node: &TestNode, edit: Value, age_ms: i64) -> Value {
     let response = node
         .json("POST", "/v1/merge", &merge_body(edit, age_ms))
         .await;
-    assert_eq!(
-        expect(response, 200).await["results"][0]["status"],
-        "applied"
-    );
+    let result = &expect(response, 200).await["results"][0];
+    assert_eq!(result["status"], "applied");
+    result["version"].clone()
 }
 
-fn removal(version: &str) -> Value {
+fn removal(version: &Value) -> Value {
     json!({"collection": "maps", "key": "k", "op": "remove", "version": version})
 }
 
@@ -61,15 +53,6 @@ async fn read(cluster: &TestCluster, path: &str) -> Value {
     let value = body(cluster.nodes[0].get(path).await).await;
     assert_eq!(body(cluster.nodes[1].get(path).await).await, value);
     value
-}
-
-/// Waits until the next write of the fast node is later than all writes of the other one.
-async fn wait_for_later_time(cluster: &TestCluster) {
-    let last_ms = cluster.nodes[1].store().clock().unix_ms();
-    eventually("a later millisecond", async || {
-        (SystemClock.unix_ms() + 30_000 > last_ms).then_some(())
-    })
-    .await;
 }
 
 /// Sends all invented inputs for the items `key`.
@@ -130,31 +113,32 @@ async fn write_items(node: &TestNode, key: &str, name: &str) {
     }
 }
 
-#[tokio::test]
-async fn a_later_write_is_visible_on_all_nodes_whatever_a_client_has_invented() {
-    let cluster = start().await;
-    let nodes = &cluster.nodes;
+/// Writes, attacks and writes again in `count` cases, each time through any of the two `nodes`.
+async fn check_later_writes(nodes: &[TestNode], count: usize, sync: impl AsyncFn()) {
     let replicas: Vec<_> = nodes.iter().map(replica).collect();
     let cases = (
         Invention::strategy(),
-        prop::sample::subsequence(replicas, 1..=2),
+        prop::sample::subsequence(replicas.clone(), 1..=2),
         [0..2_usize, 0..2, 0..2],
     );
-    let cases = prop::collection::vec(cases, 32).new_tree(&mut TestRunner::deterministic());
-    let cases = cases.expect("no case is rejected").current();
+    let cases = prop::collection::vec(cases, count).new_tree(&mut TestRunner::deterministic());
+    let mut cases = cases.expect("no case is rejected").current();
+    for target in 0..2 {
+        cases.push((Invention::far_future(), replicas.clone(), [0, target, 1]));
+    }
     let keys = || (0_u32..).map(|index| format!("k{index}"));
     for (key, (_, _, [first, ..])) in keys().zip(&cases) {
         write_items(&nodes[*first], &key, "Ann").await;
     }
-    cluster.sync().await;
+    sync().await;
     for (key, (invention, replicas, [_, target, _])) in keys().zip(&cases) {
         attack(&nodes[*target], &key, invention, replicas).await;
     }
-    cluster.sync().await;
+    sync().await;
     for (key, (_, _, [.., later])) in keys().zip(&cases) {
         write_items(&nodes[*later], &key, "Bob").await;
     }
-    cluster.sync().await;
+    sync().await;
     for (key, case) in keys().zip(&cases) {
         for node in nodes {
             let get = async |name: &str| body(node.get(&format!("/v1/{name}/{key}")).await).await;
@@ -167,30 +151,49 @@ async fn a_later_write_is_visible_on_all_nodes_whatever_a_client_has_invented() 
 }
 
 #[tokio::test]
-async fn the_later_writes_of_a_disconnected_node_stay() {
+async fn a_later_write_is_visible_on_all_nodes_whatever_a_client_has_invented() {
+    let cluster = start().await;
+    check_later_writes(&cluster.nodes, 32, async || cluster.sync().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_write_is_visible_with_a_layout_whatever_a_client_has_invented() {
+    let site = TestCluster::new();
+    let mut config = site.config("gateway", &[]);
+    config.token_wait_ms = 1;
+    let gateway = TestNode::start(config).secret().sharded(2, 1).await;
+    check_later_writes(&gateway.replicas, 8, async || {}).await;
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_later_increments_of_a_disconnected_node_stay() {
     let cluster = start().await;
     let away = &cluster.nodes[0];
     away.write("POST", "/v1/kv/k/increment", "").await;
     cluster.sync().await;
-    let invention = Invention::far_future();
+    let invention = Invention::increments(4);
     attack(&cluster.nodes[1], "k", &invention, &[replica(away)]).await;
-    wait_for_later_time(&cluster).await;
-    away.write("POST", "/v1/kv/k/increment", r#"{"by": 5}"#)
-        .await;
-    away.write("PUT", "/v1/maps/k", r#"{"a": 1}"#).await;
+    for _ in 0..5 {
+        away.write("POST", "/v1/kv/k/increment", "").await;
+    }
     assert_eq!(read(&cluster, "/v1/kv/k").await, 5);
-    assert_eq!(read(&cluster, "/v1/maps/k").await, json!({"a": 1}));
 }
 
 #[tokio::test]
-async fn an_older_offline_edit_that_arrives_later_stays() {
+async fn an_older_offline_edit_that_reaches_a_disconnected_node_later_stays() {
     let cluster = start().await;
-    let version = Invention::far_future().version(&[replica(&cluster.nodes[0])]);
-    merge(&cluster.nodes[1], removal(&version), 0).await;
-    cluster.sync().await;
+    let away = &cluster.nodes[0];
+    let mut version = json!(Invention::far_future().version(&[replica(away)]));
+    // The version in a result must not make the invented numbers trusted.
+    for _ in 0..2 {
+        let patch = json!({"collection": "maps", "key": "k", "op": "patch",
+            "patch": {"a": null, "b": 2}, "version": version});
+        version = merge(&cluster.nodes[1], patch, 0).await;
+    }
     let put = json!({"collection": "maps", "key": "k", "op": "put", "fields": {"a": 1}});
-    merge(&cluster.nodes[0], put, 60_000).await;
-    assert_eq!(read(&cluster, "/v1/maps/k").await, json!({"a": 1}));
+    merge(away, put, 60_000).await;
+    assert_eq!(read(&cluster, "/v1/maps/k").await, json!({"a": 1, "b": 2}));
 }
 
 #[tokio::test]
@@ -230,21 +233,19 @@ async fn generations_from_the_future_give_no_deadline_to_later_writes() {
 }
 
 #[tokio::test]
-async fn a_client_that_has_read_from_a_faster_clock_is_refused_until_its_edit_can_take_effect() {
+async fn an_honest_removal_cancels_writes_that_arrive_later_even_after_many_invented_ones() {
     let cluster = start().await;
-    let (fast, slow) = (&cluster.nodes[0], &cluster.nodes[1]);
-    wait_for_later_time(&cluster).await;
+    let fast = &cluster.nodes[0];
+    let slow = &cluster.nodes[1];
+    let unknown = ReplicaId::from_bytes([9; 16]);
+    let invented = removal(&json!(Invention::far_future().version(&[unknown])));
+    for _ in 0..64 {
+        let request = merge_body(invented.clone(), 0);
+        expect(slow.json("POST", "/v1/merge", &request).await, 200).await;
+    }
     fast.write("PUT", "/v1/maps/k", r#"{"a": 1}"#).await;
-    let id = EntityId::new(Collection::Maps, "k");
-    let entity = fast.store().snapshot().entity(&id.expect("a valid key"));
-    let entity = entity.expect("the store reads").expect("the map exists");
-    let edit = removal(&EntityVersion::from_entity(&entity).to_text());
-    let early = slow
-        .json("POST", "/v1/merge", &merge_body(edit.clone(), 0))
-        .await;
-    expect(early, 503).await;
-    slow.store().observe(fast.store().clock());
-    merge(slow, edit, 0).await;
+    let list = body(fast.get("/v1/maps").await).await;
+    merge(slow, removal(&list["items"][0]["version"]), 0).await;
     cluster.sync().await;
     for node in &cluster.nodes {
         expect(node.get("/v1/maps/k").await, 404).await;

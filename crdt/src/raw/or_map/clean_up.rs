@@ -110,7 +110,7 @@ impl OrMapView<'_> {
             |key, generation| has_ended(generation) && is_stable(key),
             is_stable,
         );
-        let mut cells = write.take_cells();
+        let mut cells = write.finish();
 
         let mut after = self.entity.clone();
         after.merge_under(self.entity.fence(), cells.iter().cloned());
@@ -127,7 +127,7 @@ impl OrMapView<'_> {
         {
             write.replace(key.clone(), Value::Tombstone);
         }
-        cells.extend(write.take_cells());
+        cells.extend(write.finish());
         cells
     }
 
@@ -142,12 +142,12 @@ impl OrMapView<'_> {
             |_, generation| !generation.is_live(before_ms),
             |_| false,
         );
-        write.take_cells()
+        write.finish()
     }
 
     /// Cancels the data that has ended or is `unused`, and deletes the stable slots that have no
     /// increments left.
-    pub(super) fn remove_data(
+    fn remove_data(
         &self,
         write: &mut OrMapWrite<'_>,
         unused: &[Entry<'_>],

@@ -45,13 +45,6 @@ impl Observation {
         }
     }
 
-    /// Returns the latest time of a write that the client had read.
-    #[must_use]
-    pub fn latest_time(&self) -> Timestamp {
-        let start = self.generation.map(|generation| generation.id.time);
-        self.time.max(start.unwrap_or_default())
-    }
-
     /// Returns true if the client had observed all values and increments of `entity`.
     #[must_use]
     pub fn covers_all(&self, entity: &Entity) -> bool {

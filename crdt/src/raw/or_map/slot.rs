@@ -76,7 +76,7 @@ impl Slot {
     }
 
     /// Returns the count that `observation` has for the current epoch of this slot.
-    pub(super) fn count_in(&self, observation: &Observation) -> Option<Count> {
+    fn count_in(&self, observation: &Observation) -> Option<Count> {
         let start = Count::start(self.baseline.epoch);
         let (owner, count) = observation.counts.range((self.owner, start)..).next()?;
         ((*owner, count.epoch) == (self.owner, start.epoch)).then_some(*count)

@@ -66,7 +66,8 @@ impl OrMapView<'_> {
 
 impl<'a> OrMapWrite<'a> {
     /// Makes this the `edit` of a client that had observed only `observation`. `is_behind` says
-    /// that this replica lacks some of that.
+    /// that this replica lacks some of that. The edit then cancels those writes when they arrive,
+    /// so pass true only if they are known to exist.
     #[must_use]
     pub fn offline(
         mut self,
@@ -90,7 +91,14 @@ impl<'a> OrMapWrite<'a> {
         self.generation = generations.max();
         self.client = Some((observation, edit));
         if is_behind && self.map.cancellations.len() < MAX_PENDING_EDITS {
-            self.cancellation = self.new_cancellation(observation, edit.edit_time);
+            let mut observation = observation.clone();
+            if !observation.dots.is_empty() {
+                observation.time = observation.time.max(edit.edit_time);
+            }
+            self.cancellation = Some(Cancellation {
+                observation,
+                fields: BTreeSet::new(),
+            });
         }
         self
     }
@@ -99,8 +107,7 @@ impl<'a> OrMapWrite<'a> {
     fn generation_read(&self, observation: &Observation) -> Option<Generation> {
         let mut markers = self.map.entity.cells_of(&cleared_key());
         let has_cleared = markers.any(|marker| observation.is_own(marker.dot));
-        let generation = observation.generation.filter(|_| !has_cleared)?;
-        Some(self.limit_generation(generation))
+        observation.generation.filter(|_| !has_cleared)
     }
 
     /// Returns true if the map that an offline client had read had expired before its edit.
@@ -278,15 +285,6 @@ impl<'a> OrMapWrite<'a> {
                 }
             }
         }
-        if self.cells.iter().any(|new| content(&new.cell).is_some()) {
-            let deletions = self.delete_invented_cancellations();
-            self.cells.splice(..0, deletions);
-        }
-        self.take_cells()
-    }
-
-    /// Returns the last cell of each field.
-    pub(super) fn take_cells(&mut self) -> Vec<FieldCell> {
         let mut cells = core::mem::take(&mut self.cells);
         cells.reverse();
         cells.sort_by(|one, other| one.field.cmp(&other.field));

@@ -29,7 +29,7 @@ pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
     let page_request = request.query.page(kind)?;
     let reader = request.read().await?;
-    page(kind, reader.maps(page_request).await?)
+    page(kind, request.state.maps(reader, page_request).await?)
 }
 
 /// Get a map

@@ -7,7 +7,7 @@ use super::{OfflineEdit, text};
 use crate::{Collection, EntityId, EntityVersion, Schema, read_instant};
 
 impl OfflineEdit {
-    /// Reads an edit from JSON. The error says what is wrong with it.
+    /// Reads an edit from JSON, and trusts its version. The error says what is wrong with it.
     pub fn from_json(json: &Value, schema: &Schema) -> Result<Self, String> {
         let object = json.as_object().ok_or("an edit must be a JSON object")?;
         let id = text(object, "id")?;
@@ -54,6 +54,7 @@ impl OfflineEdit {
             not_after_ms: not_after_ms.transpose()?,
             follows: follows.transpose()?,
             version: version(object)?,
+            is_version_trusted: true,
             operation: read.operation,
         })
     }

@@ -6,7 +6,7 @@
 //! same version.
 
 use grapevine_consistency::session::token_text::{self, InvalidOpaqueToken};
-use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, Timestamp, VersionVector};
+use grapevine_crdt::raw::{CausalContext, Dot, Entity, Observation, VersionVector};
 use serde::{Deserialize, Serialize};
 
 /// `set_aside.js` of the JavaScript client reads the first two lists of this format.
@@ -34,15 +34,21 @@ const MAX_VERSION_BYTES: usize = 32_768;
 pub struct EntityVersion(pub(crate) Observation);
 
 impl EntityVersion {
+    /// The length of the signature that a node may append to the encoded version.
+    pub const SIGNATURE_BYTES: usize = 8;
+
     /// Returns the version of what `entity` shows.
     #[must_use]
     pub fn from_entity(entity: &Entity) -> Self {
         Self(Observation::new(entity))
     }
 
-    /// Reads the text that [`Self::to_text`] writes.
+    /// Reads the text that [`Self::to_text`] writes. It skips a signature without verifying it.
     pub fn from_text(text: &str) -> Result<Self, InvalidOpaqueToken> {
-        token_text::read(FORMAT, text, MAX_VERSION_BYTES)
+        type SignedVersion = (EntityVersion, [u8; EntityVersion::SIGNATURE_BYTES]);
+        token_text::read::<SignedVersion>(FORMAT, text, MAX_VERSION_BYTES)
+            .map(|(version, _)| version)
+            .or_else(|_| token_text::read(FORMAT, text, MAX_VERSION_BYTES))
     }
 
     /// Writes the version as text, in visible ASCII that needs no escaping in a URL.
@@ -69,12 +75,6 @@ impl EntityVersion {
     #[must_use]
     pub fn is_of(&self, entity: &Entity) -> bool {
         self.0.is_empty() || entity.is_empty() || !self.seen(entity).is_empty()
-    }
-
-    /// Returns the latest time that the version names.
-    #[must_use]
-    pub fn latest_time(&self) -> Timestamp {
-        self.0.latest_time()
     }
 
     /// Counts the named writes that `stored`, the vector of the entity's partition, does not cover.

@@ -23,6 +23,7 @@ use crate::{
     Positions, Service, ServiceError, Session,
     data::{maps::reads::map_change, to_api, topics::listed_message},
     long_read,
+    offline::signer::VersionSigner,
     read::long_read::begin_remote_read,
     request::session::{behind, missing_writes},
 };
@@ -68,14 +69,16 @@ impl Service {
         let now = self.checkpoints.now().await?;
         let now_ms = self.now_ms();
         let features = self.features.clone();
+        let signer = self.signer.clone();
         self.read_page(caller, now, since, budget, selection, move |page| {
             // A client that got the position of this page would never read what it leaves out.
             for (id, _) in &page.entities {
                 features.require(id.collection())?;
             }
             let items = page.entities.iter();
-            let items = items
-                .filter_map(|(id, entity)| change(&features, id, entity, now_ms, MAX_VALUE_BYTES));
+            let items = items.filter_map(|(id, entity)| {
+                change(&features, &signer, id, entity, now_ms, MAX_VALUE_BYTES)
+            });
             let token = page.since.to_text();
             Ok(ChangesPage {
                 items: items.collect(),
@@ -233,6 +236,7 @@ impl Service {
 /// without its value. Returns `None` if the entity is not for users.
 pub(crate) fn change(
     features: &Features,
+    signer: &VersionSigner,
     id: &EntityId,
     entity: &Entity,
     now_ms: u64,
@@ -252,8 +256,11 @@ pub(crate) fn change(
         Collection::Counters => Some(PnCounterView::new(entity, now_ms))
             .filter(PnCounterView::exists)
             .map(|counter| to_api::counter(id.key(), &counter).to_json()),
-        Collection::Kv => kv_json(entity, now_ms, max_value_bytes),
-        Collection::Maps => return Some(map_change(id.key(), entity, now_ms)),
+        Collection::Kv => kv_json(entity, now_ms, max_value_bytes).map(|mut json| {
+            signer.sign_json(id, &mut json);
+            json
+        }),
+        Collection::Maps => return Some(map_change(signer, id, entity, now_ms)),
         Collection::Sets => {
             let member = Member::read(id.key(), entity)?;
             let version = EntityVersion::from_entity(entity).to_text();
@@ -286,6 +293,7 @@ pub(crate) fn change(
 /// `None` if the entity is not for users, or if it cannot be read.
 pub(super) fn change_item(
     features: &Features,
+    signer: &VersionSigner,
     snapshot: &Snapshot,
     id: &EntityId,
     is_local: impl FnOnce(&Entity) -> bool,
@@ -296,7 +304,7 @@ pub(super) fn change_item(
     if id.collection() == Collection::Topics && MessageDraft::read(&entity).is_some() {
         listed_message(snapshot, id, &entity).ok()??;
     }
-    let json = render_change(features, id, &entity, is_local(&entity), now_ms)?;
+    let json = render_change(features, signer, id, &entity, is_local(&entity), now_ms)?;
     Some(ChangeItem::local(
         id.clone(),
         json,
@@ -307,12 +315,13 @@ pub(super) fn change_item(
 /// Returns the JSON of a change as watching clients get it; `None` if the entity is not for users.
 pub(crate) fn render_change(
     features: &Features,
+    signer: &VersionSigner,
     id: &EntityId,
     entity: &Entity,
     is_local: bool,
     now_ms: u64,
 ) -> Option<Bytes> {
-    let mut change = change(features, id, entity, now_ms, MAX_INLINE_BYTES)?;
+    let mut change = change(features, signer, id, entity, now_ms, MAX_INLINE_BYTES)?;
     change.local = is_local;
     let mut json = serde_json::to_vec(&change).ok()?;
     if json.len() > MAX_CHANGE_BYTES {

@@ -295,6 +295,7 @@ impl Listener {
         let now_ms = self.service.clock.unix_ms();
         let commit = view.snapshot.commit_number();
         let features = self.service.features.clone();
+        let signer = self.service.signer.clone();
         let service = Arc::clone(&self.service);
         let read_view = view.clone();
         let render = move |page: ChangesRead| {
@@ -307,7 +308,7 @@ impl Listener {
                 .unwrap_or_default();
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
                 let is_local = is_changed_by(ours, &entity, base.vector(id.partition()));
-                let json = render_change(&features, &id, &entity, is_local, now_ms)?;
+                let json = render_change(&features, &signer, &id, &entity, is_local, now_ms)?;
                 Some(ChangeItem::local(id, json, commit))
             });
             (items.collect(), page.since)

@@ -57,6 +57,7 @@ pub enum EditSource {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EncodedOfflineCommand {
     pub(crate) source: EditSource,
+    is_version_trusted: bool,
     requested_time: Timestamp,
     forgotten: Rank,
     until: Timestamp,
@@ -67,6 +68,7 @@ impl From<OfflineCommand> for EncodedOfflineCommand {
     fn from(command: OfflineCommand) -> Self {
         Self {
             source: command.source,
+            is_version_trusted: command.edit.is_version_trusted,
             requested_time: command.requested_time,
             forgotten: command.forgotten,
             until: command.until,
@@ -77,7 +79,8 @@ impl From<OfflineCommand> for EncodedOfflineCommand {
 
 impl EncodedOfflineCommand {
     /// Returns the command. `edit` is what its source says.
-    pub(crate) fn with_edit(self, edit: OfflineEdit) -> OfflineCommand {
+    pub(crate) fn with_edit(self, mut edit: OfflineEdit) -> OfflineCommand {
+        edit.is_version_trusted = self.is_version_trusted;
         OfflineCommand {
             edit,
             source: self.source,

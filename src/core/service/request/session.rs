@@ -183,7 +183,7 @@ impl Service {
     }
 
     /// Returns true if this node's clock has not reached `time`, but that of a member may have.
-    pub(crate) fn is_near_future(&self, time: Timestamp) -> bool {
+    fn is_near_future(&self, time: Timestamp) -> bool {
         time > self
             .store
             .clock()

@@ -231,7 +231,14 @@ impl Follower {
                 let is_local =
                     is_changed_by(self.service.store.replica(), entity, base.vector(partition));
                 let json = (!dots.is_empty()).then(|| {
-                    render_change(&self.service.features, id, entity, is_local, now_ms)
+                    render_change(
+                        &self.service.features,
+                        &self.service.signer,
+                        id,
+                        entity,
+                        is_local,
+                        now_ms,
+                    )
                 })??;
                 Some(ChangeItem::remote(id.clone(), json, dots))
             });

@@ -248,12 +248,7 @@ impl Service {
     ) -> Result<Vec<Write>, ServiceError> {
         let lacking =
             |snapshot: &Snapshot| writes.iter().map(|write| write.lacking(snapshot)).sum();
-        if self.wait_until(caller, lacking).await.is_err() {
-            self.refuse_early_edits(writes.iter().filter_map(|write| match &write.command {
-                Command::Offline(command) => Some(&command.edit),
-                _ => None,
-            }))?;
-        }
+        let _not_here = self.wait_until(caller, lacking).await;
         let writes: Vec<_> = writes.into_iter().map(Ok).collect();
         self.prepare_fenced(caller, &writes).await?;
         let mut writes: Vec<Write> = writes.into_iter().flatten().collect();

@@ -38,6 +38,15 @@ impl Invention {
         }
     }
 
+    /// Names the first `count` writes of a replica, as increments by 1.
+    pub(super) fn increments(count: u64) -> Self {
+        Self {
+            seq: count,
+            total: count.into(),
+            ..Self::far_future()
+        }
+    }
+
     pub(super) fn strategy() -> impl Strategy<Value = Self> {
         (
             prop_oneof![0..12_u64, Just(1 << 63), Just(u64::MAX)],

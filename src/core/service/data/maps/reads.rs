@@ -9,7 +9,9 @@ use grapevine_model::{
 };
 use serde_json::json;
 
-use crate::{Page, PageRequest, Reader, ServiceError, data::to_api};
+use crate::{
+    Page, PageRequest, Reader, Service, ServiceError, data::to_api, offline::signer::VersionSigner,
+};
 
 impl Reader {
     /// Reads a map. `use_map` gets it.
@@ -21,33 +23,49 @@ impl Reader {
         let entity = self.entity(id)?;
         use_map(Map::read(&entity, self.now_ms).ok_or_else(no_map)?)
     }
+}
 
-    /// Lists maps.
-    pub async fn maps(self, request: PageRequest) -> Result<Page, ServiceError> {
-        self.list(Collection::Maps, request, move |reader, id, entity| {
-            let entry = map_entry(id.key(), entity, reader.now_ms);
-            entry.as_ref().map(to_api::json).transpose()
-        })
-        .await
+impl Service {
+    /// Lists the maps that `reader` shows.
+    pub async fn maps(&self, reader: Reader, request: PageRequest) -> Result<Page, ServiceError> {
+        let signer = self.signer.clone();
+        reader
+            .list(Collection::Maps, request, move |reader, id, entity| {
+                let entry = map_entry(&signer, id, entity, reader.now_ms);
+                entry.as_ref().map(to_api::json).transpose()
+            })
+            .await
     }
 }
 
 /// Returns the map that `entity` shows, with everything that is known of it.
-fn map_entry(key: &str, entity: &Entity, now_ms: u64) -> Option<MapEntry> {
+fn map_entry(
+    signer: &VersionSigner,
+    id: &EntityId,
+    entity: &Entity,
+    now_ms: u64,
+) -> Option<MapEntry> {
     let map = Map::read(entity, now_ms)?;
+    let mut version = EntityVersion::from_entity(entity).to_text();
+    signer.sign(id, &mut version);
     Some(MapEntry {
-        key: key.to_owned(),
+        key: id.key().to_owned(),
         fields: map.to_json(),
         conflicts: map.conflict_count() as u64,
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
-        version: EntityVersion::from_entity(entity).to_text(),
+        version,
     })
 }
 
 /// Returns the change of a map, with its current value.
-pub(crate) fn map_change(key: &str, entity: &Entity, now_ms: u64) -> Change {
-    let entry = map_entry(key, entity, now_ms);
+pub(crate) fn map_change(
+    signer: &VersionSigner,
+    id: &EntityId,
+    entity: &Entity,
+    now_ms: u64,
+) -> Change {
+    let entry = map_entry(signer, id, entity, now_ms);
     let conflicts = match &entry {
         Some(entry) => entry.conflicts,
         None => MapConflicts::new(entity, now_ms).count() as u64,
@@ -56,7 +74,7 @@ pub(crate) fn map_change(key: &str, entity: &Entity, now_ms: u64) -> Change {
         conflicts: (conflicts > 0).then_some(conflicts),
         ..Change::new(
             Collection::Maps.name(),
-            key,
+            id.key(),
             entry.map(|entry| json!(entry)),
         )
     }

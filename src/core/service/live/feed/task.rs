@@ -31,6 +31,7 @@ use crate::{
         events::{ChangeItem, Changes, WaitingEvents},
         messages::message_item,
     },
+    offline::signer::VersionSigner,
     sharding::{Follower, FollowerStart},
 };
 
@@ -141,6 +142,7 @@ struct FeedTask {
     waiting: Arc<Mutex<WaitingEvents>>,
     service: Weak<Service>,
     features: Features,
+    signer: VersionSigner,
     /// The state after the last commit that was taken.
     reached: State,
     clock: Arc<dyn WallClock>,
@@ -163,6 +165,7 @@ impl FeedTask {
             waiting: Arc::clone(&feed.waiting),
             service: Arc::downgrade(service),
             features: service.features.clone(),
+            signer: service.signer.clone(),
             reached: service.store.snapshot().state().clone(),
             clock: service.clock.clone(),
             positions: Arc::clone(service.checkpoints.positions()),
@@ -296,7 +299,8 @@ impl FeedTask {
             };
             if broadcasters.watchers.has_listener(id)
                 && !backlog.skip(id, snapshot)
-                && let Some(change) = change_item(&self.features, snapshot, id, is_local, now_ms)
+                && let Some(change) =
+                    change_item(&self.features, &self.signer, snapshot, id, is_local, now_ms)
             {
                 self.unsent_bytes += change.json.len();
                 self.unsent.push(change);
