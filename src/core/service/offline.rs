@@ -142,7 +142,7 @@ impl Service {
                 is_version_trusted: edit.is_version_trusted,
             };
             let time = edit.adjusted_time(ahead_ms, now_ms);
-            let source = EditSource::Client(with_user_ids(caller, &given[index]));
+            let source = EditSource::Client(with_user_ids(caller, &given[index]).into_owned());
             let own = Arc::clone(own.entry(id.clone()).or_default());
             if let Some(write) = window.write(edit, source, time, own) {
                 targets.push(target);

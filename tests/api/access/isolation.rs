@@ -122,3 +122,47 @@ async fn a_password_that_reached_a_local_proxy_without_tls_is_refused() {
     }
     world.close().await;
 }
+
+#[tokio::test]
+async fn no_response_shows_the_id_of_an_edit_to_another_client() {
+    let world = World::with_nodes(1).await;
+    let admin = world.first().await;
+    for (collection, mut edit, more) in [
+        ("kv", json!({"op": "put", "text": "a"}), "kv/k"),
+        (
+            "maps",
+            json!({"op": "put", "fields": {"a": {"b": 1}}}),
+            "conflicts",
+        ),
+        (
+            "sets",
+            json!({"op": "add", "member": "a"}),
+            "sets/k/members",
+        ),
+        ("counters", json!({"op": "increment"}), "counters/k/tallies"),
+        (
+            "contacts",
+            json!({"op": "create", "contact": {"name": "A", "phones": [{"number": "123"}]}}),
+            "contacts/k/history",
+        ),
+    ] {
+        edit["id"] = json!("3f9a61c2-77d0-8b14-8e05-000000000001");
+        edit["at"] = json!(0);
+        edit["collection"] = json!(collection);
+        edit["key"] = json!("k");
+        let merge = world.request(0, &admin, "POST", "/v1/merge");
+        let response = send(merge.json(&json!({"now": 0, "edits": [edit]}))).await;
+        assert_eq!(
+            expect(response, 200).await["results"][0]["status"],
+            "applied"
+        );
+        let eve = world.limited(&admin, "write", collection, "").await;
+        for path in ["changes", collection, more] {
+            let response = send(world.request(0, &eve, "GET", &format!("/v1/{path}"))).await;
+            assert_eq!(response.status(), 200, "{path}");
+            let text = response.text().await.expect("the response is text");
+            assert!(!text.contains("3f9a61c2"), "{path}: {text}");
+        }
+    }
+    world.close().await;
+}

@@ -3,6 +3,8 @@
 //! A node takes a known id for a repeated edit. Without this, a user who learns one id of a
 //! colleague could send the following ones first, and the colleague's edits would be skipped.
 
+use std::borrow::Cow;
+
 use grapevine_model::GrantId;
 use serde_json::Value;
 use uuid::{Builder, Uuid, Version};
@@ -13,19 +15,20 @@ use crate::Caller;
 const CLIENT_BYTES: usize = 10;
 
 /// Returns `edit` with the ids under which nodes know it. Clients with access tokens share their
-/// ids, because such a client may come back with another token.
-pub(super) fn with_user_ids(caller: &Caller, edit: &Value) -> Value {
+/// ids, because such a client may come back with another token. No response shows them to others.
+pub(super) fn with_user_ids<'e>(caller: &Caller, edit: &'e Value) -> Cow<'e, Value> {
+    let Some(GrantId::User(user)) = caller.user_id() else {
+        return Cow::Borrowed(edit);
+    };
     let mut edit = edit.clone();
-    if let Some(GrantId::User(user)) = caller.grant().map(|grant| grant.id()) {
-        for name in ["id", "follows"] {
-            if let Some(Value::String(text)) = edit.get_mut(name)
-                && let Ok(id) = Uuid::try_parse(text)
-            {
-                *text = user_edit_id(user, id).to_string();
-            }
+    for name in ["id", "follows"] {
+        if let Some(Value::String(text)) = edit.get_mut(name)
+            && let Ok(id) = Uuid::try_parse(text)
+        {
+            *text = user_edit_id(user, id).to_string();
         }
     }
-    edit
+    Cow::Owned(edit)
 }
 
 fn user_edit_id(user: u128, id: Uuid) -> Uuid {
