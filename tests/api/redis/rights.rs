@@ -196,3 +196,23 @@ async fn a_token_for_public_pages_counts_only_by_one() {
     assert_eq!(client.request("INCR visits").await, ":1\r\n");
     world.close().await;
 }
+
+#[tokio::test]
+async fn a_user_cannot_continue_with_the_cursor_of_another() {
+    let world = world().await;
+    let admin = world.first().await;
+    let mut ann = connect(&world).await;
+    let mut eve = connect(&world).await;
+    for (client, name) in [(&mut ann, "ann"), (&mut eve, "eve")] {
+        let token = world.limited(&admin, "write", "sets", name).await;
+        assert_eq!(client.request(&format!("AUTH {token}")).await, OK);
+        assert_eq!(client.request(&format!("SADD {name} a b")).await, ":2\r\n");
+    }
+    let page = ann.request("SSCAN ann 0 COUNT 1").await;
+    let cursor = page.lines().nth(2).expect("the reply has a cursor");
+    let refusal = eve.request(&format!("SSCAN eve {cursor}")).await;
+    assert!(refusal.contains("cursor is unknown"), "{refusal}");
+    let rest = ann.request(&format!("SSCAN ann {cursor}")).await;
+    assert!(rest.starts_with("*2\r\n$1\r\n0\r\n*1\r\n"), "{rest}");
+    world.close().await;
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId, Grant, Limit, Role, Scope};
+use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope};
 use grapevine_util::clock::WallClock;
 
 use crate::{
@@ -42,6 +42,13 @@ impl Caller {
     #[must_use]
     pub const fn is_user(&self) -> bool {
         self.account.is_some()
+    }
+
+    /// Returns the id of a user. All visitors with one public token have the same.
+    #[must_use]
+    pub fn user_id(&self) -> Option<GrantId> {
+        let grant = self.grant()?;
+        grant.is_user().then(|| grant.id())
     }
 
     /// Returns the rate, the shares and the turns of the client, if it is a user.

@@ -3,10 +3,10 @@
 //!
 //! The cursor of a `SCAN` is a number for clients, but the next page begins after a key. So the
 //! node remembers the keys of the last cursors. A connection can go on with the cursor of another
-//! one, but not on another node.
+//! one of the same user, but not on another node.
 
 use bytes::Bytes;
-use grapevine_model::{Collection, KEY_COLLECTIONS, MAX_KEY_BYTES};
+use grapevine_model::{Collection, GrantId, KEY_COLLECTIONS, MAX_KEY_BYTES};
 use grapevine_service::{MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
 use super::{cursors::ScanPosition, hashes, keys::WRONG_TYPE, sets::set_key};
@@ -168,7 +168,7 @@ impl Client {
                 let unknown = "ERR this cursor is unknown or too old; begin again with 0";
                 self.service
                     .cursors
-                    .get(cursor)
+                    .get(self.user_id(), cursor)
                     .ok_or(RedisError::refusal(unknown))?
             }
         };
@@ -206,9 +206,15 @@ impl Client {
         Ok(scan)
     }
 
+    fn user_id(&self) -> Option<GrantId> {
+        self.caller().ok()?.user_id()
+    }
+
     /// Returns the reply to a scan: the cursor of the next page, and the items.
     fn found(&self, next: Option<ScanPosition>, items: Vec<Reply>) -> Reply {
-        let next = next.map_or(0, |position| self.service.cursors.remember(position));
+        let next = next.map_or(0, |position| {
+            self.service.cursors.remember(self.user_id(), position)
+        });
         Reply::Array(vec![next.to_string().into(), Reply::Array(items)])
     }
 
