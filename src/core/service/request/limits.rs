@@ -1,11 +1,13 @@
 //! Limits the requests that take long, so that only some of each kind run at once.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
 
 use grapevine_cluster::ClusterView;
+use grapevine_model::GrantId;
 use grapevine_util::{backoff::Backoff, mutex::lock};
 use tokio::sync::Semaphore;
 
@@ -31,8 +33,6 @@ pub(crate) struct Limits {
     sessions: FairSemaphore,
     /// Limits how often these requests make the node ask its peers.
     sync_throttle: Mutex<SyncThrottle>,
-    /// Public tokens have their own, so that a visitor cannot slow down other clients.
-    public_sync_throttle: Mutex<SyncThrottle>,
     /// For reads that wait for a counter to reach a value.
     pub(crate) counters: FairSemaphore,
     /// Allows one import of a bundle at a time.
@@ -46,7 +46,6 @@ impl Default for Limits {
         Self {
             sessions: FairSemaphore::new(MAX_WAITING_REQUESTS),
             sync_throttle: Mutex::default(),
-            public_sync_throttle: Mutex::default(),
             counters: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
@@ -55,17 +54,40 @@ impl Default for Limits {
 }
 
 /// Limits how often this node asks its peers for new writes.
+#[derive(Default)]
 struct SyncThrottle {
     last_request: Option<Instant>,
-    backoff: Backoff,
+    /// On a metered node: the last request and the backoff of each user, so that invented tokens
+    /// slow down nobody else. Clients without a limit share the entry of `None`.
+    backoffs: BTreeMap<Option<GrantId>, (Instant, Backoff)>,
 }
 
-impl Default for SyncThrottle {
-    fn default() -> Self {
-        Self {
-            last_request: None,
-            backoff: Backoff::new(SYNC_REQUEST_PERIOD, MAX_METERED_SYNC_PERIOD),
+impl SyncThrottle {
+    /// Returns true if the node may ask its peers for `user`, and notes that it does.
+    fn try_request(&mut self, user: Option<GrantId>, is_metered: bool, now: Instant) -> bool {
+        let is_early = self
+            .last_request
+            .is_some_and(|last| now < last + SYNC_REQUEST_PERIOD);
+        let own = self.backoffs.get(&user);
+        if is_early || own.is_some_and(|(last, backoff)| now < *last + backoff.delay()) {
+            return false;
         }
+        self.last_request = Some(now);
+        if is_metered {
+            self.backoffs
+                .retain(|_, (last, _)| now < *last + BACKOFF_RESET_AFTER);
+            self.backoffs
+                .entry(user)
+                .and_modify(|(last, backoff)| {
+                    *last = now;
+                    backoff.next_delay();
+                })
+                .or_insert((
+                    now,
+                    Backoff::new(SYNC_REQUEST_PERIOD, MAX_METERED_SYNC_PERIOD),
+                ));
+        }
+        true
     }
 }
 
@@ -78,38 +100,37 @@ impl Limits {
     /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes
     /// that do not exist, so a node that pays for each byte asks less and less often.
     pub(crate) fn request_sync(&self, cluster: &dyn ClusterView, caller: Option<&Caller>) {
-        let mut throttle = self.throttle(caller);
-        let elapsed = throttle
-            .last_request
-            .map_or(Duration::MAX, |time| time.elapsed());
-        if elapsed < throttle.backoff.delay() {
-            return;
-        }
         let is_metered = cluster
             .driver()
             .is_some_and(|driver| driver.local().metered);
-        if is_metered && elapsed < BACKOFF_RESET_AFTER {
-            throttle.backoff.next_delay();
-        } else {
-            throttle.backoff.reset();
+        let user = caller.and_then(Caller::user_id);
+        if lock(&self.sync_throttle).try_request(user, is_metered, Instant::now()) {
+            cluster.probe_peers();
         }
-        throttle.last_request = Some(Instant::now());
-        cluster.probe_peers();
     }
 
     /// Notes that the writes for which a client has waited did exist. A visitor could cause that
     /// with its own counts, so public tokens are left out.
     pub(crate) fn reset_backoff(&self, caller: &Caller) {
         if !caller.is_public() {
-            lock(&self.sync_throttle).backoff.reset();
+            lock(&self.sync_throttle).backoffs.remove(&caller.user_id());
         }
     }
+}
 
-    fn throttle(&self, caller: Option<&Caller>) -> MutexGuard<'_, SyncThrottle> {
-        if caller.is_some_and(Caller::is_public) {
-            lock(&self.public_sync_throttle)
-        } else {
-            lock(&self.sync_throttle)
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_who_waits_in_vain_does_not_slow_down_the_others() {
+        let mut throttle = SyncThrottle::default();
+        let [ann, eve] = [1, 2].map(|id| Some(GrantId::User(id)));
+        let start = Instant::now();
+        let mut request =
+            |user, tick: u32| throttle.try_request(user, true, start + SYNC_REQUEST_PERIOD * tick);
+        assert_eq!((0..100).filter(|tick| request(eve, *tick)).count(), 7);
+        assert!(request(ann, 100));
+        assert!(request(None, 101));
     }
 }
