@@ -44,6 +44,7 @@ pub use entity_row::entity_hash;
 pub use error::{StoreError, WriteError, is_no_space};
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::opener::STORE_FILES;
+pub use files::small_file;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store};
 pub(crate) use kernel::MAX_MERGED_BYTES;

@@ -7,4 +7,5 @@ pub(crate) mod memtable;
 pub(crate) mod opener;
 pub(crate) mod rebuild;
 pub(crate) mod reserve;
+pub mod small_file;
 pub(crate) mod wal;

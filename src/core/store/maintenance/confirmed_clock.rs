@@ -3,7 +3,7 @@
 //! Its file is not synced to the disk, because an older content only delays deletions.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Instant,
@@ -13,8 +13,10 @@ use grapevine_crdt::raw::Timestamp;
 use grapevine_util::{clock::WallClock, mutex::lock};
 
 use super::confirmed_time::{ConfirmedTime, TimeUncertainty};
+use crate::small_file;
 
 pub(crate) const CONFIRMED_TIME_FILE: &str = "confirmed-time";
+const FORMAT: u8 = 1;
 
 /// No right clock shows an earlier time: 2020-01-01T00:00:00Z.
 pub const EARLIEST_UNIX_MS: u64 = 1_577_836_800_000;
@@ -41,19 +43,14 @@ impl ConfirmedClock {
     /// Continues from the saved time, or without one from `last_write`. Blocks while it reads.
     pub fn resume(&self, last_write: Timestamp) {
         let last_write_ms = last_write.unix_ms().max(EARLIEST_UNIX_MS);
-        let unix_ms = self
-            .read()
+        let unix_ms = small_file::read(&self.path, FORMAT)
             .unwrap_or_else(|| last_write_ms.min(self.wall.unix_ms()));
         *lock(&self.time) = Some(ConfirmedTime::at_least(unix_ms, self.monotonic_ms()));
     }
 
     /// Saves the time for the next run. Blocks while it writes.
     pub fn save(&self) -> io::Result<()> {
-        let mut bytes = self.unix_ms().to_be_bytes().to_vec();
-        bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-        let temporary = self.path.with_extension("new");
-        fs::write(&temporary, bytes)?;
-        fs::rename(temporary, &self.path)
+        small_file::write(&self.path, FORMAT, &self.unix_ms())
     }
 
     /// With true, the wall clock needs no confirmation, because no other hub exists.
@@ -120,12 +117,6 @@ impl ConfirmedClock {
 
     fn monotonic_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn read(&self) -> Option<u64> {
-        let bytes = fs::read(&self.path).ok()?;
-        let (time, checksum) = bytes.split_first_chunk::<8>()?;
-        (checksum == crc32fast::hash(time).to_be_bytes()).then_some(u64::from_be_bytes(*time))
     }
 }
 

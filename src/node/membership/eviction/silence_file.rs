@@ -10,9 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_store::run_blocking;
+use grapevine_store::{run_blocking, small_file};
 use grapevine_sync::engine::Silences;
-use grapevine_util::codec;
 
 const FILE_NAME: &str = "silence";
 const FORMAT: u8 = 1;
@@ -29,7 +28,7 @@ impl SilenceFile {
     pub(crate) async fn open(directory: &Path) -> Self {
         let path = directory.join(FILE_NAME);
         let source = path.clone();
-        let saved = run_blocking(move || read(&source)).await;
+        let saved = run_blocking(move || small_file::read(&source, FORMAT)).await;
         Self {
             path,
             saved: saved.ok().flatten().unwrap_or_default(),
@@ -61,22 +60,9 @@ impl SilenceFile {
     }
 }
 
-fn read(path: &Path) -> Option<Silences> {
-    let bytes = fs::read(path).ok()?;
-    let (content, checksum) = bytes.split_last_chunk()?;
-    if crc32fast::hash(content) != u32::from_be_bytes(*checksum) {
-        return None;
-    }
-    codec::decode_versioned(FORMAT, content).ok()
-}
-
 fn write(path: &Path, silences: &Silences) -> io::Result<()> {
     if silences.is_empty() {
         return fs::remove_file(path);
     }
-    let mut bytes = codec::encode_versioned(FORMAT, silences).map_err(io::Error::other)?;
-    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-    let temporary = path.with_extension("new");
-    fs::write(&temporary, bytes)?;
-    fs::rename(temporary, path)
+    small_file::write(path, FORMAT, silences)
 }
