@@ -53,7 +53,9 @@ pub use layout::StoredEntity;
 pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::{check_partition, check_search};
 pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
-pub use maintenance::confirmed_clock::{ConfirmedClock, EARLIEST_UNIX_MS, RequestClock};
+pub use maintenance::confirmed_clock::{
+    ClockPeers, ConfirmedClock, EARLIEST_UNIX_MS, RequestClock,
+};
 pub use maintenance::confirmed_time::{ConfirmedTime, TimeUncertainty};
 pub use maintenance::offline::{
     ClockRepair, CompactionStats, compact, repair_clock, salvage, verify,

@@ -2,7 +2,7 @@
 
 use grapevine_cluster::{Member, MemberList, MemberListSnapshot};
 use grapevine_model::ClusterMark;
-use grapevine_store::{Store, StoreError, run_blocking};
+use grapevine_store::{ClockPeers, Store, StoreError, run_blocking};
 use grapevine_util::clock::WallClock as _;
 
 use crate::workers::worker::blocking;
@@ -44,9 +44,18 @@ impl Timekeeper {
         let knows_hub = list.members.values().any(is_other_hub) || !list.unreadable.is_empty();
         let is_new = ClusterMark::read(&list.vector) == ClusterMark::New;
         let expects_hub = has_seeds && (self.is_leaf || is_new);
-        self.store
-            .confirmed_clock()
-            .set_self_confirming(!knows_hub && !expects_hub);
+        let peers = if knows_hub || expects_hub {
+            ClockPeers::Hubs
+        } else if list
+            .members
+            .values()
+            .any(|member| member.store_id != store_id)
+        {
+            ClockPeers::NonVoting
+        } else {
+            ClockPeers::None
+        };
+        self.store.confirmed_clock().set_peers(peers);
     }
 
     pub(crate) async fn save_if_due(&mut self) {

@@ -95,6 +95,9 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
     ann.shutdown().await;
     let bob = start("bob", &[]).await;
     assert_eq!(User(&bob, None).count("order", 1).await, 1);
+    // These records are undated, but their writer knows their age.
+    wait_for_expiry(&bob).await;
+    assert_eq!(User(&bob, None).count("order", 1).await, 2);
     let ann = start("ann", &[&bob]).await;
 
     let users = [&ann, &bob].map(|node| User(node, None));
@@ -106,7 +109,7 @@ async fn a_key_counts_again_after_its_time_and_stays_counted_when_a_member_retur
             .await;
         all_equal(&[&ann, &bob]).await;
         let value = NodeClient::new(url(user.0)).counter("sold").await;
-        assert_eq!(value.expect("the node responds"), 3);
+        assert_eq!(value.expect("the node responds"), 4);
         assert!(user.metric("key_evictions_total", "requests").await < 1.0);
     }
     close(vec![ann, bob]).await;

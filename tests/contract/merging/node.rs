@@ -254,7 +254,13 @@ impl Node {
     pub(super) fn correct(&mut self, stable: VersionVector) {
         let state = self.batch.state().clone();
         let stable = [(self.id("").partition(), stable)].into();
-        let plan = RecordPlan::new((&self.batch, &state), &stable, u64::MAX, &BTreeMap::new());
+        let plan = RecordPlan::new(
+            (&self.batch, &state),
+            &stable,
+            &state.cut(),
+            u64::MAX,
+            &BTreeMap::new(),
+        );
         let mut plan = plan.expect("the rows are valid");
         for (id, mut correction) in plan.corrections(&self.batch, &state) {
             let replica = ReplicaId::from_bytes([self.replica; 16]);

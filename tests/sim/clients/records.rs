@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, convert::Infallible};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, Rank, Timestamp};
 use grapevine_model::{
-    Collection, CommitRecord, EntityId, IdempotencyRecord, RecordPool, RecordedCount, short_hash,
+    Collection, CommitRecord, Cut, EntityId, IdempotencyRecord, RecordPool, RecordedCount,
+    short_hash,
 };
 use grapevine_service::RecordPlan;
 use grapevine_store::{Rows, State, WriteBatch};
@@ -89,6 +90,7 @@ pub(crate) fn write(
             prefix: None,
             expires_ms: expires_ms(count),
             requested_ms: 0,
+            timeline: None,
             fingerprint: None,
         };
         Ok::<_, Infallible>(vec![record.put(edit.dot, edit.time)])
@@ -118,7 +120,13 @@ pub(crate) fn correction(
     counter: &EntityId,
     (dot, time): (Dot, Timestamp),
 ) -> Vec<FieldCell> {
-    let plan = RecordPlan::new((rows, state), &BTreeMap::new(), 0, &BTreeMap::new());
+    let plan = RecordPlan::new(
+        (rows, state),
+        &BTreeMap::new(),
+        &Cut::default(),
+        0,
+        &BTreeMap::new(),
+    );
     let all = plan
         .expect("rows in memory can be read")
         .corrections(rows, state);

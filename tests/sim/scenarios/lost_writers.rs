@@ -271,7 +271,13 @@ fn a_full_pool_plans_only_deletions_that_the_store_makes() {
     let excess = BTreeMap::from([(RecordPool::REQUESTS, u64::MAX)]);
     let operations = [WRITER, RECEIVER].map(|node| {
         let node = &scenario.world.nodes[node];
-        let plan = RecordPlan::new((&node.rows, &node.state), &BTreeMap::new(), 0, &excess);
+        let plan = RecordPlan::new(
+            (&node.rows, &node.state),
+            &BTreeMap::new(),
+            &node.state.cut(),
+            0,
+            &excess,
+        );
         plan.expect("the rows are intact")
             .deletions(&node.state)
             .len()

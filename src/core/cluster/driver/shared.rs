@@ -219,11 +219,16 @@ impl Shared {
         lock(&self.clocks)
     }
 
-    /// Sets confirmed time to the wall clock if another hub agrees with it.
+    /// Sets confirmed time to the wall clock if another hub agrees with it. For the only hub, any
+    /// member will do.
     pub(super) fn confirm_time(&self) {
         let now = self.now();
-        if self.clocks().is_confirmed(now) {
-            self.store.confirmed_clock().confirm(now.unix_ms);
+        let clock = self.store.confirmed_clock();
+        let samples = self.clocks();
+        if samples.is_confirmed(now)
+            || (clock.is_self_confirming() && samples.agrees_with_non_voter(now))
+        {
+            clock.confirm(now.unix_ms);
         }
     }
 

@@ -100,6 +100,10 @@ pub struct IdempotencyRecord {
     pub requested_ms: u64,
     /// The time from which a request with the same key is a new one (milliseconds since 1970).
     pub expires_ms: u64,
+    /// Set if the record is *undated*: its node had restarted, and no peer had agreed with its
+    /// clock yet. Both times may then be too early by any amount. Records with the same number have
+    /// the same error.
+    pub timeline: Option<u64>,
     /// See [`IdempotencyKey::fingerprint`].
     pub fingerprint: Option<u64>,
     /// The count; `None` for a batch, whose writes have their own records.
@@ -153,7 +157,7 @@ impl IdempotencyRecord {
         let mut requests: Vec<Vec<Self>> = Vec::new();
         for record in records {
             match requests.last_mut() {
-                Some(request) if request[0].is_valid_at(record.requested_ms) => {
+                Some(request) if request[0].is_repeated_by(&record) => {
                     request.push(record);
                 }
                 _ => requests.push(vec![record]),
@@ -162,11 +166,22 @@ impl IdempotencyRecord {
         requests
     }
 
-    /// Returns true if a request with the same key at `now_ms` is a retry. The id of an offline
-    /// edit is never used for another one.
+    /// Returns true if `later`, which has the same key, is the record of a retry.
+    #[must_use]
+    pub fn is_repeated_by(&self, later: &Self) -> bool {
+        self.is_valid_on(later.timeline, later.requested_ms)
+    }
+
+    /// Returns true if a request with the same key is a retry, if a right clock shows `now_ms`.
     #[must_use]
     pub fn is_valid_at(&self, now_ms: u64) -> bool {
-        now_ms < self.expires_ms || self.pool.is_offline()
+        self.is_valid_on(None, now_ms)
+    }
+
+    fn is_valid_on(&self, timeline: Option<u64>, now_ms: u64) -> bool {
+        let is_age_unknown = self.timeline.is_some() && self.timeline != timeline;
+        // The id of an offline edit is never used for another one.
+        now_ms < self.expires_ms || is_age_unknown || self.pool.is_offline()
     }
 
     /// Returns the write of the count, if there is one.
@@ -231,6 +246,8 @@ pub struct RequestRow<'a> {
     pub expires_ms: u64,
     /// Their approximate size on disk.
     pub bytes: u64,
+    /// True if one of them has a [timeline](IdempotencyRecord::timeline).
+    pub is_undated: bool,
     /// The key of their entity.
     pub key: &'a str,
 }
@@ -249,11 +266,13 @@ impl<'a> RequestRow<'a> {
     pub fn read(row: &'a [u8]) -> Option<Self> {
         let (pool, rest) = row.strip_prefix(&[Self::TAG])?.split_first_chunk()?;
         let (expires_ms, rest) = rest.split_first_chunk()?;
-        let (bytes, key) = rest.split_first_chunk()?;
+        let (bytes, rest) = rest.split_first_chunk()?;
+        let (is_undated, key) = rest.split_first()?;
         Some(Self {
             pool: RecordPool(u32::from_be_bytes(*pool)),
             expires_ms: u64::from_be_bytes(*expires_ms),
             bytes: u16::from_be_bytes(*bytes).into(),
+            is_undated: *is_undated != 0,
             key: str::from_utf8(key).ok()?,
         })
     }
@@ -320,7 +339,7 @@ impl<'a> PrefixRow<'a> {
 
 /// The rules of these indexes. Each row ends with the key of its entity.
 pub(crate) const INDEX_RULES: IndexRules = IndexRules {
-    version: || vec![2],
+    version: || vec![3],
     rows: index_rows,
     key: |row| {
         let (head, key) = row.split_last_chunk::<KEY_BYTES>()?;
@@ -355,6 +374,7 @@ fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let mut row = RequestRow::bound(last.pool);
     row.extend(last.expires_ms.to_be_bytes());
     row.extend(bytes);
+    row.push(records().any(|record| record.timeline.is_some()).into());
     rows.insert([&row, key.as_bytes()].concat().into());
     for request in requests
         .iter()

@@ -100,11 +100,10 @@ impl Service {
 
     /// Returns what the writer thread must know of a request.
     pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
-        let driver = self.cluster.driver();
-        let is_leaf = driver.is_some_and(|driver| driver.local().metered);
+        let now_ms = self.clock.unix_ms();
         let request = RequestContext {
-            now_ms: self.clock.unix_ms(),
-            uncertainty: self.store.confirmed_clock().uncertainty(is_leaf),
+            now_ms,
+            uncertainty: self.store.confirmed_clock().uncertainty(now_ms),
             region: self.settings.region.clone(),
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),

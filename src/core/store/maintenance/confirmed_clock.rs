@@ -3,6 +3,7 @@
 //! Its file is not synced to the disk, because an older content only delays deletions.
 
 use std::{
+    hash::RandomState,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -21,13 +22,33 @@ const FORMAT: u8 = 1;
 /// No right clock shows an earlier time: 2020-01-01T00:00:00Z.
 pub const EARLIEST_UNIX_MS: u64 = 1_577_836_800_000;
 
+/// The other members with which a node can compare its clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClockPeers {
+    /// The node is alone.
+    None,
+    /// Leaves or ephemeral nodes. The only hub confirms itself, but a client can repeat a request
+    /// on one of them. So the hub needs their agreement to date a request.
+    NonVoting,
+    /// Other hubs.
+    Hubs,
+}
+
+#[derive(Clone, Copy)]
+struct ClockState {
+    peers: ClockPeers,
+    /// The last time with which one of `peers` has agreed.
+    time: ConfirmedTime,
+}
+
 /// A clock that shows confirmed time. A new one confirms itself: it shows the wall clock.
 pub struct ConfirmedClock {
     wall: Arc<dyn WallClock>,
     started: Instant,
     path: PathBuf,
-    /// `None` while the clock confirms itself.
-    time: Mutex<Option<ConfirmedTime>>,
+    state: Mutex<ClockState>,
+    /// Gives the timelines of this run their numbers.
+    hasher: RandomState,
 }
 
 impl ConfirmedClock {
@@ -36,7 +57,11 @@ impl ConfirmedClock {
             wall,
             started: Instant::now(),
             path: directory.join(CONFIRMED_TIME_FILE),
-            time: Mutex::default(),
+            state: Mutex::new(ClockState {
+                peers: ClockPeers::None,
+                time: ConfirmedTime::at_least(0, 0),
+            }),
+            hasher: RandomState::new(),
         }
     }
 
@@ -45,7 +70,10 @@ impl ConfirmedClock {
         let last_write_ms = last_write.unix_ms().max(EARLIEST_UNIX_MS);
         let unix_ms = small_file::read(&self.path, FORMAT)
             .unwrap_or_else(|| last_write_ms.min(self.wall.unix_ms()));
-        *lock(&self.time) = Some(ConfirmedTime::at_least(unix_ms, self.monotonic_ms()));
+        *lock(&self.state) = ClockState {
+            peers: ClockPeers::Hubs,
+            time: ConfirmedTime::at_least(unix_ms, self.monotonic_ms()),
+        };
     }
 
     /// Saves the time for the next run. Blocks while it writes.
@@ -53,44 +81,44 @@ impl ConfirmedClock {
         small_file::write(&self.path, FORMAT, &self.unix_ms())
     }
 
-    /// With true, the wall clock needs no confirmation, because no other hub exists.
-    pub fn set_self_confirming(&self, is_self_confirming: bool) {
-        let now = ConfirmedTime::exactly(self.wall.unix_ms(), self.monotonic_ms());
-        let mut time = lock(&self.time);
-        *time = (!is_self_confirming).then_some(time.unwrap_or(now));
+    /// Follows a change of the members. A clock that has confirmed itself until now stays right.
+    pub fn set_peers(&self, peers: ClockPeers) {
+        let mut state = lock(&self.state);
+        if state.peers != peers && state.peers != ClockPeers::Hubs {
+            state.time = ConfirmedTime::exactly(self.wall.unix_ms(), self.monotonic_ms());
+        }
+        state.peers = peers;
     }
 
-    /// Returns true if the wall clock needs no confirmation.
+    /// Returns true if the wall clock needs no confirmation, because no other hub exists.
     #[must_use]
     pub fn is_self_confirming(&self) -> bool {
-        lock(&self.time).is_none()
+        self.time().is_none()
     }
 
-    /// Records that another hub agrees that the time is `unix_ms` now.
+    /// Records that one of the [`ClockPeers`] agrees that the time is `unix_ms` now.
     pub fn confirm(&self, unix_ms: u64) {
-        if let Some(time) = &mut *lock(&self.time) {
-            *time = ConfirmedTime::exactly(unix_ms, self.monotonic_ms());
-        }
+        lock(&self.state).time = ConfirmedTime::exactly(unix_ms, self.monotonic_ms());
     }
 
     /// Records that the clock of another hub has shown `unix_ms` some time ago.
     pub fn confirm_past(&self, unix_ms: u64) {
         let unix_ms = unix_ms.min(self.wall.unix_ms());
         let monotonic_ms = self.monotonic_ms();
-        if let Some(time) = &mut *lock(&self.time)
-            && time.unix_ms(monotonic_ms) < unix_ms
-        {
-            *time = ConfirmedTime::at_least(unix_ms, monotonic_ms);
+        let mut state = lock(&self.state);
+        if state.time.unix_ms(monotonic_ms) < unix_ms {
+            state.time = ConfirmedTime::at_least(unix_ms, monotonic_ms);
         }
     }
 
-    /// Returns how far the true time may be from that of a [`RequestClock`]. The clock of a leaf
-    /// may stand still while the machine is off.
+    /// Returns how far the true time may be from `request_ms`, the time of a [`RequestClock`].
     #[must_use]
-    pub fn uncertainty(&self, is_leaf: bool) -> TimeUncertainty {
-        self.time().map_or_else(TimeUncertainty::default, |time| {
-            time.uncertainty(self.wall.unix_ms(), self.monotonic_ms(), is_leaf)
-        })
+    pub fn uncertainty(&self, request_ms: u64) -> TimeUncertainty {
+        let ClockState { peers, time } = *lock(&self.state);
+        if peers == ClockPeers::None {
+            return TimeUncertainty::default();
+        }
+        time.uncertainty(request_ms, self.monotonic_ms(), &self.hasher)
     }
 
     pub(crate) fn request_ms(&self, wall_ms: u64) -> u64 {
@@ -111,8 +139,10 @@ impl ConfirmedClock {
         Some(Timestamp::from_unix_ms(unix_ms))
     }
 
+    /// Returns `None` while the clock confirms itself.
     fn time(&self) -> Option<ConfirmedTime> {
-        *lock(&self.time)
+        let state = lock(&self.state);
+        (state.peers == ClockPeers::Hubs).then_some(state.time)
     }
 
     fn monotonic_ms(&self) -> u64 {

@@ -8,17 +8,15 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::hash::BuildHasher;
+
 /// This part of the running time does not count, because a quartz can be that much too fast.
 const DRIFT_DIVISOR: u64 = 10_000;
 /// A wall clock this close to confirmed time counts as right.
 const TOLERANCE_MS: u64 = 60_000;
-/// A clock without a battery gains at most this much on confirmed time, while its machine boots.
-const MAX_BOOT_MS: u64 = 60 * 60 * 1_000;
-/// The longest time for which a node is assumed to have been off.
-const MAX_DOWNTIME_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 /// A confirmed time of day, and the value of the monotonic clock at that moment.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 pub struct ConfirmedTime {
     unix_ms: u64,
     monotonic_ms: u64,
@@ -33,6 +31,9 @@ pub struct TimeUncertainty {
     pub earlier_ms: u64,
     /// The true time may be this much later.
     pub later_ms: u64,
+    /// Set if the true time may be later by any amount, because the node was off. Only times with
+    /// the same number can then be compared.
+    pub timeline: Option<u64>,
 }
 
 impl ConfirmedTime {
@@ -70,23 +71,20 @@ impl ConfirmedTime {
         wall_ms.max(self.unix_ms(monotonic_ms))
     }
 
-    /// Returns how far the true time may be from [`Self::request_ms`]. With `may_stand_still`, the
-    /// machine may have no clock battery, and continue with the time at which it stopped.
+    /// Returns how far the true time may be from `request_ms`. Each run needs its own `hasher`.
     #[must_use]
     pub fn uncertainty(
         self,
-        wall_ms: u64,
+        request_ms: u64,
         monotonic_ms: u64,
-        may_stand_still: bool,
+        hasher: &impl BuildHasher,
     ) -> TimeUncertainty {
         let confirmed_ms = self.unix_ms(monotonic_ms);
-        let ahead_ms = wall_ms.saturating_sub(confirmed_ms);
-        let has_fallen_back = confirmed_ms.saturating_sub(wall_ms) > TOLERANCE_MS;
-        let has_stood_still = may_stand_still && ahead_ms < MAX_BOOT_MS;
-        let has_lost_time = !self.is_exact && (has_fallen_back || has_stood_still);
+        let ahead_ms = request_ms.saturating_sub(confirmed_ms);
         TimeUncertainty {
             earlier_ms: if ahead_ms > TOLERANCE_MS { ahead_ms } else { 0 },
-            later_ms: if has_lost_time { MAX_DOWNTIME_MS } else { 0 },
+            later_ms: confirmed_ms.saturating_sub(request_ms),
+            timeline: (!self.is_exact).then(|| hasher.hash_one(self)),
         }
     }
 }

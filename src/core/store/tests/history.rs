@@ -98,7 +98,7 @@ async fn writes_with_a_clock_that_is_ahead_delete_no_fresh_versions() -> TestRes
     name(&store, "ada", "twice").await?;
     store.close().await;
     let store = Store::open(options, SetClock::at(NOW_MS + 2 * DAY_MS))?;
-    store.confirmed_clock().set_self_confirming(false);
+    store.confirmed_clock().set_peers(crate::ClockPeers::Hubs);
     store.confirmed_clock().confirm(NOW_MS);
     name(&store, "bob", "once").await?;
     name(&store, "bob", "twice").await?;

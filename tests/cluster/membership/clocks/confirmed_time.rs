@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_util::clock::WallClock as _;
 use serde_json::json;
 
 use super::{HOUR_MS, MovedClock, assert_no_clock_is_too_far_ahead, refused};
@@ -157,4 +158,76 @@ async fn a_retry_counts_once_whatever_the_clock_of_the_leaf() {
     })
     .await;
     close(vec![shop, hub]).await;
+}
+
+/// Runs a round of the idempotency keys in which all records count as stable.
+async fn delete_old_records(node: &TestNode) {
+    let snapshot = node.store().snapshot();
+    let partitions = snapshot.state().partitions();
+    let stable = partitions
+        .map(|(id, partition)| (id, partition.vector.clone()))
+        .collect();
+    let now_ms = node.store().confirmed_clock().unix_ms();
+    let keys = node.service().idempotency_keys();
+    keys.round(node.store(), stable, now_ms)
+        .await
+        .expect("the store works");
+}
+
+/// Both nodes are off for 100 days, of which the clock of the node `slow` shows two hours. It takes
+/// three counts alone. The client repeats one before the nodes meet, and the others afterwards.
+async fn retries_after_lost_time(link: LinkKind, slow: &str, other: &str) {
+    let site = TestCluster::new();
+    let start = async |name: &str, seeds: &[&TestNode], offset_ms| {
+        let mut config = site.config(name, seeds);
+        if name == "shop" {
+            config.link = link;
+            // A leaf needs a seed. Nobody listens at this one.
+            config.seeds.resize(1, "127.0.0.1:1".to_owned());
+        }
+        TestNode::start(config)
+            .clock(MovedClock::moved_by(offset_ms))
+            .await
+    };
+    let hub = start("hub", &[], 0).await;
+    let shop = start("shop", &[&hub], 0).await;
+    sees_alive(&hub, &["hub", "shop"]).await;
+    all_equal(&[&hub, &shop]).await;
+    close(vec![shop, hub]).await;
+
+    let node = start(slow, &[], 2 * HOUR_MS).await;
+    for key in ["apart", "on-hub", "on-shop"] {
+        count(&node, key).await;
+    }
+    node.shutdown().await;
+    let downtime_ms = 100 * 24 * HOUR_MS;
+    let node = start(other, &[], downtime_ms).await;
+    count(&node, "apart").await;
+    node.shutdown().await;
+
+    let hub = start("hub", &[], downtime_ms).await;
+    let shop = start("shop", &[&hub], downtime_ms).await;
+    all_equal(&[&hub, &shop]).await;
+    for (node, key) in [(&hub, "on-hub"), (&shop, "on-shop")] {
+        delete_old_records(node).await;
+        count(node, key).await;
+        let value = NodeClient::new(url(node)).counter("sold").await;
+        assert_eq!(value.expect("the node responds"), 3, "{key}");
+    }
+    close(vec![shop, hub]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_a_leaf_has_lost_time() {
+    Box::pin(retries_after_lost_time(LinkKind::Metered, "shop", "hub")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_a_hub_has_lost_time() {
+    Box::pin(retries_after_lost_time(LinkKind::Normal, "shop", "hub")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_the_only_hub_has_lost_time() {
+    Box::pin(retries_after_lost_time(LinkKind::Metered, "hub", "shop")).await;
 }

@@ -167,6 +167,7 @@ fn new_record(
         prefix: prefix.map(str::to_owned),
         requested_ms: earliest_ms,
         expires_ms,
+        timeline: context.uncertainty.timeline,
         fingerprint,
         count: None,
     }
@@ -181,7 +182,7 @@ fn find_record(
 ) -> Result<Option<IdempotencyRecord>, ServiceError> {
     Ok(writer.batch.write(id, |edit| {
         let latest = IdempotencyRecord::requests(edit.entity).pop();
-        let latest = latest.filter(|records| records[0].is_valid_at(new.requested_ms));
+        let latest = latest.filter(|records| records[0].is_repeated_by(new));
         // The count of a record that the vector does not cover may never arrive, and no write
         // concern could confirm it. So the retry counts, and is corrected if both counts are here.
         let records = latest.into_iter().flatten().filter(|record| {

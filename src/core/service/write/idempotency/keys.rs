@@ -15,7 +15,10 @@ use grapevine_store::{Snapshot, State, Store, StoreError, WriteError};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::mutex::lock;
 
-use super::plan::{RecordPlan, scan_requests};
+use super::{
+    aging::Aging,
+    plan::{RecordPlan, scan_requests},
+};
 use crate::worker::blocking;
 
 /// The records are counted again after a number of writes that is this part of their number.
@@ -34,8 +37,8 @@ pub struct IdempotencyKeys {
     /// The space of each pool. Those of public tokens divide it among them.
     max_bytes: u64,
     state: Mutex<KeysState>,
-    /// A round must see the corrections of the one before it.
-    running: tokio::sync::Mutex<()>,
+    /// A round locks it until its end, because the next one must see its corrections.
+    aging: tokio::sync::Mutex<Aging>,
 }
 
 #[derive(Debug, Default)]
@@ -87,14 +90,16 @@ impl IdempotencyKeys {
         stable: StableVectors,
         now_ms: u64,
     ) -> Result<(Duration, Option<u64>), StoreError> {
-        let _running = self.running.lock().await;
+        let mut aging = self.aging.lock().await;
         let keys = Arc::clone(self);
         let snapshot = store.snapshot();
+        let lifetime = Duration::from_millis(self.lifetime_ms);
+        let (aged, aging_pause) = aging.advance(snapshot.state(), lifetime);
         let started = Instant::now();
         let (plan, corrections, deletions) = blocking(move || {
             let excess = keys.excess_bytes(&snapshot)?;
             let state = snapshot.state();
-            let mut plan = RecordPlan::new((&*snapshot, state), &stable, now_ms, &excess)?;
+            let mut plan = RecordPlan::new((&*snapshot, state), &stable, &aged, now_ms, &excess)?;
             let corrections = plan.corrections(&*snapshot, state);
             let deletions = plan.deletions(state);
             Ok((plan, corrections, deletions))
@@ -116,8 +121,10 @@ impl IdempotencyKeys {
         lock(&self.state).corrections += corrected;
         self.record(&plan);
         store.apply_all(deletions).await?;
-        let due_ms = plan.pools.values().filter_map(|pool| pool.due_ms).min();
-        Ok((elapsed, due_ms))
+        let due_ms = plan.pools.values().filter_map(|pool| pool.due_ms);
+        let pause_ms = u64::try_from(aging_pause.as_millis()).unwrap_or(u64::MAX);
+        let aged_ms = plan.awaits_aging.then_some(now_ms.saturating_add(pause_ms));
+        Ok((elapsed, due_ms.chain(aged_ms).min()))
     }
 
     /// Returns by how much each pool exceeds its space.

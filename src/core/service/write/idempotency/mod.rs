@@ -3,8 +3,9 @@
 //! `keyed_request` writes the [records](grapevine_model::IdempotencyRecord). In each
 //! round, every node reads their indexes (`plan`). Then it corrects the counters whose requests
 //! several replicas have counted, and deletes its old records (`keys`). A read that waits for a
-//! value computes the correction itself (`corrected`).
+//! value computes the correction itself (`corrected`). `aging` finds old records without a clock.
 
+mod aging;
 mod corrected;
 pub(crate) mod keyed_request;
 mod keys;

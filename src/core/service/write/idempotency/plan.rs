@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Acceptance, Dot, FieldCell, PnCounterView, Timestamp, VersionVector};
 use grapevine_model::{
-    Claim, Collection, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId, PartitionSet,
-    RecordPool, RequestRow,
+    Claim, Collection, Cut, DuplicateRow, EntityId, IdempotencyRecord, Op, PartitionId,
+    PartitionSet, RecordPool, RequestRow,
 };
 use grapevine_store::{Rows, State, StoreError, Table, read_entity};
 
@@ -23,6 +23,8 @@ pub struct RecordPlan {
     deletions: BTreeMap<PartitionId, Vec<EntityId>>,
     /// The action for each pool that has records.
     pub(super) pools: BTreeMap<RecordPool, PoolPlan>,
+    /// True if an undated record stays because it has not aged yet.
+    pub(super) awaits_aging: bool,
 }
 
 /// The requests of one counter that several replicas have counted.
@@ -53,6 +55,7 @@ struct Source<'a> {
     rows: &'a dyn Rows,
     state: &'a State,
     stable: &'a BTreeMap<PartitionId, VersionVector>,
+    aged: &'a Cut,
     now_ms: u64,
 }
 
@@ -65,11 +68,13 @@ impl Source<'_> {
 }
 
 impl RecordPlan {
-    /// Plans to delete the records that are `stable` and have expired at `now_ms`. Each pool also
-    /// loses its oldest records, until `excess_bytes` are free.
+    /// Plans to delete the records that are `stable` and have expired at `now_ms`. Undated ones
+    /// must also be in `aged`, the writes that this node has had for the lifetime of a key. Each
+    /// pool also loses its oldest records, until `excess_bytes` are free.
     pub fn new(
         (rows, state): (&dyn Rows, &State),
         stable: &BTreeMap<PartitionId, VersionVector>,
+        aged: &Cut,
         now_ms: u64,
         excess_bytes: &BTreeMap<RecordPool, u64>,
     ) -> Result<Self, StoreError> {
@@ -77,6 +82,7 @@ impl RecordPlan {
             rows,
             state,
             stable,
+            aged,
             now_ms,
         };
         let mut plan = Self::default();
@@ -119,7 +125,8 @@ impl RecordPlan {
         excess_bytes: u64,
     ) -> Result<(), StoreError> {
         let mut plan = PoolPlan::default();
-        let mut waiting = PartitionSet::EMPTY;
+        // Undated records wait longer, and must not delay the others.
+        let mut waiting = [PartitionSet::EMPTY; 2];
         let mut unclaimed_bytes = 0;
         scan_requests(source.rows, pool, |row| {
             let has_expired = row.expires_ms <= source.now_ms;
@@ -131,15 +138,18 @@ impl RecordPlan {
                 plan.due_ms = Some(if needs_space { 0 } else { row.expires_ms });
                 return ControlFlow::Break(());
             }
+            let waiting = &mut waiting[usize::from(row.is_undated)];
             if let Ok(id) = EntityId::new(Collection::IdempotencyKeys, row.key)
                 && (needs_space || !waiting.contains(id.partition()))
                 && let Some(request) = self.read_request(source, &id)
             {
                 let partition = id.partition();
                 let time = request.time;
-                let is_obsolete = has_expired && request.is_stable;
+                let awaits_aging = row.is_undated && !request.has_aged;
+                self.awaits_aging |= awaits_aging;
+                let is_obsolete = has_expired && request.is_stable && !awaits_aging;
                 if !is_obsolete && !needs_space {
-                    waiting = waiting.union(partition.into());
+                    waiting.insert(partition);
                     return ControlFlow::Continue(());
                 }
                 // The store retains it. It must neither fill the plan, nor push newer records out.
@@ -186,9 +196,11 @@ impl RecordPlan {
         let can_settle = duplicates
             .is_none_or(|duplicates| duplicates.unstable_from.is_none_or(|from| time < from));
         let mut dots = entity.cells().map(|(_, cell)| cell.dot);
+        let aged = source.aged.vector(partition);
         Some(StoredRequest {
             time,
             is_claimed,
+            has_aged: entity.cells().all(|(_, cell)| aged.covers(cell.dot)),
             is_stable: can_settle && dots.all(|dot| source.is_stable(partition, dot)),
             counter,
         })
@@ -240,6 +252,8 @@ struct StoredRequest {
     time: Timestamp,
     /// True if the vector covers all its records.
     is_claimed: bool,
+    /// True if this node has had all its records for the lifetime of a key.
+    has_aged: bool,
     /// True if no member can count it again, or reset only some of its counts.
     is_stable: bool,
     /// Its counter, if several replicas have counted it.

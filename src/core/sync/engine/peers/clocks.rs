@@ -163,6 +163,14 @@ impl Clocks {
         self.measured.values().any(agrees) && self.fault(now).is_none()
     }
 
+    /// Returns true if a clock without a vote agrees with ours. Old measurements count too, because
+    /// their offsets follow each change of our clock.
+    #[must_use]
+    pub fn agrees_with_non_voter(&self, now: Now) -> bool {
+        let mut samples = self.non_voting.values();
+        samples.any(|sample| sample.offset_now_ms(now).unsigned_abs() <= self.max_skew_ms)
+    }
+
     /// Returns why this node must not write now, if its own clock is wrong.
     #[must_use]
     pub fn fault(&self, now: Now) -> Option<String> {
