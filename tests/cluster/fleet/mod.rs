@@ -1,6 +1,6 @@
 //! Leaves, many hubs, and sites without a network.
 
-mod bundles;
+pub(crate) mod bundles;
 mod failover;
 mod leaf_concern;
 mod many_hubs;

@@ -7,11 +7,14 @@ use grapevine_util::clock::WallClock as _;
 use serde_json::json;
 
 use super::{HOUR_MS, MovedClock, assert_no_clock_is_too_far_ahead, refused};
-use crate::support::{
-    client::NodeClient,
-    nodes::{TestCluster, TestNode, all_equal, close, sees_alive, url},
-    responses::expect,
-    wait::eventually,
+use crate::{
+    fleet::bundles::carry,
+    support::{
+        client::NodeClient,
+        nodes::{TestCluster, TestNode, all_equal, close, sees_alive, url},
+        responses::expect,
+        wait::eventually,
+    },
 };
 
 const TWO_YEARS_MS: i64 = 2 * 365 * 24 * HOUR_MS;
@@ -230,4 +233,39 @@ async fn a_retry_counts_once_after_a_hub_has_lost_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_counts_once_after_the_only_hub_has_lost_time() {
     Box::pin(retries_after_lost_time(LinkKind::Metered, "hub", "shop")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bundle_of_another_hub_confirms_the_earlier_of_both_clocks() {
+    let site = TestCluster::new();
+    let start = async |name, clock: &Arc<MovedClock>| {
+        let mut config = site.config(name, &[]);
+        // Nobody listens there, so only bundles travel.
+        config.advertise_peer = Some("127.0.0.1:1".to_owned());
+        TestNode::start(config).clock(clock.clone()).await
+    };
+    let [home_clock, ship_clock] = [0, 0].map(MovedClock::moved_by);
+    let start_ms = home_clock.unix_ms();
+    let home = start("home", &home_clock).await;
+    let ship = start("ship", &ship_clock).await;
+    carry(&ship, &home).await.expect("the bundle is accepted");
+    carry(&home, &ship).await.expect("the bundle is accepted");
+    let confirmed = ship.store().confirmed_clock().clone();
+    eventually("each knows the other hub", async || {
+        let is_alone = |node: &TestNode| node.store().confirmed_clock().is_self_confirming();
+        (!is_alone(&home) && !is_alone(&ship)).then_some(())
+    })
+    .await;
+
+    // A worker can write at any time, and a bundle with a write ten minutes ahead is refused.
+    ship_clock.move_to(8 * HOUR_MS - 9 * 60_000);
+    for (exporter, home_hours, confirmed_hours) in [(&ship, 0, 0), (&home, 5, 5), (&home, 8, 7)] {
+        home_clock.move_to(home_hours * HOUR_MS);
+        carry(exporter, &ship)
+            .await
+            .expect("the bundle is accepted");
+        let hours = confirmed.unix_ms().saturating_sub(start_ms) / HOUR_MS.unsigned_abs();
+        assert_eq!(hours, confirmed_hours);
+    }
+    close(vec![home, ship]).await;
 }
