@@ -77,7 +77,7 @@ impl World {
     /// Returns a token for what a node holds.
     pub(crate) fn current_token(&self, number: usize) -> Cut {
         let node = &self.nodes[number];
-        node.engine.bundle_base(node.state.cut())
+        node.bundle_repairs.base(node.state.cut())
     }
 
     fn known_evictions(&self, number: usize) -> KnownEvictions {
@@ -118,7 +118,7 @@ impl World {
             evictions,
             digests: BundleDigests::new(&view),
         };
-        let since = &node.engine.bundle_base(since.clone());
+        let since = &node.bundle_repairs.base(since.clone());
         let mut partitions = Vec::new();
         for id in PartitionId::all() {
             let Some(head) = PartitionHead::new(&node.state, id, since.vector(id)) else {
@@ -249,11 +249,12 @@ impl World {
         let now = self.now(number);
         let node = &mut self.nodes[number];
         let view = NodeView(&node.state, node.incarnation, false, node.has_space);
+        node.bundle_repairs = node.bundle_repairs.for_import(is_returning);
         if let Some(digests) = &end.membership.digests
             && self.fault != Some(Fault::IgnoresBundleDigests)
             && node
                 .engine
-                .compare_bundle(digests, is_returning, &view, now)
+                .compare_bundle(digests, &mut node.bundle_repairs, &view, now)
                 > 0
             && !self.disturbed
         {

@@ -21,10 +21,11 @@ use grapevine_model::ClusterMark;
 use grapevine_store::{
     Store, StoreError,
     bundle::{Admission, BundleError, BundleFile, BundleHeader, ImportStats, Importer},
+    small_file,
 };
 use grapevine_sync::{
     Report,
-    engine::{BundleMembership, BundleRelation, EvictionId},
+    engine::{BundleDigests, BundleMembership, BundleRelation, BundleRepairs, EvictionId},
 };
 use grapevine_util::codec;
 use tokio::{
@@ -37,6 +38,9 @@ use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_
 /// How long an export waits for a settled report, and how often it asks.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 const SETTLED_CHECK_PERIOD: Duration = Duration::from_millis(200);
+
+const REPAIRS_FILE: &str = "bundle-repairs";
+const REPAIRS_FORMAT: u8 = 1;
 
 /// The part of one node in an exchange of bundles. Its functions block, so call them on a blocking
 /// thread of the runtime.
@@ -121,8 +125,7 @@ impl BundleLink {
             if let Some(driver) = &self.driver
                 && let Some(digests) = exporter.digests.take()
             {
-                stats.differing =
-                    Handle::current().block_on(driver.compare_bundle(digests, is_returning));
+                stats.differing = self.compare(driver, digests, is_returning)?;
             }
             self.import_reports(exporter)?;
         }
@@ -134,6 +137,34 @@ impl BundleLink {
             );
         }
         Ok(stats)
+    }
+
+    /// Returns the repairs that the last import has asked for.
+    #[must_use]
+    pub fn repairs(&self) -> BundleRepairs {
+        let path = self.store.directory().join(REPAIRS_FILE);
+        small_file::read(&path, REPAIRS_FORMAT).unwrap_or_default()
+    }
+
+    /// Returns the number of partitions that differ from a bundle, and saves their repairs.
+    fn compare(
+        &self,
+        driver: &Driver,
+        digests: BundleDigests,
+        is_returning: bool,
+    ) -> Result<u64, StoreError> {
+        let saved = self.repairs();
+        let comparison = driver.compare_bundle(digests, saved.for_import(is_returning));
+        let (differing, repairs) = Handle::current()
+            .block_on(comparison)
+            .ok_or(StoreError::Closed)?;
+        let path = self.store.directory().join(REPAIRS_FILE);
+        if repairs != saved
+            && let Err(error) = small_file::write(&path, REPAIRS_FORMAT, &repairs)
+        {
+            tracing::warn!(%error, "cannot save the pending repairs; exchange full bundles once");
+        }
+        Ok(differing)
     }
 
     fn is_other_hub(&self, store: uuid::Uuid) -> Result<bool, StoreError> {

@@ -2,7 +2,7 @@
 
 use std::{
     os::unix::fs::MetadataExt as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, atomic::Ordering},
     time::Duration,
 };
@@ -173,6 +173,12 @@ impl Store {
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.inner.identity
+    }
+
+    /// Returns the data directory, in which other parts of a node have small files.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.inner.directory
     }
 
     /// Returns the replica id of this incarnation; `None` before its first write.

@@ -361,7 +361,7 @@ async fn sites_that_differ_after_a_return_raise_an_alarm_and_the_next_exchange_r
         carry(from, to).await.expect("the bundle is accepted");
     }
     home.shutdown().await;
-    let home = TestNode::start(forgetful(site.config("home", &[]))).await;
+    let mut home = TestNode::start(forgetful(site.config("home", &[]))).await;
     eventually("the collection", async || {
         (!holds(&home, &id)).then_some(())
     })
@@ -380,7 +380,9 @@ async fn sites_that_differ_after_a_return_raise_an_alarm_and_the_next_exchange_r
         assert_eq!(contacts(&home).await, [contact]);
         let health = home.cluster().health().await;
         assert_eq!(health.divergences.len(), differing);
-        assert_eq!(health.alarms.divergences, 1);
+        assert_eq!(health.alarms.divergences, differing as u64);
+        home.shutdown().await;
+        home = start("home").await;
     }
     close(vec![home, bridge, galley]).await;
 }

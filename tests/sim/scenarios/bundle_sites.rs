@@ -172,10 +172,17 @@ fn revived_on_one_site(writers: &[usize], fault: Option<Fault>) -> (World, Vec<E
     (world, ids)
 }
 
-/// Returns true if bundles that are exported with tokens repair the contact.
+/// Returns true if bundles that are exported with tokens repair the contact, despite restarts.
 fn deltas_repair(writers: &[usize], fault: Option<Fault>) -> bool {
     let (mut world, ids) = revived_on_one_site(writers, fault);
     for (from, to) in [(2, 0), (0, 2), (2, 0)] {
+        for [gateway, neighbour] in SITES {
+            world.settle();
+            world.disconnect_both(gateway, neighbour);
+            world.crash(gateway);
+            world.restart(gateway);
+            world.connect(gateway, neighbour);
+        }
         for writer in writers {
             world.write_durably(*writer, &ids[1], Change::Set("note", 1));
         }
@@ -200,6 +207,7 @@ fn the_usual_exchanges_repair_a_contact_that_only_one_site_has_revived() {
 fn the_check_finds_sites_that_differ_for_ever() {
     assert!(!deltas_repair(&[], Some(Fault::IgnoresBundleDigests)));
     assert!(!deltas_repair(&[0, 2], Some(Fault::SendsDeltasAfterReturn)));
+    assert!(!deltas_repair(&[0, 2], Some(Fault::ForgetsBundleRepairs)));
 }
 
 #[test]

@@ -40,6 +40,8 @@ pub(crate) enum Fault {
     IgnoresBundleDigests,
     /// After its return, a site trusts the partitions that it cannot compare.
     SendsDeltasAfterReturn,
+    /// A restart forgets the partitions that the next bundles must have whole.
+    ForgetsBundleRepairs,
     /// Writes are acknowledged before they are durable.
     AcksEarly,
     /// A restarted node forgets the high-water mark of its clock.

@@ -16,7 +16,7 @@ use grapevine_model::{
 use grapevine_store::{
     Changes, ClockWatch, MemoryRows, State, StoreError, Table, WalEntry, WriteBatch, indexed,
 };
-use grapevine_sync::engine::{Engine, EvictionId, Ticket, View};
+use grapevine_sync::engine::{BundleRepairs, Engine, EvictionId, Ticket, View};
 use uuid::Uuid;
 
 use crate::{
@@ -155,6 +155,8 @@ pub(crate) struct Node {
     pub(crate) rows: MemoryRows,
     pub(crate) state: State,
     pub(crate) disk: Disk,
+    /// They have a file of their own.
+    pub(crate) bundle_repairs: BundleRepairs,
     /// A snapshot of its machine.
     pub(crate) machine: Option<Machine>,
     /// An old copy of the disk, with the incarnation that it belongs to.
@@ -256,6 +258,7 @@ impl Node {
             rows: MemoryRows::default(),
             state: disk.state.clone(),
             disk,
+            bundle_repairs: BundleRepairs::default(),
             machine: None,
             copy: None,
             jobs: VecDeque::new(),
@@ -508,6 +511,9 @@ impl Node {
         self.run += 1;
         self.engine = engine;
         self.incarnation = incarnation;
+        if fault == Some(Fault::ForgetsBundleRepairs) {
+            self.bundle_repairs = BundleRepairs::default();
+        }
         if fault == Some(Fault::ReusesIncarnation)
             && let Some((disk, incarnation)) = self.copy.take()
         {

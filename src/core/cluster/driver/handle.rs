@@ -13,13 +13,13 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Condition, Cut, Horizon, PartitionId};
+use grapevine_model::{Condition, Horizon, PartitionId};
 use grapevine_store::Store;
 use grapevine_sync::{
     EndpointId, HubFitness, PeerInfo, Report,
     engine::{
-        Barrier, BarrierStatus, BundleDigests, Clocks, Event, EvictionId, MAX_CLOCK_AHEAD_MS,
-        MemberListRead, Refusal,
+        Barrier, BarrierStatus, BundleDigests, BundleRepairs, Clocks, Event, EvictionId,
+        MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal,
     },
 };
 use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
@@ -236,21 +236,20 @@ impl Driver {
         BundleDigests::new(&StoreView::new(&self.shared))
     }
 
-    /// Returns the number of partitions that differ from an imported bundle, and raises the alarm.
-    pub(crate) async fn compare_bundle(&self, digests: BundleDigests, is_returning: bool) -> u64 {
+    /// Returns the number of partitions that differ from an imported bundle, and their repairs. It
+    /// also raises the alarm. Returns `None` once the driver has stopped.
+    pub(crate) async fn compare_bundle(
+        &self,
+        digests: BundleDigests,
+        mut repairs: BundleRepairs,
+    ) -> Option<(u64, BundleRepairs)> {
         self.request(move |EventLoop { engine, shared, .. }| {
             let view = StoreView::new(shared);
-            let differing = engine.compare_bundle(&digests, is_returning, &view, shared.now());
+            let differing = engine.compare_bundle(&digests, &mut repairs, &view, shared.now());
             shared.counters().divergences += differing;
-            differing
+            Some((differing, repairs))
         })
         .await
-    }
-
-    /// Returns `cut` without the partitions that the next bundles must have whole, for a repair.
-    /// Empty once the driver has stopped.
-    pub async fn bundle_base(&self, cut: Cut) -> Cut {
-        self.request(|driver| driver.engine.bundle_base(cut)).await
     }
 
     /// Takes the reports of an imported bundle.

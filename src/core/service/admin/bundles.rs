@@ -116,10 +116,10 @@ impl Service {
 
     /// Returns `cut` without the partitions that need a repair, so that a bundle has them whole.
     async fn bundle_base(&self, cut: Cut) -> Cut {
-        match self.cluster.driver() {
-            Some(driver) => driver.bundle_base(cut).await,
-            None => cut,
-        }
+        let link = self.bundle_link();
+        let repairs = run_blocking(move || link.repairs()).await;
+        // The empty cut is safe, because it leaves nothing out.
+        repairs.map_or_else(|_| Cut::default(), |repairs| repairs.base(cut))
     }
 
     /// Seals a file with the secret that this node sends with.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{Cut, PartitionId};
+use grapevine_model::PartitionId;
 use uuid::Uuid;
 
 use super::{
-    Barrier, BarrierStatus, BundleDigests, Divergence, EngineConfig, GcProgress, Now, PeerStatus,
-    View,
+    Barrier, BarrierStatus, BundleDigests, BundleRepairs, Divergence, EngineConfig, GcProgress,
+    Now, PeerStatus, View,
     apply_queue::ApplyQueue,
     cluster_state::ClusterState,
     gc::cycle::Gc,
@@ -96,26 +96,19 @@ impl Engine {
         divergences
     }
 
-    /// Compares the store with a bundle that it has just imported. `is_returning` is true if the
-    /// exporter lists this node as evicted. Returns the number of partitions that differ although
-    /// both have the same writes.
+    /// Compares the store with a bundle that it has just imported, and adds to `repairs`. Returns
+    /// the number of partitions that differ although both have the same writes.
     pub fn compare_bundle(
         &mut self,
         digests: &BundleDigests,
-        is_returning: bool,
+        repairs: &mut BundleRepairs,
         view: &dyn View,
         now: Now,
     ) -> u64 {
         self.transfers
             .repairs
             .bundles
-            .compare(digests, is_returning, view, now)
-    }
-
-    /// Returns `cut` without the partitions that the next bundles must have whole, for a repair.
-    #[must_use]
-    pub fn bundle_base(&self, cut: Cut) -> Cut {
-        self.transfers.repairs.bundles.base(cut)
+            .compare(digests, repairs, view, now)
     }
 
     /// Returns true if this node has damaged entities of which no peer that is up has a copy.

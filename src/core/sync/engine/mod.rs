@@ -59,7 +59,7 @@ pub use peers::clocks::Clocks;
 pub use peers::hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
 #[cfg(test)]
 pub(crate) use peers::peer::MAX_PEERS_REMEMBERED;
-pub use repair::bundles::BundleDigests;
+pub use repair::bundles::{BundleDigests, BundleRepairs};
 #[cfg(test)]
 pub(crate) use repair::divergence::MIN_REPAIR_RETRY_MS;
 pub use repair::session::MAX_ENTRIES_LISTED;

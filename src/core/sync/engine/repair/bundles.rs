@@ -57,59 +57,74 @@ impl BundleDigests {
     }
 }
 
-/// The result of the comparison with the last imported bundle.
-#[derive(Debug, Default)]
-pub(crate) struct BundleRepairs {
-    /// The partitions that differ, each with the exporter and the time of the first alarm.
-    alarms: BTreeMap<PartitionId, (ReplicaId, u64)>,
-    /// The partitions that travel whole.
+/// The partitions that travel whole in the next bundles. A node saves them, because days can pass
+/// between an import and the next export.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleRepairs {
     whole: PartitionSet,
     cautious_imports: u8,
 }
 
 impl BundleRepairs {
-    /// Compares the store with an imported bundle. Returns the number of partitions that differ.
-    pub(crate) fn compare(
-        &mut self,
-        theirs: &BundleDigests,
-        is_returning: bool,
-        view: &dyn View,
-        now: Now,
-    ) -> u64 {
-        let before = std::mem::take(self);
-        self.cautious_imports = if is_returning {
-            CAUTIOUS_IMPORTS
-        } else {
-            before.cautious_imports.saturating_sub(1)
-        };
-        for (partition, summary) in &theirs.summaries {
-            let ours = ShortSummary::new(view, *partition);
-            match ours.filter(|ours| ours.vector_hash == summary.vector_hash) {
-                Some(ours) if ours.digest != summary.digest => {
-                    let alarm = before.alarms.get(partition);
-                    let since_ms = alarm.map_or(now.monotonic_ms, |(_, since_ms)| *since_ms);
-                    self.alarms.insert(*partition, (theirs.exporter, since_ms));
-                    self.whole.insert(*partition);
-                }
-                None if self.cautious_imports > 0 => {
-                    self.whole.insert(*partition);
-                }
-                Some(_) | None => {}
-            }
+    /// Begins the comparison with the next bundle. `is_returning` is true if its exporter lists
+    /// this node as evicted.
+    #[must_use]
+    pub const fn for_import(self, is_returning: bool) -> Self {
+        Self {
+            whole: PartitionSet::EMPTY,
+            cautious_imports: if is_returning {
+                CAUTIOUS_IMPORTS
+            } else {
+                self.cautious_imports.saturating_sub(1)
+            },
         }
-        self.alarms.len() as u64
     }
 
     /// Removes the partitions that travel whole from the cut of a bundle token.
-    pub(crate) fn base(&self, mut cut: Cut) -> Cut {
+    #[must_use]
+    pub fn base(self, mut cut: Cut) -> Cut {
         for partition in self.whole.iter() {
             cut.set(partition, VersionVector::default());
         }
         cut
     }
+}
+
+/// The partitions that differ from the last imported bundle, each with the exporter and the time of
+/// the first alarm.
+#[derive(Debug, Default)]
+pub(crate) struct BundleAlarms(BTreeMap<PartitionId, (ReplicaId, u64)>);
+
+impl BundleAlarms {
+    /// Compares the store with an imported bundle. Returns the number of partitions that differ.
+    pub(crate) fn compare(
+        &mut self,
+        theirs: &BundleDigests,
+        repairs: &mut BundleRepairs,
+        view: &dyn View,
+        now: Now,
+    ) -> u64 {
+        let before = std::mem::take(&mut self.0);
+        for (partition, summary) in &theirs.summaries {
+            let ours = ShortSummary::new(view, *partition);
+            match ours.filter(|ours| ours.vector_hash == summary.vector_hash) {
+                Some(ours) if ours.digest != summary.digest => {
+                    let alarm = before.get(partition);
+                    let since_ms = alarm.map_or(now.monotonic_ms, |(_, since_ms)| *since_ms);
+                    self.0.insert(*partition, (theirs.exporter, since_ms));
+                    repairs.whole.insert(*partition);
+                }
+                None if repairs.cautious_imports > 0 => {
+                    repairs.whole.insert(*partition);
+                }
+                Some(_) | None => {}
+            }
+        }
+        self.0.len() as u64
+    }
 
     pub(crate) fn divergences(&self, now: Now) -> impl Iterator<Item = Divergence> {
-        self.alarms
+        self.0
             .iter()
             .map(move |(partition, (peer, since_ms))| Divergence {
                 peer: *peer,

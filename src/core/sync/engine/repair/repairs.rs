@@ -22,7 +22,7 @@ use grapevine_crdt::raw::{CausalContext, ReplicaId, Timestamp};
 use grapevine_model::{Claim, EntityCells, EntityId, ListingPage, Op, PartitionId, PartitionSet};
 
 use super::{
-    bundles::BundleRepairs,
+    bundles::BundleAlarms,
     divergence::{Attempts, Divergences},
     session::{RepairPhase, RepairSession},
 };
@@ -44,7 +44,7 @@ use crate::{
 pub(crate) struct Repairs {
     running: Option<RepairSession>,
     pub(crate) divergences: Divergences,
-    pub(crate) bundles: BundleRepairs,
+    pub(crate) bundles: BundleAlarms,
     /// The attempts to fetch the damaged entities of a partition from a peer.
     restore_attempts: BTreeMap<(ReplicaId, PartitionId), RestoreAttempts>,
 }
