@@ -5,6 +5,7 @@ mod absence;
 mod barrier;
 mod bundle_sites;
 mod confirmed_time;
+mod damage;
 mod damaged_counters;
 mod failover;
 mod fleet;

@@ -157,6 +157,18 @@ impl World {
         if !node.has(request.partition()) {
             return;
         }
+        // A delta with a damaged write never ends.
+        if let Request::Page(page) = &request
+            && self.fault != Some(Fault::ServesDamage)
+            && node
+                .state
+                .partition(page.id.partition)
+                .lost_after(&page.base)
+                .next()
+                .is_some()
+        {
+            return;
+        }
         let rows = &node.rows;
         let clock = node.state.clock();
         let budget = self.settings.budget;

@@ -80,6 +80,8 @@ pub(crate) enum Fault {
     IgnoresFitness,
     /// Two sides with the same number of hubs are equally fit.
     BreaksNoTies,
+    /// A node sends a damaged entity to its peers.
+    ServesDamage,
     /// A leaf evicts silent members.
     EvictsAsLeaf,
     /// A hub evicts silent members although it reaches no majority of the hubs.
