@@ -7,10 +7,8 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use grapevine_util::advice::NEW_CERTIFICATE;
 use rustls::{AlertDescription, CertificateError, InvalidMessage, pki_types::UnixTime};
-
-const NEW_CERTIFICATE: &str = "create one with `grapevine cert new --host HOST`, or give `openssl \
-    req -x509` the options `-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:HOST`";
 
 /// Explains `error`, if TLS has caused it. `trust` says how the user trusts another authority.
 #[must_use]

@@ -296,7 +296,7 @@ impl Files {
             tracing::warn!(
                 certificate = %cert.display(),
                 "the certificate {defect}, so the command line and leaves will refuse it; {}",
-                advice::NEW_CERTIFICATE
+                grapevine_util::advice::NEW_CERTIFICATE
             );
         }
         let certified = CertifiedKey::from_der(chain, secret, provider);

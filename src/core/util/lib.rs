@@ -1,5 +1,6 @@
 //! Small tools that every layer may use. They know nothing of the data or of the cluster.
 
+pub mod advice;
 pub mod backoff;
 pub mod clock;
 pub mod codec;

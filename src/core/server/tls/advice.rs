@@ -2,16 +2,13 @@
 
 use std::io;
 
+use grapevine_util::advice::NEW_CERTIFICATE;
 use rustls::{
     CertificateError, Error, RootCertStore,
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
-
-pub(super) const NEW_CERTIFICATE: &str = "create one with `grapevine cert new --host HOST`, or \
-    give `openssl req -x509` the options `-addext basicConstraints=CA:FALSE -addext \
-    subjectAltName=DNS:HOST`";
 
 /// Explains why a certificate and a key cannot be loaded.
 pub(super) fn unusable_pair(error: &Error) -> String {
