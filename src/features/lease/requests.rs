@@ -14,10 +14,7 @@ use grapevine_service::{
 };
 use tokio::time::sleep;
 
-use crate::{
-    last_release,
-    succession::{StoredData, Succession},
-};
+use crate::{last_release, stored_data::StoredData, succession::Succession};
 
 /// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
 const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;

@@ -8,131 +8,23 @@
 //! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
 
-use std::{
-    collections::BTreeSet,
-    hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Route;
-use grapevine_crdt::raw::{Dot, Fence, ReplicaId, VersionVector};
-use grapevine_lease_consensus::{Fences, FencingToken, Leasing, LocalData, ProposalRecords, Voter};
+use grapevine_crdt::raw::{Fence, ReplicaId};
+use grapevine_lease_consensus::{Leasing, Voter};
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
-use grapevine_service::{
-    Caller, Checkpoints, Coordinator, LeaseHook, Service, ServiceError, Session, behind,
-};
-use grapevine_store::{Snapshot, Store, run_blocking};
+use grapevine_service::{Caller, Coordinator, LeaseHook, Service, ServiceError, Session, behind};
+use grapevine_store::Snapshot;
 use grapevine_telemetry::metrics::Exposition;
-use grapevine_util::codec;
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use uuid::Uuid;
 
 use crate::{
-    floors,
     last_release::{self, ARRIVAL_WAIT, no_majority},
-    member_records::MemberRecords,
+    neighbour_query::{NeighbourQuery, Vectors, ask, hash, session_token_from},
     sharded_succession::{unreported_writes, writes_of_earlier_holders},
 };
-
-/// How long a proposal of voters waits for the members without leases.
-const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
-
-/// The request of a node to a neighbour.
-#[derive(Debug, Serialize, Deserialize)]
-enum NeighbourQuery {
-    /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
-    Vectors(Vec<(PartitionId, u64)>),
-    /// Requests a session token that covers all writes of the neighbour. The response is its text.
-    Everything,
-}
-
-type Vectors = Vec<(PartitionId, VersionVector)>;
-
-/// The data of this node, for the leases.
-pub(super) struct StoredData {
-    pub(super) store: Store,
-    pub(super) checkpoints: Arc<Checkpoints>,
-    pub(super) service: Weak<Service>,
-}
-
-#[async_trait::async_trait]
-impl LocalData for StoredData {
-    async fn fences(&self) -> Result<Fences, String> {
-        let store = self.store.clone();
-        let fences = run_blocking(move || floors::read(&store)).await;
-        let fences = fences.map_err(|error| error.to_string())?;
-        fences.map_err(|error| error.to_string())
-    }
-
-    async fn record_floor(&self, floor: FencingToken) -> Result<(), String> {
-        let result = floors::write(&self.store, floor).await;
-        result.map_err(|error| error.to_string())
-    }
-
-    async fn proposals(&self) -> Result<ProposalRecords, String> {
-        MemberRecords::PROPOSALS.read(&self.store)
-    }
-
-    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String> {
-        let ours = vec![self.store.identity().store_id];
-        MemberRecords::PROPOSALS
-            .write(&self.store, ours, record)
-            .await
-    }
-
-    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String> {
-        let records = MemberRecords::KNOWN.read(&self.store)?;
-        Ok(records.into_iter().map(|(store, _)| store).collect())
-    }
-
-    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String> {
-        let stores = Vec::from_iter(stores);
-        MemberRecords::KNOWN
-            .write(&self.store, stores, Vec::new())
-            .await
-    }
-
-    async fn converge(&self) -> bool {
-        match self.service.upgrade() {
-            Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
-            None => false,
-        }
-    }
-
-    async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {
-        let response = match codec::decode(query).map_err(|error| error.to_string())? {
-            NeighbourQuery::Vectors(hashes) => {
-                let snapshot = self.store.snapshot();
-                let vectors = hashes.into_iter().take(PartitionId::all().len());
-                let vectors = vectors.filter_map(|(partition, theirs)| {
-                    let vector = &snapshot.state().partition(partition).vector;
-                    (hash(vector) != theirs).then(|| (partition, vector.clone()))
-                });
-                codec::encode(&vectors.collect::<Vectors>())
-            }
-            NeighbourQuery::Everything => {
-                let mut token = SessionToken::default();
-                let result = self.checkpoints.cover_current_cut(&mut token).await;
-                result.map_err(|error| error.to_string())?;
-                codec::encode(&token.to_text())
-            }
-        };
-        response.map_err(|error| error.to_string())
-    }
-}
-
-/// Hashes a vector for comparison with a neighbour. Another version of the program may hash
-/// differently. That is harmless: the neighbour then also sends the vectors that are equal.
-fn hash(vector: &VersionVector) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for (replica, seq) in vector.iter() {
-        (replica, seq.get()).hash(&mut hasher);
-    }
-    hasher.finish()
-}
 
 /// The possible writes of earlier holders.
 #[derive(Default)]
@@ -474,23 +366,4 @@ fn short_text(token: &SessionToken) -> Result<String, ServiceError> {
     token
         .to_short_text()
         .ok_or_else(|| behind(detail.to_owned()))
-}
-
-async fn ask<T: serde::de::DeserializeOwned>(
-    leasing: &Leasing,
-    member: &Voter,
-    query: &NeighbourQuery,
-) -> Option<T> {
-    let response = leasing.ask(member, codec::encode(query).ok()?).await?;
-    codec::decode(&response).ok()
-}
-
-fn session_token_from(vectors: Vectors) -> SessionToken {
-    let mut token = SessionToken::default();
-    for (partition, vector) in vectors {
-        for (replica, seq) in vector.iter() {
-            token.insert(partition, Dot::new(replica, seq));
-        }
-    }
-    token
 }

@@ -1,0 +1,96 @@
+//! Lets the consensus of leases read and write the store, and responds to neighbours.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use grapevine_lease_consensus::{Fences, FencingToken, LocalData, ProposalRecords};
+use grapevine_model::{PartitionId, SessionToken};
+use grapevine_service::{Checkpoints, Service};
+use grapevine_store::{Store, run_blocking};
+use grapevine_util::codec;
+use uuid::Uuid;
+
+use crate::{
+    floors,
+    member_records::MemberRecords,
+    neighbour_query::{NeighbourQuery, Vectors, hash},
+};
+
+/// How long a proposal of voters waits for the members without leases.
+const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
+
+/// The data of this node, for the leases.
+pub(super) struct StoredData {
+    pub(super) store: Store,
+    pub(super) checkpoints: Arc<Checkpoints>,
+    pub(super) service: Weak<Service>,
+}
+
+#[async_trait::async_trait]
+impl LocalData for StoredData {
+    async fn fences(&self) -> Result<Fences, String> {
+        let store = self.store.clone();
+        let fences = run_blocking(move || floors::read(&store)).await;
+        let fences = fences.map_err(|error| error.to_string())?;
+        fences.map_err(|error| error.to_string())
+    }
+
+    async fn record_floor(&self, floor: FencingToken) -> Result<(), String> {
+        let result = floors::write(&self.store, floor).await;
+        result.map_err(|error| error.to_string())
+    }
+
+    async fn proposals(&self) -> Result<ProposalRecords, String> {
+        MemberRecords::PROPOSALS.read(&self.store)
+    }
+
+    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String> {
+        let ours = vec![self.store.identity().store_id];
+        MemberRecords::PROPOSALS
+            .write(&self.store, ours, record)
+            .await
+    }
+
+    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String> {
+        let records = MemberRecords::KNOWN.read(&self.store)?;
+        Ok(records.into_iter().map(|(store, _)| store).collect())
+    }
+
+    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String> {
+        let stores = Vec::from_iter(stores);
+        MemberRecords::KNOWN
+            .write(&self.store, stores, Vec::new())
+            .await
+    }
+
+    async fn converge(&self) -> bool {
+        match self.service.upgrade() {
+            Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
+            None => false,
+        }
+    }
+
+    async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {
+        let response = match codec::decode(query).map_err(|error| error.to_string())? {
+            NeighbourQuery::Vectors(hashes) => {
+                let snapshot = self.store.snapshot();
+                let vectors = hashes.into_iter().take(PartitionId::all().len());
+                let vectors = vectors.filter_map(|(partition, theirs)| {
+                    let vector = &snapshot.state().partition(partition).vector;
+                    (hash(vector) != theirs).then(|| (partition, vector.clone()))
+                });
+                codec::encode(&vectors.collect::<Vectors>())
+            }
+            NeighbourQuery::Everything => {
+                let mut token = SessionToken::default();
+                let result = self.checkpoints.cover_current_cut(&mut token).await;
+                result.map_err(|error| error.to_string())?;
+                codec::encode(&token.to_text())
+            }
+        };
+        response.map_err(|error| error.to_string())
+    }
+}
