@@ -73,6 +73,19 @@ async fn a_node_whose_commit_failed_still_lists_itself_as_alive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_disk_has_recovered_waits_ten_seconds_for_the_peer_with_its_missing_writes() {
+    let mut cluster = Cluster::unsharded(&[""; 2]).await;
+    let cause = cluster.begin(Fault::Fails).expect("it needs no mount");
+    let began = Instant::now();
+    cluster.write("PUT", "/v1/kv/k", "1", &json!(1)).await;
+    cluster.until_condition(SICK, "disk_failed").await;
+    cluster.kill(0).await;
+    fs::remove_file(cause).expect("the fault ends");
+    cluster.until_condition(SICK, "healthy").await;
+    assert!(began.elapsed() >= Duration::from_secs(10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: see .ci/nightly sharding"]
 async fn requests_succeed_five_seconds_after_each_fault_of_a_disk_and_count_once() {
     let cluster = Cluster::start(&[""; 5], 3).await;

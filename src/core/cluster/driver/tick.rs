@@ -64,7 +64,10 @@ impl EventLoop {
             let mut sources = self.peers.infos().filter(|(_, info)| info.can_commit());
             sources.all(|(info, _)| self.engine.has_caught_up_with(info.replica))
         };
-        if self.disk.update(&self.shared.store, has_caught_up) {
+        if self
+            .disk
+            .update(&self.shared.store, &self.peers, has_caught_up)
+        {
             self.step(Event::DiskHealthy);
         }
         let condition = self.disk.condition(*self.shared.phase.borrow());
