@@ -2,7 +2,7 @@
 //! clients, and waiting.
 //!
 //! No test sleeps and hopes: every wait is for a condition, with a deadline. No port is fixed: the
-//! system chooses it, or [`ports`] does for a node that keeps it after a restart. Every test has
+//! system chooses it, or [`ports`] does for a node that its peers can dial later. Every test has
 //! its own cluster name, so that a reused port never connects the nodes of two tests.
 
 #![allow(dead_code, reason = "each test binary uses its own part of this")]

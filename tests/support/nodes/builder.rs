@@ -26,7 +26,7 @@ use super::{
     network::{AnyConnector, Network},
     node::TestNode,
 };
-use crate::support::{client::http_client, shards};
+use crate::support::{client::http_client, ports::unused_address, shards};
 
 pub(crate) const MAX_BODY_BYTES: usize = 256 * 1_024;
 /// The longest time that a node waits for the writes that a session token names.
@@ -256,7 +256,12 @@ impl NodeBuilder {
             // Tests advance the clock. After a larger jump, a node refuses writes for a moment.
             config.max_clock_skew_ms = 3_600_000;
         }
-        let node = Node::start_with_clock(config.clone(), service.clock.clone()).await;
+        let mut config = config.clone();
+        // Peers go on dialling a node that has stopped, so no other test may get its port.
+        if config.peer.port() == 0 {
+            config.peer.set_port(unused_address().port());
+        }
+        let node = Node::start_with_clock(config, service.clock.clone()).await;
         Box::new(node.expect("the node starts"))
     }
 

@@ -10,6 +10,7 @@ use tokio::{
 use super::{refuses, sealed};
 use crate::support::{
     nodes::{TestCluster, TestNode, close},
+    ports::unused_address,
     wait::{DEADLINE, eventually},
 };
 
@@ -18,7 +19,9 @@ async fn a_recorded_handshake_or_datagram_is_refused() {
     let site = TestCluster::new();
     let ann = TestNode::start(sealed(&site, "ann", &[])).await;
     // Bob's seed is the test, which records his messages and passes them to Ann.
-    let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let tcp = TcpListener::bind(unused_address())
+        .await
+        .expect("a free port");
     let between = tcp.local_addr().expect("the socket is bound");
     let udp = UdpSocket::bind(between)
         .await
