@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use grapevine_model::{Layout, LayoutMember, PartitionId, PartitionSet};
+use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet};
 
 use super::{nodes::TestNode, wait::eventually};
 
@@ -12,7 +12,7 @@ pub(crate) fn is_sharded_run() -> bool {
 }
 
 /// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits
-/// until all nodes know that the partitions have moved.
+/// until all nodes know that the partitions have moved, and that their owners are healthy.
 pub(crate) async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
     let member = |node: &&TestNode, weight| LayoutMember {
         store: node.store().identity().store_id,
@@ -65,7 +65,10 @@ pub(crate) async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8
                 let owned = layout.partitions_of(member.store);
                 let node = map.nodes.get(&member.store);
                 node.is_some_and(|node| {
-                    node.is_up && node.layout == Some(map.id) && node.present == owned
+                    node.is_up
+                        && node.layout == Some(map.id)
+                        && node.present == owned
+                        && (owned.is_empty() || node.condition == Condition::Healthy)
                 })
             };
             layout.members.iter().all(is_settled).then_some(())
