@@ -74,10 +74,11 @@ async fn read_until_closed(stream: &mut TcpStream) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_a_secret_find_each_other_and_send_nothing_readable() {
     let site = TestCluster::new();
-    let ann = TestNode::start(sealed(&site, "ann", &[])).await;
+    // Random bytes can contain a short name.
+    let ann = TestNode::start(sealed(&site, "plain-ann", &[])).await;
     // The test relays everything between Ann and Bob.
     let between = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let mut config = sealed(&site, "bob", &[]);
+    let mut config = sealed(&site, "plain-bob", &[]);
     let address = between.local_addr().expect("the socket is bound");
     config.seeds = vec![address.to_string()];
     let bob = TestNode::start(config).await;
@@ -111,7 +112,13 @@ async fn nodes_with_a_secret_find_each_other_and_send_nothing_readable() {
         }
     }
     let text = String::from_utf8_lossy(&seen);
-    for plain in ["plain-key", "plain-value", "ann", "bob", &cluster_of(&ann)] {
+    for plain in [
+        "plain-key",
+        "plain-value",
+        "plain-ann",
+        "plain-bob",
+        &cluster_of(&ann),
+    ] {
         assert!(!text.contains(plain), "{plain} is readable on the wire");
     }
     close(vec![ann, bob]).await;

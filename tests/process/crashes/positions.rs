@@ -61,7 +61,7 @@ impl OfflineClient {
             let page = until("changes", async || {
                 let response = node.get(&path).await;
                 if let Err(RequestError(why)) = &response {
-                    assert!(!why.contains("410"), "{why}");
+                    assert!(!why.contains("410 Gone"), "{why}");
                 }
                 response
             })
