@@ -4,8 +4,9 @@
 use serde_json::json;
 
 use crate::support::{
-    nodes::{Kind, TOKEN_WAIT, TestCluster, TestNode, root},
+    nodes::{Kind, TestCluster, TestNode, root},
     responses::{expect, send, token},
+    wait::DEADLINE,
 };
 
 /// A client that sends its session token.
@@ -93,31 +94,30 @@ async fn a_client_that_moves_between_nodes_reads_no_older_data_than_it_wrote() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_waits_for_a_write_that_is_on_its_way() {
-    let cluster = TestCluster::with_nodes(Kind::InMemory, &["ann", "bob"]).await;
-    let nodes = &cluster.nodes;
+    let mut cluster = TestCluster::with_kind(Kind::InMemory);
+    for name in ["ann", "bob"] {
+        let node = cluster.start(name, &[]);
+        let node = node
+            .service(|options| options.token_wait = 2 * DEADLINE)
+            .await;
+        cluster.nodes.push(node);
+    }
+    let (ann, bob) = (&cluster.nodes[0], &cluster.nodes[1]);
+    ann.knows(&["bob"]);
     cluster.settle().await;
     cluster.isolate(0);
     let mut client = Client::default();
-    client.write(&nodes[0], "PUT", "/v1/kv/a", "1").await;
-    assert_eq!(client.read(&nodes[1], "/v1/kv/a").await, None);
-    cluster.heal();
-    let began = std::time::Instant::now();
-    loop {
-        if let Some(value) = client.read(&nodes[1], "/v1/kv/a").await {
-            assert_eq!(value, "1");
-            break;
-        }
-        assert!(
-            began.elapsed() < crate::support::wait::DEADLINE,
-            "the write does not arrive"
-        );
-    }
-    // Once the nodes are linked again, a write reaches the other node within one wait.
-    client.write(&nodes[0], "PUT", "/v1/kv/a", "2").await;
-    let began = std::time::Instant::now();
-    let value = client.read(&nodes[1], "/v1/kv/a").await;
-    assert_eq!(value.as_deref(), Some("2"));
-    assert!(began.elapsed() < TOKEN_WAIT);
+    client.write(ann, "PUT", "/v1/kv/a", "1").await;
+    let heal = async {
+        bob.wait_for_requests(1).await;
+        cluster.heal();
+    };
+    let (value, ()) = tokio::join!(client.read(bob, "/v1/kv/a"), heal);
+    assert_eq!(value.as_deref(), Some("1"));
+    // The arrival of a write ends the wait early.
+    client.write(ann, "PUT", "/v1/kv/a", "2").await;
+    let value = tokio::time::timeout(DEADLINE, client.read(bob, "/v1/kv/a")).await;
+    assert_eq!(value, Ok(Some("2".to_owned())));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,10 +157,7 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
             .status()
             .is_success()
         {
-            assert!(
-                began.elapsed() < crate::support::wait::DEADLINE,
-                "the contact does not arrive"
-            );
+            assert!(began.elapsed() < DEADLINE, "the contact does not arrive");
         }
         // Ann puts the current title and a new note, so she writes only the note.
         let contact = json!({ "name": "Ada", "title": "Countess", "note": "x" });
@@ -174,10 +171,7 @@ async fn an_edit_is_seen_together_with_the_fields_that_it_left_unchanged() {
                 assert!(text.contains("Countess") && text.contains("\"note\":\"x\""));
                 break;
             }
-            assert!(
-                began.elapsed() < crate::support::wait::DEADLINE,
-                "the note does not arrive"
-            );
+            assert!(began.elapsed() < DEADLINE, "the note does not arrive");
         }
     }
 }
@@ -220,10 +214,7 @@ async fn refused_then_done(
             return;
         }
         expect(done, 503).await;
-        assert!(
-            began.elapsed() < crate::support::wait::DEADLINE,
-            "the request is not accepted"
-        );
+        assert!(began.elapsed() < DEADLINE, "the request is not accepted");
     }
 }
 
