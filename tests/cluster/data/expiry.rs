@@ -1,5 +1,7 @@
 //! A value that expires disappears on every node at the same time.
 
+use std::time::Duration;
+
 use crate::support::{
     client::http_client,
     nodes::{TestCluster, TestNode, sees_alive},
@@ -17,7 +19,7 @@ async fn a_value_expires_on_every_node() {
     let bob = site.start("bob", &[&ann]).await;
     sees_alive(&ann, &["ann", "bob"]).await;
     let client = http_client();
-    let put = client.put(format!("{}?ttl=2", url(&ann))).body("hi");
+    let put = client.put(format!("{}?ttl=50", url(&ann))).body("hi");
     let put = put.send().await.expect("the node answers");
     let expires = put.headers()["grapevine-expires"].clone();
     eventually("the value arrives with its expiry", async || {
@@ -30,6 +32,7 @@ async fn a_value_expires_on_every_node() {
         (got_expires.as_ref() == Some(&expires)).then_some(())
     })
     .await;
+    site.advance_clock(Duration::from_secs(50));
     for node in [&ann, &bob] {
         eventually("the value expires", async || {
             let got = client
