@@ -374,13 +374,14 @@ async fn a_node_whose_clock_leaps_writes_on_under_a_new_incarnation() {
     assert_eq!(bob.store().replica(), incarnations.last().copied());
     clock.move_to(0);
     put(ann.store(), "of-ann", b"value").await;
-    sees_alive(&ann, &["ann", "bob"]).await;
-    let members = ann.cluster().members().await;
-    assert_eq!(
-        members.len(),
-        2,
-        "the earlier incarnations are off the member list"
-    );
+    eventually(
+        "a member list without the earlier incarnations",
+        async || {
+            let members = sees_alive(&ann, &["ann", "bob"]).await;
+            (Some(&members[1].replica) == incarnations.last()).then_some(())
+        },
+    )
+    .await;
     for node in [ann, bob] {
         node.shutdown().await;
     }
