@@ -123,6 +123,12 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
         assert_eq!(status, StatusCode::INSUFFICIENT_STORAGE, "{problem:?}");
     }
     // The log reports the problem once, not again in every round.
+    let warning = "cannot update the member list";
+    until(warning, async || {
+        let log = node.logged();
+        log.contains(warning).then_some(()).ok_or(log)
+    })
+    .await;
     let uptime = async || -> Result<u64, RequestError> {
         let cluster = client.get("/v1/cluster").await?;
         Ok(cluster["node"]["uptime_ms"].as_u64().unwrap_or_default())
@@ -135,11 +141,7 @@ async fn a_file_at_its_size_limit_loses_no_acknowledged_write() {
     })
     .await;
     let log = fs::read_to_string(directory.path().join("one.log")).expect("the node writes a log");
-    assert_eq!(
-        log.matches("cannot update the member list").count(),
-        1,
-        "{log}"
-    );
+    assert_eq!(log.matches(warning).count(), 1, "{log}");
     // An import is first stored in a temporary file, for which there is no space either.
     let card = "BEGIN:VCARD\r\nVERSION:3.0\r\nFN:Ada\r\nEND:VCARD\r\n";
     let cards = card.repeat(34 * 1024 * 1024 / card.len()).into_bytes();
