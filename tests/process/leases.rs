@@ -86,6 +86,8 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
     let mut nodes = voting(directory.path()).await;
     let of_nodes = clients(&nodes);
 
+    // The lease begins at some time between the request and its response.
+    let requested = Instant::now();
     let (status, first) = acquire(&of_nodes[0], "report", "one", 0).await;
     assert_eq!(status, 200, "{first}");
     let acquired = Instant::now();
@@ -101,7 +103,7 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
     assert!(second["token"].as_u64() > first["token"].as_u64());
     println!("a silent holder with a lease of 3 s was replaced after {replaced:?}");
     assert!(
-        replaced > Duration::from_millis(2_900),
+        requested.elapsed() > Duration::from_secs(3),
         "too early: {replaced:?}"
     );
     assert!(
