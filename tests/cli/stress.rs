@@ -31,7 +31,7 @@ async fn stress_finds_all_acknowledged_writes_on_every_node_and_removes_them() {
         "--connections",
         "8",
         "--duration",
-        "500ms",
+        "3s",
         "--mix",
         "counter,kv,contacts,topic",
         "--node",
