@@ -28,7 +28,8 @@ impl Service {
             overrides: &overrides,
             prefixes: BTreeSet::new(),
         };
-        for write in writes {
+        // Another node has acknowledged a hint, so this one must not refuse it.
+        for write in writes.filter(|write| !write.is_hint()) {
             search.add_write(write);
         }
         let present = snapshot.state().present();

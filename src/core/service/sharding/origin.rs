@@ -20,8 +20,8 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    pub(crate) fn token_id(&self) -> Option<String> {
-        self.grant.as_ref().map(|(id, _)| id.to_string())
+    pub(crate) fn token_id(&self) -> Option<GrantId> {
+        self.grant.as_ref().map(|(id, _)| *id)
     }
 }
 

@@ -145,10 +145,15 @@ impl Write {
 
     /// Returns true for an offline edit that is no hint.
     pub(crate) fn is_client_edit(&self) -> bool {
+        matches!(self.command, Command::Offline(_)) && !self.is_hint()
+    }
+
+    /// Returns true for the delivery of a hint.
+    pub(crate) fn is_hint(&self) -> bool {
         let Command::Offline(command) = &self.command else {
             return false;
         };
-        matches!(command.source, EditSource::Client(_))
+        matches!(command.source, EditSource::Hint(_))
     }
 
     /// Returns the change that can wait as a hint, or the reason why this write cannot wait.

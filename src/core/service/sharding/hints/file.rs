@@ -96,7 +96,7 @@ pub(super) struct StoredHint<W> {
 pub(super) struct HintFile {
     database: Database,
     pub(super) totals: Totals,
-    user_space: UserSpace,
+    pub(super) user_space: UserSpace,
 }
 
 impl HintFile {

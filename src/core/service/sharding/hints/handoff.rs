@@ -188,7 +188,9 @@ fn describe(hint: StoredHint<HintedWrite>) -> Hint {
         collection: text(|write| write.target.collection().to_string()),
         key: text(|write| write.target.display_key().to_owned()),
         op: text(|write| write.operation().to_owned()),
-        token: write.and_then(|write| write.origin.token_id()),
+        token: write
+            .and_then(|write| write.origin.token_id())
+            .map(|id| id.to_string()),
         partition: hint.partition.get(),
         at: rfc3339(Timestamp::from_unix_ms(hint.id.unix_ms())),
         bytes: hint.bytes,

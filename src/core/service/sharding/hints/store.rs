@@ -7,12 +7,16 @@ use std::{
 
 use grapevine_api::HintsSummary;
 use grapevine_crdt::raw::Timestamp;
+use grapevine_model::PartitionSet;
 use grapevine_store::{Store, is_no_space, run_blocking};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{Mutex, watch};
 
-use super::file::{HintFile, HintFileError, Totals};
+use super::{
+    file::{HintFile, HintFileError, Totals},
+    hint::HintedWrite,
+};
 use crate::ServiceError;
 
 const FILE_NAME: &str = "hints.redb";
@@ -40,7 +44,7 @@ impl Hints {
     /// Reads the hints in the data directory. The first hint creates their file. Blocks.
     pub fn open(directory: &Path, max_bytes: u64) -> Result<Self, HintFileError> {
         let path = directory.join(FILE_NAME);
-        let file = path.try_exists()?.then(|| HintFile::open(&path));
+        let file = path.try_exists()?.then(|| open_file(&path));
         let path = Some(path);
         let file = file.transpose()?;
         let totals = file.as_ref().map(|file| file.totals.clone());
@@ -73,7 +77,7 @@ impl Hints {
         let done = run_blocking(move || {
             let mut file = match (slot.file.take(), &slot.path) {
                 (Some(file), _) => file,
-                (None, Some(path)) => HintFile::open(path)?,
+                (None, Some(path)) => open_file(path)?,
                 (None, None) => return Err(ServiceError::closing()),
             };
             let result = work(&mut file)?;
@@ -117,6 +121,24 @@ impl Hints {
         let events = events.map(|(event, count)| (vec![("event", event.to_owned())], count.get()));
         let help = "Hints that were stored, delivered to a replica, or dropped by the operator";
         out.counts("grapevine_hint_events", help, events);
+    }
+}
+
+/// Opens the file, and counts its hints for their users.
+fn open_file(path: &Path) -> Result<HintFile, HintFileError> {
+    let mut file = HintFile::open(path)?;
+    let mut after = None;
+    loop {
+        let hints = file.read::<HintedWrite>(after, PartitionSet::ALL)?;
+        if hints.is_empty() {
+            return Ok(file);
+        }
+        for hint in hints {
+            after = Some(hint.id);
+            if let Some(user) = hint.write.and_then(|write| write.origin.token_id()) {
+                file.user_space.try_add(user, hint.id, hint.bytes, u64::MAX);
+            }
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use super::id::HintId;
 /// A user gets one of this many parts of the space for hints.
 const PARTS: u64 = 8;
 
-/// The hints that users have stored since the file was opened.
+/// The user of each hint, and the bytes of each user.
 #[derive(Default)]
 pub(super) struct UserSpace {
     users: BTreeMap<HintId, GrantId>,
