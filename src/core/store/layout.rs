@@ -170,6 +170,11 @@ pub(super) fn history_key(partition: PartitionId, id: &EntityId, number: u64) ->
     [&entity_key(partition, id), &[0][..], &number.to_be_bytes()].concat()
 }
 
+/// Returns the entity of a version.
+pub(super) fn parse_history_key(key: &[u8]) -> Result<EntityId, StoreError> {
+    parse_entity_key(&key[..key.len().saturating_sub(1 + size_of::<u64>())])
+}
+
 /// Returns the start and the end of the versions of an entity.
 pub(super) fn history_range(partition: PartitionId, id: &EntityId) -> [Vec<u8>; 2] {
     let key = entity_key(partition, id);

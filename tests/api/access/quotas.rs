@@ -107,12 +107,14 @@ impl Site {
     /// Compares the meter with a scan, and stops the node.
     async fn close(self) {
         let store = self.node.store();
-        let meter = store.usage_meter("ann/").await.expect("the store reads");
-        // No clean-up can come between the two on the writer thread.
-        let both =
-            store.write_batch(move |batch| (batch.usage(&meter), scan_usage(batch.rows(), "ann/")));
-        let (usage, expected) = both.await.expect("the store is open");
-        assert_eq!(usage, expected.expect("the store reads"));
+        for prefix in ["ann/", "contacts:"] {
+            let meter = store.usage_meter(prefix).await.expect("the store reads");
+            // No clean-up can come between the two on the writer thread.
+            let both = store
+                .write_batch(move |batch| (batch.usage(&meter), scan_usage(batch.rows(), prefix)));
+            let (usage, expected) = both.await.expect("the store is open");
+            assert_eq!(usage, expected.expect("the store reads"));
+        }
         self.node.shutdown().await;
     }
 }
@@ -324,5 +326,32 @@ async fn a_prefix_with_too_many_idempotency_keys_refuses_only_further_ones() {
     let write = json!({"collection": "counters", "op": "increment", "key": "team/short"});
     assert!(fits(keyed("/v1/batch").json(&json!({"writes": [write]}))).await);
     assert!(site.put("ann/a", 1).await);
+    site.close().await;
+}
+
+#[tokio::test]
+async fn the_history_of_contacts_counts_for_the_allowance() {
+    let mut site = Site::start().await;
+    site.user = site
+        .token(json!({"role": "write", "collection": "contacts"}))
+        .await;
+    let mut accepted = 0;
+    // Each contact gets more versions than its history retains.
+    for number in 0..250 {
+        let request = site.request("PUT", &format!("/v1/contacts/c{}", number / 25));
+        let contact = json!({"name": "Ann", "notes": format!("{number:08000}")});
+        if !fits(request.json(&contact)).await {
+            break;
+        }
+        accepted += 1;
+    }
+    assert!((1..100).contains(&accepted), "{accepted}");
+    assert!(
+        fits(
+            site.request("PATCH", "/v1/contacts/c0")
+                .json(&json!({"notes": null}))
+        )
+        .await
+    );
     site.close().await;
 }

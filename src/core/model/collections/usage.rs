@@ -16,7 +16,7 @@ pub struct Usage {
     pub data_bytes: i64,
     /// The part of `stored_bytes` that would be remembered after a deletion.
     pub reserved_bytes: i64,
-    /// Deleted data, and the traces of offline edits.
+    /// Deleted data, the traces of offline edits, and the history.
     pub remembered_bytes: i64,
     /// Idempotency records.
     pub record_bytes: i64,
@@ -56,6 +56,15 @@ impl Usage {
             remembered_bytes,
             record_bytes: 0,
             entities: 1,
+        }
+    }
+
+    /// Returns the usage of an earlier version of an entity, in its history.
+    #[must_use]
+    pub fn from_version(id: &EntityId, row_bytes: usize) -> Self {
+        Self {
+            remembered_bytes: signed(overhead_bytes(id) + row_bytes),
+            ..Self::default()
         }
     }
 

@@ -10,7 +10,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{EntityId, PartitionId};
+use grapevine_model::{EntityId, PartitionId, Usage};
 use serde::de::DeserializeOwned;
 
 use super::WriteBatch;
@@ -33,10 +33,16 @@ impl WriteBatch<'_> {
         let number = last.map_or(0, |(key, _)| layout::history_number(key)) + 1;
         let surplus = (versions.len() + 1).saturating_sub(self.history.versions);
         for (key, time) in versions.into_iter().take(surplus) {
-            self.forget_version(key, time);
+            self.forget_version(key, time)?;
         }
         let key = layout::history_key(partition, id, number);
-        self.put(Table::History, key, Some(layout::version_value(replaced)));
+        let row = layout::version_value(replaced);
+        self.add_usage(
+            id.collection(),
+            id.key(),
+            Usage::from_version(id, row.len()),
+        );
+        self.put(Table::History, key, Some(row));
         self.sweep_history()
     }
 
@@ -49,7 +55,7 @@ impl WriteBatch<'_> {
         id: &EntityId,
     ) -> Result<(), StoreError> {
         for (key, time) in self.versions(partition, id)? {
-            self.forget_version(key, time);
+            self.forget_version(key, time)?;
         }
         Ok(())
     }
@@ -87,10 +93,22 @@ impl WriteBatch<'_> {
         Ok(is_retained.then_some(version))
     }
 
-    pub(super) fn forget_version(&mut self, key: Vec<u8>, time: Timestamp) {
+    pub(super) fn forget_version(
+        &mut self,
+        key: Vec<u8>,
+        time: Timestamp,
+    ) -> Result<(), StoreError> {
+        if self.usage.is_some()
+            && let Some(row) = self.get(Table::History, &key)?
+        {
+            let id = layout::parse_history_key(&key)?;
+            let usage = Usage::from_version(&id, row.len());
+            self.add_usage(id.collection(), id.key(), Usage::default() - usage);
+        }
         let time_key = layout::history_time_key(time, &key);
         self.put(Table::HistoryTimes, time_key, None);
         self.put(Table::History, key, None);
+        Ok(())
     }
 
     /// Deletes some versions that were already too old when this commit began.
@@ -105,7 +123,7 @@ impl WriteBatch<'_> {
         })?;
         for key in old {
             if let Some((time, version)) = layout::parse_history_time(&key) {
-                self.forget_version(version, time);
+                self.forget_version(version, time)?;
             }
             self.history_cursor = key;
         }

@@ -165,7 +165,7 @@ impl WriteBatch<'_> {
         for table in PARTITIONED {
             for [key, row] in self.first_rows(table, partition, MAX_PURGED_ROWS)? {
                 if table == Table::History {
-                    self.forget_version(key, layout::history_time(&row));
+                    self.forget_version(key, layout::history_time(&row))?;
                     continue;
                 }
                 if table == Table::Entities

@@ -41,6 +41,11 @@ pub fn visit_entity_usage(
             visit(collection, id.key(), Usage::new(&id, &entity, row.len()));
             Ok(ControlFlow::Continue(()))
         })?;
+        try_scan(rows, Table::History.range(&from, &to), &mut |key, row| {
+            let id = layout::parse_history_key(key)?;
+            visit(collection, id.key(), Usage::from_version(&id, row.len()));
+            Ok(ControlFlow::Continue(()))
+        })?;
     }
     Ok(())
 }
