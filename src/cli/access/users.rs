@@ -149,7 +149,7 @@ const PREFIX_COLUMNS: &[Column<PrefixInfo>] = &[
     ("PREFIX", |info| info.prefix.clone()),
     ("STORED", |info| DecimalBytes(info.bytes).to_string()),
     ("DELETIONS", |info| {
-        DecimalBytes(info.deleted_bytes).to_string()
+        DecimalBytes(info.remembered_bytes).to_string()
     }),
     ("QUOTA", |info| {
         let origin = if info.has_own_quota { "" } else { " (default)" };

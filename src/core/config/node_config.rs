@@ -172,15 +172,16 @@ settings! {
     /// How long deletions are remembered, positions of clients are valid, and offline edits are
     /// accepted
     remember_deletions_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
-    /// Space for remembered deletions; above this limit, the oldest are forgotten sooner
-    remember_deletions_mib: u64 = 4_096, "MIB", number(1..=1_048_576, "MiB");
+    /// Space for remembered deletions; above this limit, the oldest are forgotten sooner. Each
+    /// prefix with a quota has half as much for itself
+    remember_deletions_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
     /// Space for expired values that an absent member may have renewed; above this limit, the
     /// oldest are removed
     retain_expired_mib: u64 = 256, "MIB", number(0..=1_048_576, "MiB");
     /// How long the idempotency key of a count is remembered
     idempotency_keys_s: u64 = 3_600, "S", number(1..=31_536_000, "seconds");
     /// Space for these keys; above this limit, the oldest are forgotten sooner. Offline edits,
-    /// public tokens, users and the offline edits of users each have as much again
+    /// public tokens and each limited token have as much again
     idempotency_keys_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
 
     ["Clients"]

@@ -26,7 +26,7 @@ mod tokens;
 
 use std::{
     convert::Infallible,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -121,10 +121,12 @@ pub struct Checkpoints {
     positions: Arc<Positions>,
     clock: Arc<dyn WallClock>,
     tombstone_retention: TombstoneRetention,
+    /// See [`Self::set_shared_bytes`].
+    shared_bytes: AtomicU64,
     last_checkpoint: Mutex<LastCheckpoint>,
-    /// Set if the last pruning found no work: `((commit number, cut number), until_ms)`. Pruning is
-    /// skipped until one of the numbers changes or that time comes.
-    idle: Mutex<Option<((u64, u64), u64)>>,
+    /// Set if the last pruning found no work: its input, and the time until which pruning is
+    /// skipped for the same input.
+    idle: Mutex<Option<([u64; 3], u64)>>,
     new_token_moment: Notify,
     refresher: OnceLock<Weak<dyn CutRefresher>>,
 }
@@ -142,6 +144,7 @@ impl Checkpoints {
             store,
             clock,
             tombstone_retention,
+            shared_bytes: AtomicU64::new(u64::MAX),
             last_checkpoint: Mutex::default(),
             idle: Mutex::default(),
             new_token_moment: Notify::new(),

@@ -20,7 +20,7 @@ impl Default for TombstoneRetention {
                 position_ttl_ms: 30 * 24 * 60 * 60 * 1_000,
                 period_ms: 10_000,
             },
-            max_bytes: 4_096 * 1_024 * 1_024,
+            max_bytes: 1_024 * 1_024 * 1_024,
         }
     }
 }

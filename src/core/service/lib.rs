@@ -71,7 +71,7 @@ pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
 pub use offline::command::{EditSource, OfflineCommand};
-pub use quota::{PrefixUsage, check::RequestQuotas, limits::QuotaLimits};
+pub use quota::{check::RequestQuotas, limits::QuotaLimits};
 pub use read::begin::ViewSource;
 pub use read::data_view::DataView;
 pub use read::long_read::long_read;

@@ -11,7 +11,7 @@ use std::{
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
-use grapevine_model::{PartitionSet, Retention, RightTemplate, WriteConcern};
+use grapevine_model::{PartitionSet, Retention, WriteConcern};
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
@@ -96,8 +96,8 @@ pub struct ServiceOptions {
     pub idempotency: IdempotencyKeys,
     /// The default limits of a prefix.
     pub quota: QuotaLimits,
-    /// The prefixes that users with a JWT can write.
-    pub user_templates: Vec<RightTemplate>,
+    /// The setting `jwt_write`, in the form in which calls carry it.
+    pub user_templates: Vec<String>,
 }
 
 impl Default for ServiceOptions {
@@ -135,7 +135,7 @@ impl From<&NodeConfig> for ServiceOptions {
             write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
             hints: Hints::default(),
             quota: config.into(),
-            user_templates: config.jwt_write.clone(),
+            user_templates: config.jwt_write.iter().map(ToString::to_string).collect(),
             idempotency: IdempotencyKeys::new(
                 config.idempotency_keys_s,
                 config.idempotency_keys_mib,
@@ -153,7 +153,7 @@ pub(crate) struct Settings {
     pub(crate) max_session_lead_ms: u64,
     pub(crate) failover_urls: Vec<String>,
     pub(crate) quota: QuotaLimits,
-    pub(crate) user_templates: Vec<RightTemplate>,
+    pub(crate) user_templates: Vec<String>,
 }
 
 /// Everything that a client can ask of this node.

@@ -246,6 +246,11 @@ pub(super) fn bytes_value(bytes: u64) -> Bytes {
     [&[INDEX_FORMAT][..], &bytes.to_be_bytes()].concat().into()
 }
 
+/// Reads the result of [`bytes_value`].
+pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
+    row.last_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
 /// A stored entity: its share of the digest, and its cells.
 #[derive(Clone, Debug, Default)]
 pub struct StoredEntity {

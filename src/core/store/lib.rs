@@ -84,7 +84,7 @@ pub use state::State;
 pub use stats::StoreStats;
 pub use table::{RowRange, Table};
 pub use usage::meters::UsageMeter;
-pub use usage::scan::{scan_usage, visit_entity_usage, visit_record_usage};
+pub use usage::scan::{scan_usage, visit_deletions, visit_usage};
 pub use writing::batch::BatchWriter;
 pub use writing::handover::{StoreFingerprint, SuspendedIncarnation};
 pub use writing::publication::Commit;

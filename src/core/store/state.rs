@@ -67,6 +67,14 @@ impl State {
         PartitionId::all().map(|id| (id, self.partition(id)))
     }
 
+    /// Returns the approximate size of the remembered deletions of all partitions.
+    #[must_use]
+    pub fn remembered_bytes(&self) -> u64 {
+        self.partitions()
+            .map(|(_, partition)| partition.remembered_bytes)
+            .fold(0, u64::saturating_add)
+    }
+
     /// Returns the partitions that may differ in `other`. It compares only pointers: the two states
     /// share the memory of all other partitions.
     pub fn unshared_partitions(&self, other: &Self) -> impl Iterator<Item = PartitionId> {

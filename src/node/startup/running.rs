@@ -40,7 +40,8 @@ use crate::{
     },
     status::{census::Census, metrics::WorkerMetrics, view::NodeView},
     workers::{
-        checkpoints::CheckpointWorker,
+        checkpoints::{CheckpointWorker, tombstone_retention},
+        deletion_space::DeletionSpaceWorker,
         duplicates::DuplicateWorker,
         expiry::Expiry,
         idempotency::IdempotencyWorker,
@@ -271,6 +272,10 @@ impl NodeCore {
             .add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
         node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
+        node.spawn_worker(DeletionSpaceWorker::new(
+            &service,
+            tombstone_retention(&node.config),
+        ));
         if let Some(key_loader) = key_loader {
             node.spawn(key_loader.run());
         }

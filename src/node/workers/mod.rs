@@ -2,6 +2,7 @@
 //! shares. All ages go by the confirmed clock of the store (invariant 41).
 
 pub(crate) mod checkpoints;
+pub(crate) mod deletion_space;
 pub(crate) mod duplicates;
 pub(crate) mod expiry;
 pub(crate) mod idempotency;

@@ -1,5 +1,7 @@
 //! A user cannot store more than the quota of a prefix, and cannot use up the space for deletions.
 
+use std::collections::BTreeMap;
+
 use grapevine_config::NodeConfig;
 use grapevine_store::scan_usage;
 use reqwest::RequestBuilder;
@@ -24,7 +26,7 @@ struct Site {
 }
 
 impl Site {
-    /// The quota is 1 MiB. The allowances are 128 KiB of deletions, and 256 KiB of records.
+    /// The quota is 1 MiB. The allowances are 512 KiB of deletions, and 2 MiB of records.
     async fn start() -> Self {
         let cluster = TestCluster::new();
         let config = NodeConfig {
@@ -99,9 +101,7 @@ impl Site {
     }
 
     fn remembered_bytes(&self) -> u64 {
-        let snapshot = self.node.store().snapshot();
-        let partitions = snapshot.state().partitions();
-        partitions.map(|(_, state)| state.remembered_bytes).sum()
+        self.node.store().snapshot().state().remembered_bytes()
     }
 
     /// Compares the meter with a scan, and stops the node.
@@ -144,16 +144,12 @@ async fn a_quota_counts_the_data_of_all_writers_and_a_deletion_frees_it() {
     assert!(!site.put("ann/new", 600 * KIB).await);
     expect(send(site.request("GET", "/v1/kv/ann/new")).await, 404).await;
     assert!(site.put("team/new", 700 * KIB).await);
-    let largest = site
-        .node
-        .service()
-        .largest_prefixes(5)
-        .await
-        .expect("the store reads");
-    let largest = largest
-        .iter()
-        .map(|usage| (&*usage.prefix, usage.stored_bytes / 1_024));
-    assert_eq!(Vec::from_iter(largest), [("team/", 700), ("ann/", 600)]);
+    let report = expect(send(site.as_admin("GET", "/v1/admin/users")).await, 200).await;
+    for (index, prefix, kib) in [(0, "team/", 700), (1, "ann/", 600)] {
+        let row = &report["prefixes"][index];
+        assert_eq!(row["prefix"], prefix);
+        assert_eq!(row["bytes"].as_u64().map(|bytes| bytes / 1_024), Some(kib));
+    }
 
     assert!(fits(site.request("DELETE", "/v1/maps/ann%2Fold")).await);
     assert!(site.put("ann/new", 600 * KIB).await);
@@ -267,29 +263,34 @@ async fn a_replica_checks_the_quota_of_forwarded_writes() {
 }
 
 #[tokio::test]
-async fn the_deletions_of_one_prefix_take_only_a_part_of_their_space() {
+async fn a_prefix_with_too_many_deletions_accepts_only_deletions_and_stops_growing() {
     let site = Site::start().await;
-    let key = |number: usize| format!("ann/{number:0500}");
-    let set_path = |number: usize| format!("/v1/sets/ann%2F{number:0500}");
-    let add = |number, count: usize| {
-        let members: Vec<_> = (0..count).map(|member| member.to_string()).collect();
-        let request = site.request("PATCH", &set_path(number));
-        fits(request.json(&json!({"add": members})))
-    };
-    assert!(!add(0, 100).await, "its deletion alone would be too large");
-    for number in 0..2 {
-        assert!(add(number, 25).await);
-        assert!(fits(site.request("DELETE", &set_path(number))).await);
-    }
-    assert!(!add(2, 1).await);
-    assert!(site.put("team/a", 1).await);
-
-    let absent: Vec<_> = (0..100)
+    let key = |number: usize| format!("ann/{number:01000}");
+    assert!(site.put("ann/stored", 1).await);
+    let set = site.request("PUT", "/v1/sets/ann%2Fset?ttl=3600");
+    assert!(fits(set.json(&json!({"members": ["a"]}))).await);
+    let absent: Vec<_> = (0..350)
         .map(|number| site.edit("kv", "delete", &key(number)))
         .collect();
-    assert_eq!(site.merge(&absent).await[99], "over_quota");
-    assert!(fits(site.request("DELETE", &format!("/v1/kv/{}", key(100)))).await);
-    assert!(site.remembered_bytes() <= 256 * 1_024);
+    assert!(!site.merge(&absent).await.contains(&json!("over_quota")));
+    let bytes = site.remembered_bytes();
+    assert!(bytes < 2_060 * 1_024, "{bytes}");
+    for key in [key(0), key(350)] {
+        assert!(fits(site.request("DELETE", &format!("/v1/kv/{key}"))).await);
+        assert_ne!(
+            site.merge(&[site.edit("kv", "delete", &key)]).await,
+            ["over_quota"]
+        );
+    }
+    assert_eq!(site.remembered_bytes(), bytes);
+    assert!(fits(site.request("DELETE", "/v1/sets/ann%2Fset")).await);
+    assert!(fits(site.request("DELETE", "/v1/kv/ann/stored")).await);
+    expect(send(site.request("GET", "/v1/kv/ann/stored")).await, 404).await;
+
+    assert!(!site.put("ann/a", 1).await);
+    assert!(site.put("team/a", 1).await);
+    site.set_quota("ann/", 4_096 * KIB).await;
+    assert!(site.put("ann/a", 1).await);
     site.close().await;
 }
 
@@ -297,16 +298,16 @@ async fn the_deletions_of_one_prefix_take_only_a_part_of_their_space() {
 async fn removed_fields_count_with_their_names() {
     let site = Site::start().await;
     let patch = |first: usize, value: Value| {
-        let fields = (first..first + 260).map(|number| (format!("{number:0280}"), value.clone()));
+        let fields = (first..first + 900).map(|number| (format!("{number:0280}"), value.clone()));
         let request = site.request("PATCH", "/v1/maps/ann%2Frecord");
         fits(request.json(&fields.collect::<Value>()))
     };
-    for first in [0, 300] {
+    for first in [0, 1_000] {
         assert!(patch(first, json!(1)).await);
         assert!(patch(first, Value::Null).await);
     }
-    assert!(site.remembered_bytes() > 2 * 260 * 280);
-    assert!(!patch(600, json!(1)).await);
+    assert!(site.remembered_bytes() > 2 * 900 * 280);
+    assert!(!patch(2_000, json!(1)).await);
     site.close().await;
 }
 
@@ -314,12 +315,22 @@ async fn removed_fields_count_with_their_names() {
 async fn a_prefix_with_too_many_idempotency_keys_refuses_only_further_ones() {
     let site = Site::start().await;
     let key = format!("ann/{}", "x".repeat(1_000));
-    for key in [key.as_str(), "ann/short"] {
-        let counts: Vec<_> = (0..200)
+    let last_status = async |key: &str| {
+        let counts: Vec<_> = (0..100)
             .map(|_| site.edit("counters", "increment", key))
             .collect();
-        assert_eq!(site.merge(&counts).await[199], "over_quota");
+        site.merge(&counts).await.remove(99)
+    };
+    for _ in 0..14 {
+        assert_eq!(last_status(&key).await, "applied");
     }
+    assert_eq!(last_status(&key).await, "over_quota");
+    assert_eq!(last_status("ann/short").await, "over_quota");
+    let service = site.node.service();
+    let round = service
+        .idempotency_keys()
+        .round(site.node.store(), BTreeMap::new(), 0);
+    round.await.expect("the store is open");
     let keyed = |path: &str| site.request("POST", path).header("idempotency-key", "1");
     assert!(!fits(keyed("/v1/counters/ann%2Fshort/increment")).await);
     assert!(fits(keyed("/v1/counters/team%2Fshort/increment")).await);
@@ -339,7 +350,7 @@ async fn the_history_of_contacts_counts_for_the_allowance() {
     // Each contact gets more versions than its history retains.
     for number in 0..250 {
         let request = site.request("PUT", &format!("/v1/contacts/c{}", number / 25));
-        let contact = json!({"name": "Ann", "notes": format!("{number:08000}")});
+        let contact = json!({"name": "Ann", "note": format!("{number:08000}")});
         if !fits(request.json(&contact)).await {
             break;
         }
@@ -349,9 +360,32 @@ async fn the_history_of_contacts_counts_for_the_allowance() {
     assert!(
         fits(
             site.request("PATCH", "/v1/contacts/c0")
-                .json(&json!({"notes": null}))
+                .json(&json!({"note": null}))
         )
         .await
+    );
+    site.close().await;
+}
+
+#[tokio::test]
+async fn a_busy_limited_token_forgets_its_own_oldest_keys_and_is_not_refused() {
+    let site = Site::start().await;
+    let key = format!("ann/{}", "x".repeat(1_000));
+    let write = json!({"collection": "counters", "op": "increment", "key": key});
+    let batch = json!({"writes": vec![write; 400]});
+    let service = site.node.service();
+    for number in 0..4 {
+        let request = site.request("POST", "/v1/batch").json(&batch);
+        assert!(fits(request.header("idempotency-key", number.to_string())).await);
+        let round = service
+            .idempotency_keys()
+            .round(site.node.store(), BTreeMap::new(), 0);
+        round.await.expect("the store is open");
+    }
+    let path = format!("/v1/counters/{}", key.replace('/', "%2F"));
+    assert_eq!(
+        expect(send(site.request("GET", &path)).await, 200).await["value"],
+        1_600
     );
     site.close().await;
 }

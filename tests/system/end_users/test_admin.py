@@ -50,6 +50,7 @@ def test_an_admin_limits_blocks_and_erases_a_user(program, cluster, issuer):
     assert send(eve, "PUT", KEYS[0], "x" * 2000).status == 403
     quotas = {row["prefix"]: row["quota_bytes"] for row in users(node)["prefixes"]}
     assert quotas["users/eve/"] == 1000
+    assert 13_000 < users(node)["prefixes"][0]["bytes"] < 15_000
 
     watch = "/v1/watch?ticket=" + send(eve, "POST", "/v1/tickets").json()["ticket"]
     with contextlib.closing(Connection(node.http)) as connection:

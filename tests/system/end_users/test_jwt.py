@@ -189,8 +189,9 @@ def test_a_flood_of_one_user_evicts_no_idempotency_key(start_node, settings, iss
         return response.json()["results"][0]["status"]
 
     count("bob", [0])
-    assert count("ann", range(1000)) == "applied"
-    assert count("ann", range(1000, 1500)) == "over_quota"
+    for first in range(0, 1500, 100):
+        assert count("ann", range(first, first + 100)) == "applied"
+    assert count("ann", [1500]) == "over_quota"
     assert count("ann", [0]) == "already_there"
     assert count("bob", [0]) == "already_there"
 

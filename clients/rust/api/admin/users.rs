@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The users and prefixes that use the most of one node.
+/// The users and prefixes that use the most.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UsersReport {
-    /// The largest prefixes on this node, and those with a quota of their own; the largest first.
+    /// The largest prefixes, and those with a quota of their own; the largest first.
     pub prefixes: Vec<PrefixInfo>,
     /// The users with the most requests to this node, and the blocked ones; the busiest first.
     pub users: Vec<UserInfo>,
@@ -20,7 +20,7 @@ pub struct PrefixInfo {
     /// The bytes that count towards the quota.
     pub bytes: u64,
     /// The bytes of remembered deletions and idempotency records.
-    pub deleted_bytes: u64,
+    pub remembered_bytes: u64,
     /// The quota; null if there is none.
     #[schema(required)]
     pub quota_bytes: Option<u64>,

@@ -23,7 +23,7 @@ pub(crate) struct UsersQuery {
 
 /// Show who stores and requests the most
 ///
-/// The figures are those of the responding node.
+/// The requests are those that the responding node has received.
 #[utoipa::path(
     get, path = "/v1/admin/users", tag = "admin: access", operation_id = "getUsers",
     params(UsersQuery),

@@ -94,6 +94,13 @@ impl RightTemplate {
         Some(limits.collect())
     }
 
+    /// Returns the text before the first claim.
+    #[must_use]
+    pub fn fixed_start(&self) -> &str {
+        let (_, prefix) = Right::split_collection(&self.text);
+        prefix.split_once('{').map_or(prefix, |(start, _)| start)
+    }
+
     /// Returns the start of `key` that the template gives to some user, unless that is empty.
     #[must_use]
     pub fn prefix_of<'a>(&self, key: &'a str) -> Option<&'a str> {

@@ -33,3 +33,9 @@ impl PrefixIndex {
             .chain(whole.map(Cow::Owned))
     }
 }
+
+impl<'a> FromIterator<&'a String> for PrefixIndex {
+    fn from_iter<I: IntoIterator<Item = &'a String>>(prefixes: I) -> Self {
+        Self(prefixes.into_iter().map(String::len).collect())
+    }
+}

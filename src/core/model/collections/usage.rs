@@ -5,7 +5,7 @@ use core::ops::{Add, AddAssign, Sub};
 use grapevine_crdt::raw::Entity;
 
 use super::garbage_kind::overhead_bytes;
-use crate::{Collection, Deletions, EntityId, GarbageKind};
+use crate::{Collection, EntityId, GarbageKind};
 
 /// The space of some entities, or the difference that a write makes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,8 +14,6 @@ pub struct Usage {
     pub stored_bytes: i64,
     /// The values and their names among `stored_bytes`. No deletion adds to them.
     pub data_bytes: i64,
-    /// The part of `stored_bytes` that would be remembered after a deletion.
-    pub reserved_bytes: i64,
     /// Deleted data, the traces of offline edits, and the history.
     pub remembered_bytes: i64,
     /// Idempotency records.
@@ -28,8 +26,7 @@ impl Usage {
     /// Returns the usage of an entity whose encoded size is `row_bytes`.
     #[must_use]
     pub fn new(id: &EntityId, entity: &Entity, row_bytes: usize) -> Self {
-        let rules = id.collection().rules();
-        if !rules.is_of_users || entity.is_empty() {
+        if !id.collection().is_of_users() || entity.is_empty() {
             return Self::default();
         }
         let total = overhead_bytes(id) + row_bytes;
@@ -44,15 +41,9 @@ impl Usage {
         let value_bytes = signed(entity.value_bytes().min(entity.data_bytes()));
         let stored_bytes = signed(total.saturating_sub(entity.tombstone_bytes()))
             .max(signed(overhead_bytes(id)) + value_bytes);
-        let reserved_bytes = match rules.deletions {
-            Deletions::Remembered if rules.is_removed_whole => stored_bytes,
-            Deletions::Remembered => stored_bytes - value_bytes,
-            Deletions::Passing | Deletions::Local | Deletions::RetainedForever => 0,
-        };
         Self {
             stored_bytes,
             data_bytes: signed(entity.data_bytes()),
-            reserved_bytes,
             remembered_bytes,
             record_bytes: 0,
             entities: 1,
@@ -68,17 +59,16 @@ impl Usage {
         }
     }
 
-    /// Returns the size of the remembered deletions if all the data is deleted.
+    /// Returns the size of the stored and the deleted data together.
     #[must_use]
-    pub const fn bytes_after_deletion(self) -> i64 {
-        self.remembered_bytes + self.reserved_bytes
+    pub const fn total_bytes(self) -> i64 {
+        self.stored_bytes + self.remembered_bytes
     }
 
     fn combine(self, other: Self, operation: impl Fn(i64, i64) -> i64) -> Self {
         Self {
             stored_bytes: operation(self.stored_bytes, other.stored_bytes),
             data_bytes: operation(self.data_bytes, other.data_bytes),
-            reserved_bytes: operation(self.reserved_bytes, other.reserved_bytes),
             remembered_bytes: operation(self.remembered_bytes, other.remembered_bytes),
             record_bytes: operation(self.record_bytes, other.record_bytes),
             entities: operation(self.entities, other.entities),

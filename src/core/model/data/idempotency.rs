@@ -9,7 +9,7 @@
 //! that an absent member cannot keep their space in use. For that reason a record is in the
 //! digest only while it is unclaimed.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{
@@ -19,7 +19,8 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Collection, EntityId, GrantId, IndexRules, PartitionSet, Usage, register_cell, short_hash,
+    Collection, EntityId, GrantId, IndexRules, PartitionId, PartitionSet, Usage, register_cell,
+    short_hash,
 };
 
 const FORMAT: u8 = 2;
@@ -29,6 +30,7 @@ const KEY_BYTES: usize = 34;
 /// name.
 const RECORD_BYTES: usize = 400;
 
+const FIRST_LIMITED_POOL: u32 = 1 << 31;
 const FIRST_USER_POOL: u32 = u32::MAX - 2;
 
 /// The digest of the idempotency key of a count.
@@ -52,7 +54,7 @@ impl RecordPool {
     pub const REQUESTS: Self = Self(0);
     /// Offline edits and recoveries.
     pub const OFFLINE: Self = Self(1);
-    /// The requests of users. Each prefix has an allowance, so one user cannot fill the pool.
+    /// The requests of users with a JWT.
     pub const USER_REQUESTS: Self = Self(FIRST_USER_POOL);
     /// The offline edits of users.
     pub const USER_OFFLINE: Self = Self(FIRST_USER_POOL + 1);
@@ -62,14 +64,24 @@ impl RecordPool {
     /// Returns the pool that a public token has for itself.
     #[must_use]
     pub fn public(token: GrantId) -> Self {
+        Self::from_token(token, 2..FIRST_LIMITED_POOL)
+    }
+
+    /// Returns the pool that a limited access token has for its requests.
+    #[must_use]
+    pub fn limited(token: GrantId) -> Self {
+        Self::from_token(token, FIRST_LIMITED_POOL..FIRST_USER_POOL)
+    }
+
+    fn from_token(token: GrantId, pools: Range<u32>) -> Self {
         let [a, b, c, d, ..] = short_hash(token.to_string().as_bytes()).to_be_bytes();
-        Self(u32::from_be_bytes([a, b, c, d]).clamp(2, FIRST_USER_POOL - 1))
+        Self(pools.start + u32::from_be_bytes([a, b, c, d]) % (pools.end - pools.start))
     }
 
     /// Returns true for the pool of a public token.
     #[must_use]
     pub const fn is_public(self) -> bool {
-        matches!(self.0, 2..FIRST_USER_POOL)
+        matches!(self.0, 2..FIRST_LIMITED_POOL)
     }
 
     const fn is_offline(self) -> bool {
@@ -83,8 +95,8 @@ impl RecordPool {
         match self {
             Self::REQUESTS => requests,
             Self::OFFLINE => offline,
-            Self(..FIRST_USER_POOL) => public,
-            Self(FIRST_USER_POOL..) => users,
+            Self(..FIRST_LIMITED_POOL) => public,
+            Self(FIRST_LIMITED_POOL..) => users,
         }
     }
 }
@@ -312,6 +324,8 @@ impl DuplicateRow {
 pub struct PrefixRow<'a> {
     /// The prefix whose allowance the records use.
     pub prefix: &'a str,
+    /// The partition of the records.
+    pub partition: PartitionId,
     /// Their approximate size on disk.
     pub usage: Usage,
 }
@@ -323,12 +337,14 @@ impl<'a> PrefixRow<'a> {
     /// Reads a row. Returns `None` if it is not a row of this index.
     #[must_use]
     pub fn read(row: &'a [u8]) -> Option<Self> {
-        let (rest, _) = row
+        let (rest, key) = row
             .strip_prefix(&[Self::TAG])?
             .split_last_chunk::<KEY_BYTES>()?;
         let (prefix, bytes) = rest.split_last_chunk()?;
+        let partition = u8::from_str_radix(str::from_utf8(&key[..2]).ok()?, 16).ok()?;
         Some(Self {
             prefix: str::from_utf8(prefix.strip_suffix(&[0])?).ok()?,
+            partition: PartitionId::new(partition),
             usage: Usage {
                 record_bytes: u16::from_be_bytes(*bytes).into(),
                 ..Usage::default()

@@ -1,6 +1,9 @@
 //! Thins out and deletes old checkpoints, and raises the horizon.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use grapevine_cluster::MemberList;
 use grapevine_model::{
@@ -22,7 +25,8 @@ impl Checkpoints {
             number,
             ..
         } = self.positions.view();
-        let version = (snapshot.commit_number(), number);
+        let retention = self.effective_retention(&state);
+        let version = [snapshot.commit_number(), number, retention.position_ttl_ms];
         let now_ms = self.clock.unix_ms();
         let mut idle = self.idle.lock().await;
         if idle.is_some_and(|(idle_version, until_ms)| idle_version == version && now_ms < until_ms)
@@ -31,7 +35,6 @@ impl Checkpoints {
         }
         let members = MemberList::new(self.store.clone()).read()?.incarnations();
         let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
-        let retention = self.effective_retention(&state);
         if retention != self.tombstone_retention.checkpoints {
             tracing::warn!(
                 max_bytes = self.tombstone_retention.max_bytes,
@@ -78,6 +81,12 @@ impl Checkpoints {
         self.positions.horizon(&self.store.snapshot())
     }
 
+    /// Sets the size of the deletions that count for the limit of space. Those of users have their
+    /// own limits. Before the first call, all deletions count.
+    pub fn set_shared_bytes(&self, bytes: u64) {
+        self.shared_bytes.store(bytes, Relaxed);
+    }
+
     /// Returns how long to keep deletions: as long as the settings say, or shorter if they take too
     /// much space.
     pub fn effective_retention(&self, state: &State) -> CheckpointRetention {
@@ -86,9 +95,8 @@ impl Checkpoints {
             max_bytes,
         } = self.tombstone_retention;
         let bytes = state
-            .partitions()
-            .map(|(_, partition)| partition.remembered_bytes);
-        let bytes = bytes.fold(0, u64::saturating_add);
+            .remembered_bytes()
+            .min(self.shared_bytes.load(Relaxed));
         if bytes <= max_bytes {
             return retention;
         }

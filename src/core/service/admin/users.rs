@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use grapevine_api::{BlockBody, PrefixInfo, QuotaBody, UserInfo, UsersReport};
+use grapevine_api::{BlockBody, QuotaBody, UserInfo, UsersReport};
 use grapevine_model::{EntityId, Grant, GrantId, Right, Role, UserRule};
 
 use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api, long_read};
@@ -11,22 +11,14 @@ use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api, lon
 const MAX_ROWS: usize = 10_000;
 
 impl Service {
-    /// Returns the `limit` largest prefixes and busiest users of this node, and those with a rule.
+    /// Returns the `limit` largest prefixes and this node's busiest users, and those with a rule.
     pub async fn users_report(
         &self,
         caller: &Caller,
         limit: usize,
     ) -> Result<UsersReport, ServiceError> {
         caller.require(Role::Admin)?;
-        let prefixes = self.largest_prefixes(usize::MAX).await?.into_iter();
-        let prefixes = prefixes.map(|usage| PrefixInfo {
-            prefix: usage.prefix,
-            bytes: usage.stored_bytes,
-            deleted_bytes: usage.remembered_bytes,
-            quota_bytes: usage.quota_bytes,
-            has_own_quota: usage.is_custom,
-        });
-        let prefixes = shortlist(prefixes.collect(), limit, |info: &PrefixInfo| {
+        let prefixes = shortlist(self.largest_prefixes().await?, limit, |info| {
             info.has_own_quota
         });
         let mut users = shortlist(self.users_by_requests().await?, limit, |info| {

@@ -59,23 +59,23 @@ impl Service {
         result.map_err(|Cbor(error)| error.into())
     }
 
-    /// Runs the call that `for_partitions` returns once for each partition of users: here, or with
-    /// a layout on some replicas. Returns all responses.
-    pub async fn call_for_all_partitions<C: ServiceCall>(
+    /// Runs the call that `for_partitions` returns once for each of `partitions`: here, or with a
+    /// layout on some replicas. Returns all responses.
+    pub async fn call_for_partitions<C: ServiceCall>(
         &self,
-        for_partitions: fn(PartitionSet) -> C,
+        partitions: PartitionSet,
+        for_partitions: impl Fn(PartitionSet) -> C,
     ) -> Result<Vec<C::Response>, ServiceError>
     where
         Self: Handler<C>,
     {
         if !self.is_sharded() {
-            return Ok(vec![self.handle(for_partitions(PartitionSet::USER)).await?]);
+            return Ok(vec![self.handle(for_partitions(partitions)).await?]);
         }
-        self.call_replicas(PartitionSet::USER, for_partitions).await
+        self.call_replicas(partitions, for_partitions).await
     }
 
-    /// Like [`Self::call_for_all_partitions`], for the partitions `left` of a cluster with a
-    /// layout.
+    /// Like [`Self::call_for_partitions`], in a cluster with a layout.
     pub(crate) async fn call_replicas<C: ServiceCall>(
         &self,
         mut left: PartitionSet,

@@ -9,6 +9,7 @@ use super::request::{Request, Response, ServiceCall, UnknownVector};
 use crate::{
     Coordinator, Service,
     cbor::Cbor,
+    quota::{deletions::DeletionsCall, report::UsageCall},
     sharding::{
         CapacityCall, ChangesCall, MessagesCall, RowsCall, SessionCall, VectorsCall, WriteCall,
         hints::deliver_hints,
@@ -53,6 +54,8 @@ impl Service {
         self.register::<MessagesCall>(&mut endpoint, self.clone());
         self.register::<SessionCall>(&mut endpoint, self.clone());
         self.register::<CapacityCall>(&mut endpoint, self.clone());
+        self.register::<UsageCall>(&mut endpoint, self.clone());
+        self.register::<DeletionsCall>(&mut endpoint, self.clone());
         let driver = self.cluster.driver();
         let incoming = driver.and_then(|driver| driver.call_links(EndpointId::Replicas));
         async move {

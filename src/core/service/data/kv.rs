@@ -126,17 +126,20 @@ fn update(
 ///
 /// A key that this node does not have gets a tombstone too, because another node may have it. That
 /// tombstone needs new space, so a write without a lease leaves it out while the disk is full,
-/// or its prefix has many deletions.
+/// or its prefix is exhausted.
 pub fn delete(
     id: &EntityId,
     writer: &mut CommandWriter<'_, '_>,
     check: impl FnOnce(&Entity) -> Result<(), ServiceError>,
 ) -> Result<(), ServiceError> {
-    let skips_unknown_key =
-        (!writer.batch.has_space() || writer.has_many_deletions(id)) && writer.fence.is_none();
+    let is_disk_full = !writer.batch.has_space();
+    let is_exhausted = writer.is_prefix_exhausted(id);
+    let has_lease = writer.fence.is_some();
     writer.write(id, |edit| {
         check(edit.entity)?;
-        if skips_unknown_key && edit.entity.is_empty() {
+        let lacks_space =
+            (is_disk_full && edit.entity.is_empty()) || (is_exhausted && !edit.entity.is_visible());
+        if lacks_space && !has_lease {
             return Ok((Vec::new(), ()));
         }
         Ok((kv::delete(edit.entity, edit.dot, edit.time), ()))

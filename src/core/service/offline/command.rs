@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp};
+use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp, Value as CellValue};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, merged,
     offline_edit::writes_of,
@@ -139,9 +139,12 @@ impl OfflineCommand {
         let generation = set.transpose()?.and_then(|state| state.generation());
         let context = writer.context;
         let has_space = writer.batch.has_space();
+        let is_exhausted = writer.is_prefix_exhausted(id);
         let reply = writer.write(id, |edit| {
             self.merge(edit, context, |cells| {
-                if !has_space && self.deletes_unknown_key(edit, cells) {
+                if (!has_space && self.deletes_unknown_key(edit, cells))
+                    || (is_exhausted && self.deletes_nothing(edit, cells))
+                {
                     cells.clear();
                 }
                 if let Some(generation) = generation {
@@ -161,6 +164,17 @@ impl OfflineCommand {
     fn deletes_unknown_key(&self, edit: &Edit<'_>, cells: &[FieldCell]) -> bool {
         edit.entity.is_empty()
             && !merged(edit.entity, cells).is_visible()
+            && self.edit.version.lacking(edit.vector) == 0
+    }
+
+    /// Returns true if `cells` only delete data that is gone already.
+    fn deletes_nothing(&self, edit: &Edit<'_>, cells: &[FieldCell]) -> bool {
+        let after = merged(edit.entity, cells);
+        cells
+            .iter()
+            .all(|change| matches!(change.cell.value, CellValue::Tombstone | CellValue::Dots(_)))
+            && after.is_visible() == edit.entity.is_visible()
+            && after.value_bytes() == edit.entity.value_bytes()
             && self.edit.version.lacking(edit.vector) == 0
     }
 

@@ -9,7 +9,7 @@ use grapevine_model::{EntityId, Usage, counts_for};
 use grapevine_store::{BatchWriter, UsageMeter};
 use grapevine_util::mutex::lock;
 
-use super::limits::{QuotaLimits, exceeds};
+use super::limits::QuotaLimits;
 use crate::ServiceError;
 
 /// The prefixes with a quota under which a request writes.
@@ -54,16 +54,11 @@ impl RequestQuotas {
         Ok(())
     }
 
-    /// Returns true if a prefix of `id` has used half of its allowance for deletions. The rest
-    /// is for the deletion of stored data.
-    pub(crate) fn has_many_deletions(
-        &self,
-        id: &EntityId,
-        batch: &mut BatchWriter<'_, '_>,
-    ) -> bool {
+    /// Returns true if a prefix of `id` is [exhausted](QuotaLimits::is_exhausted).
+    pub(crate) fn is_exhausted(&self, id: &EntityId, batch: &mut BatchWriter<'_, '_>) -> bool {
         self.prefixes.iter().any(|(meter, limits)| {
             counts_for(meter.prefix(), id.collection(), id.key())
-                && exceeds(batch.usage(meter).remembered_bytes, limits.deletions / 2)
+                && limits.is_exhausted(batch.usage(meter))
         })
     }
 

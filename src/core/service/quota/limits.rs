@@ -1,65 +1,59 @@
 //! The limits of a prefix, and the rule that decides whether a write fits.
 
 use grapevine_config::NodeConfig;
-use grapevine_model::{PartitionSet, Usage};
+use grapevine_model::Usage;
 
 use crate::ServiceError;
 
 const MIB: u64 = 1_024 * 1_024;
-/// A prefix gets one of this many parts of the node's space for deletions. It can reserve a second
-/// part for the deletion of its stored data.
-const DELETION_PARTS: u64 = 8;
-/// A prefix gets one of this many parts of the node's space for idempotency records.
-const RECORD_PARTS: u64 = 4;
+/// A write that shrinks the stored data may leave this many bytes of deletions for each freed byte.
+const MAX_TOMBSTONE_RATIO: i64 = 3;
 
-/// The limits of one prefix, in bytes. `u64::MAX` stands for no limit.
+/// The limits of one prefix, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct QuotaLimits {
+    /// The quota. In the settings, 0 means that only the quotas of admins apply.
     pub(super) stored: u64,
-    pub(super) deletions: u64,
+    /// The allowance for remembered deletions.
+    deletions: u64,
+    /// The allowance for idempotency records.
     records: u64,
 }
 
 impl From<&NodeConfig> for QuotaLimits {
     fn from(config: &NodeConfig) -> Self {
         Self {
-            stored: match config.user_quota_mib {
-                0 => u64::MAX,
-                mib => mib.saturating_mul(MIB),
-            },
-            deletions: config.remember_deletions_mib.saturating_mul(MIB) / DELETION_PARTS,
-            records: config.idempotency_keys_mib.saturating_mul(MIB) / RECORD_PARTS,
+            stored: config.user_quota_mib.saturating_mul(MIB),
+            deletions: config.remember_deletions_mib.saturating_mul(MIB / 2),
+            records: config.idempotency_keys_mib.saturating_mul(2 * MIB),
         }
     }
 }
 
 impl QuotaLimits {
-    /// Returns the settings for a node that has only these partitions. The space for deletions is
-    /// that of the whole cluster, so each shard gives a prefix only its part.
-    pub(super) fn for_partitions(self, present: PartitionSet) -> Self {
-        let count = present.intersection(PartitionSet::USER).len() as u64;
-        Self {
-            deletions: self.deletions.saturating_mul(count) / PartitionSet::USER.len() as u64,
-            ..self
-        }
-    }
-
     /// Turns the settings into the limits of a prefix, whose quota an admin may have set. Returns
     /// `None` if it has no limits.
     pub(super) fn for_prefix(self, custom: Option<u64>) -> Option<Self> {
-        let stored = custom.unwrap_or(self.stored);
-        let allowance = |part: u64| {
-            let scaled = u128::from(part) * u128::from(stored) / u128::from(self.stored);
-            let scaled = u64::try_from(scaled).unwrap_or(u64::MAX);
-            scaled
-                .max(part)
-                .min(stored.max(self.stored).saturating_mul(2))
-        };
-        (stored < u64::MAX).then(|| Self {
+        let stored = custom.or((self.stored > 0).then_some(self.stored))?;
+        let raise = stored.saturating_sub(self.stored);
+        let max_allowance = stored.max(self.stored).saturating_mul(2);
+        let allowance = |bytes: u64| bytes.saturating_add(raise).min(max_allowance);
+        Some(Self {
             stored,
             deletions: allowance(self.deletions),
             records: allowance(self.records),
         })
+    }
+
+    /// Returns the size of stored and deleted data at which a prefix is exhausted.
+    pub(super) const fn max_total_bytes(self) -> u64 {
+        self.stored.saturating_add(self.deletions.saturating_mul(2))
+    }
+
+    /// Returns true if the prefix may grow only by the deletion of stored data. That ends by
+    /// itself, but other deletions could go on for ever, for example those of absent keys.
+    pub(super) fn is_exhausted(self, usage: Usage) -> bool {
+        exceeds(usage.total_bytes(), self.max_total_bytes())
     }
 
     /// Refuses a command that has made `change`, after which `prefix` has `usage`.
@@ -85,27 +79,21 @@ impl QuotaLimits {
             let advice = "of idempotency keys; wait until old ones expire";
             return refuse(true, self.records, advice);
         }
-        if change.stored_bytes <= 0 && change.bytes_after_deletion() <= 0 {
+        // Some deletions also write a value, for example that of a set with a lifetime.
+        let freed_bytes = -change.stored_bytes;
+        if freed_bytes > 0 && change.remembered_bytes <= MAX_TOMBSTONE_RATIO * freed_bytes {
             return Ok(());
         }
-        let has_too_many_deletions = if writes_values || change.data_bytes > 0 {
-            if change.stored_bytes > 0 && exceeds(usage.stored_bytes, self.stored) {
-                return refuse(false, self.stored, "of stored data; delete some");
-            }
-            if change.reserved_bytes > 0 && exceeds(usage.reserved_bytes, self.deletions) {
-                let advice = "for the names of keys and fields; delete some";
-                return refuse(true, self.deletions, advice);
-            }
-            exceeds(usage.remembered_bytes, self.deletions)
-        } else {
-            // Stored data can be deleted only once. Other writes without a value can be repeated
-            // for ever, for example the deletion of an absent key.
-            let frees_data =
-                change.stored_bytes < 0 && (change.data_bytes < 0 || change.entities < 0);
-            let max_bytes = self.deletions.saturating_mul(2);
-            !frees_data && exceeds(usage.bytes_after_deletion(), max_bytes)
-        };
-        if has_too_many_deletions {
+        let frees_data = change.data_bytes < 0 || change.entities < 0;
+        let adds_data = change.data_bytes > 0 || (writes_values && !frees_data);
+        if adds_data && change.stored_bytes > 0 && exceeds(usage.stored_bytes, self.stored) {
+            return refuse(false, self.stored, "of stored data; delete some");
+        }
+        let grows = change.data_bytes > 0 || change.total_bytes() > 0;
+        let only_frees_data = frees_data && !writes_values;
+        let lacks_space = (adds_data && exceeds(usage.remembered_bytes, self.deletions))
+            || (!only_frees_data && self.is_exhausted(usage - change));
+        if grows && lacks_space {
             let advice = "of remembered deletions; wait until old ones are forgotten";
             return refuse(true, self.deletions, advice);
         }
@@ -113,6 +101,6 @@ impl QuotaLimits {
     }
 }
 
-pub(super) fn exceeds(bytes: i64, limit: u64) -> bool {
+fn exceeds(bytes: i64, limit: u64) -> bool {
     u64::try_from(bytes).is_ok_and(|bytes| bytes > limit)
 }

@@ -32,11 +32,9 @@ impl Service {
         for write in writes.filter(|write| !write.is_hint()) {
             search.add_write(write);
         }
-        let present = snapshot.state().present();
-        let defaults = self.settings.quota.for_partitions(present);
         let with_limits = |prefix: String| {
             let custom = overrides.bytes.get(&prefix).copied();
-            Some((prefix, defaults.for_prefix(custom)?))
+            Some((prefix, self.settings.quota.for_prefix(custom)?))
         };
         Ok(search
             .prefixes

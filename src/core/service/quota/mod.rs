@@ -4,12 +4,13 @@
 //! thread, each command runs first. Then `check` sees its real effect, and undoes it if that is too
 //! large. So all collections and protocols have one rule, and replication has none.
 //!
-//! `report` lists the largest prefixes for an admin.
+//! Two tasks need all `prefixes` with a quota: the `report` for an admin, and `deletions`, which
+//! keeps the deletions of users out of the space that the whole cluster shares.
 
 pub(crate) mod check;
+pub(crate) mod deletions;
 pub(crate) mod limits;
 mod lookup;
 pub(crate) mod overrides;
-mod report;
-
-pub use report::PrefixUsage;
+mod prefixes;
+pub(crate) mod report;

@@ -2,13 +2,14 @@
 
 use std::{
     collections::BTreeMap,
-    ops::ControlFlow,
     sync::{Arc, Mutex},
 };
 
-use grapevine_model::{Collection, PartitionId, PrefixIndex, UserRule};
-use grapevine_store::{Listing, Snapshot, StoreError};
+use grapevine_model::{PartitionId, PrefixIndex, UserRule};
+use grapevine_store::{Snapshot, StoreError};
 use grapevine_util::mutex::lock;
+
+use crate::access::user_rules;
 
 /// The quotas of one snapshot.
 #[derive(Debug, Default)]
@@ -28,24 +29,14 @@ impl OverrideCache {
         let digest = snapshot.state().partition(PartitionId::tokens()).digest;
         let mut cached = lock(&self.0);
         if cached.digest != digest {
-            let mut overrides = Overrides {
-                digest,
-                ..Overrides::default()
-            };
-            let listing = Listing::new(Collection::Tokens, UserRule::Quota.key_prefix(), None);
             // One damaged quota must not stop the writes of all users.
-            snapshot
-                .without_damaged()
-                .list(&listing, &mut |id, entity| {
-                    if let Some(prefix) = UserRule::Quota.subject(&id)
-                        && let Some(bytes) = UserRule::read(&entity)
-                    {
-                        overrides.index.insert(prefix);
-                        overrides.bytes.insert(prefix.to_owned(), bytes);
-                    }
-                    ControlFlow::Continue(())
-                })?;
-            *cached = Arc::new(overrides);
+            let bytes = user_rules(&snapshot.without_damaged(), UserRule::Quota)?;
+            let index = bytes.keys().collect();
+            *cached = Arc::new(Overrides {
+                digest,
+                bytes,
+                index,
+            });
         }
         Ok(Arc::clone(&cached))
     }

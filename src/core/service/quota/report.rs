@@ -1,111 +1,112 @@
-//! Lists the prefixes that use the most space on this node.
+//! Lists the prefixes that use the most space.
 
-use std::{
-    borrow::Cow,
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
-use grapevine_model::{
-    Collection, Grant, GrantId, PartitionId, PrefixIndex, RightTemplate, Role, Usage,
-};
-use grapevine_store::{Listing, Store, StoreError, visit_entity_usage, visit_record_usage};
+use grapevine_api::PrefixInfo;
+use grapevine_model::{PartitionSet, Usage};
+use grapevine_store::visit_usage;
+use serde::{Deserialize, Serialize};
 
-use super::lookup::{quota_prefix, writable};
-use crate::{Service, ServiceError, worker::blocking};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError, long_read};
 
-/// The space that one prefix uses on this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrefixUsage {
-    /// The start of the keys, or a whole collection such as `contacts:`.
-    pub prefix: String,
-    /// The number of entities that are not deleted.
-    pub entities: u64,
-    /// The bytes that count for the quota.
-    pub stored_bytes: u64,
-    /// The bytes of remembered deletions and of idempotency records.
-    pub remembered_bytes: u64,
-    /// The limit for `stored_bytes`, if there is one.
-    pub quota_bytes: Option<u64>,
-    /// True if an admin has set this quota.
-    pub is_custom: bool,
+/// A replica must respond before the call times out, so a call reads only so many partitions.
+const PARTITIONS_PER_CALL: usize = 32;
+/// The maximum number of prefixes in a response.
+const MAX_PREFIXES: usize = 10_000;
+
+/// Asks a replica for the largest prefixes in some of its partitions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct UsageCall {
+    partitions: PartitionSet,
+    templates: Vec<String>,
+}
+
+impl Call for UsageCall {
+    const NAME: &'static str = "usage";
+    type Response = Vec<PrefixInfo>;
+    type Error = ServiceError;
+}
+
+impl ServiceCall for UsageCall {}
+
+impl Handler<UsageCall> for Service {
+    async fn handle(&self, call: UsageCall) -> Result<Vec<PrefixInfo>, ServiceError> {
+        let prefixes = self.user_prefixes(&call.templates).await?;
+        let defaults = self.settings.quota;
+        let snapshot = self.store.snapshot();
+        snapshot.require(call.partitions)?;
+        long_read(None, move || {
+            let quotas = &prefixes.overrides.bytes;
+            let mut totals: BTreeMap<String, Usage> = quotas
+                .keys()
+                .map(|prefix| (prefix.clone(), Usage::default()))
+                .collect();
+            for range in prefixes.ranges() {
+                visit_usage(
+                    &*snapshot,
+                    call.partitions,
+                    range,
+                    &mut |collection, key, usage| {
+                        for prefix in prefixes.matches(collection, key) {
+                            *totals.entry(prefix.into_owned()).or_default() += usage;
+                        }
+                    },
+                )?;
+            }
+            let describe = |(prefix, usage): (String, Usage)| {
+                let custom = quotas.get(&prefix).copied();
+                PrefixInfo {
+                    prefix,
+                    bytes: usage.stored_bytes.unsigned_abs(),
+                    remembered_bytes: (usage.remembered_bytes + usage.record_bytes).unsigned_abs(),
+                    quota_bytes: defaults.for_prefix(custom).map(|limits| limits.stored),
+                    has_own_quota: custom.is_some(),
+                }
+            };
+            let mut rows: Vec<PrefixInfo> = totals.into_iter().map(describe).collect();
+            rows.sort_by_key(|info| Reverse((info.has_own_quota, size(info))));
+            rows.truncate(MAX_PREFIXES);
+            Ok(rows)
+        })
+        .await
+    }
 }
 
 impl Service {
-    /// Returns the `limit` largest prefixes that users can write, or whose quota an admin has set.
-    /// It reads all data of this node, and checks no access rights.
-    pub async fn largest_prefixes(&self, limit: usize) -> Result<Vec<PrefixUsage>, ServiceError> {
-        let overrides = self.quota_overrides.get(&self.store.snapshot())?;
-        let custom = overrides.bytes.keys().cloned().collect();
-        let store = self.store.clone();
-        let templates = self.settings.user_templates.clone();
-        let totals = blocking(move || scan_prefixes(&store, &templates, custom)).await?;
-        let unsigned = |number: i64| u64::try_from(number).unwrap_or(0);
-        let describe = |(prefix, usage): (String, Usage)| {
-            let custom = overrides.bytes.get(&prefix).copied();
-            let limits = self.settings.quota.for_prefix(custom);
-            PrefixUsage {
-                prefix,
-                entities: unsigned(usage.entities),
-                stored_bytes: unsigned(usage.stored_bytes),
-                remembered_bytes: unsigned(usage.remembered_bytes + usage.record_bytes),
-                quota_bytes: limits.map(|limits| limits.stored),
-                is_custom: custom.is_some(),
-            }
+    /// Returns the prefixes that users can write, or whose quota an admin has set, the largest
+    /// first. It reads all data under them.
+    pub(crate) async fn largest_prefixes(&self) -> Result<Vec<PrefixInfo>, ServiceError> {
+        let call = |partitions| UsageCall {
+            partitions,
+            templates: self.settings.user_templates.clone(),
         };
-        let mut prefixes: Vec<PrefixUsage> = totals.into_iter().map(describe).collect();
-        prefixes.sort_by_key(|usage| Reverse(usage.stored_bytes + usage.remembered_bytes));
-        prefixes.truncate(limit);
-        Ok(prefixes)
+        let step = if self.is_sharded() {
+            PARTITIONS_PER_CALL
+        } else {
+            usize::MAX
+        };
+        let mut totals = BTreeMap::<String, PrefixInfo>::new();
+        let mut left = PartitionSet::USER;
+        while !left.is_empty() {
+            let partitions: PartitionSet = left.iter().take(step).collect();
+            left = left.difference(partitions);
+            let responses = self.call_for_partitions(partitions, call).await?;
+            for info in responses.into_iter().flatten() {
+                totals
+                    .entry(info.prefix.clone())
+                    .and_modify(|total| {
+                        total.bytes += info.bytes;
+                        total.remembered_bytes += info.remembered_bytes;
+                    })
+                    .or_insert(info);
+            }
+        }
+        let mut rows: Vec<PrefixInfo> = totals.into_values().collect();
+        rows.sort_by_key(|info| Reverse(size(info)));
+        Ok(rows)
     }
 }
 
-/// Returns the usage of `prefixes`, and of those of access tokens and `templates` that have data.
-fn scan_prefixes(
-    store: &Store,
-    templates: &[RightTemplate],
-    mut prefixes: BTreeSet<String>,
-) -> Result<BTreeMap<String, Usage>, StoreError> {
-    let mut totals: BTreeMap<String, Usage> = prefixes
-        .iter()
-        .map(|prefix| (prefix.clone(), Usage::default()))
-        .collect();
-    let tokens = Listing::new(Collection::Tokens, "", None);
-    store.snapshot().list(&tokens, &mut |id, entity| {
-        let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
-        if let Some(grant) = grant.filter(|grant| grant.role() >= Role::Add) {
-            prefixes.extend(writable(grant.scope()).map(quota_prefix));
-        }
-        ControlFlow::Continue(())
-    })?;
-    for template in templates {
-        let without_claims = template.expand(|_| &[]).unwrap_or_default();
-        prefixes.extend(without_claims.iter().map(quota_prefix));
-    }
-    if prefixes.is_empty() && templates.is_empty() {
-        return Ok(totals);
-    }
-    let mut index = PrefixIndex::default();
-    for prefix in &prefixes {
-        index.insert(prefix);
-    }
-    let add = &mut |collection: Collection, key: &str, usage: Usage| {
-        let of_users = templates
-            .iter()
-            .filter_map(|template| template.prefix_of(key));
-        let matches: BTreeSet<Cow<'_, str>> = index
-            .candidates(collection, key)
-            .filter(|prefix| prefixes.contains(&**prefix))
-            .chain(of_users.map(Cow::Borrowed))
-            .collect();
-        for prefix in matches {
-            *totals.entry(prefix.into_owned()).or_default() += usage;
-        }
-    };
-    for partition in PartitionId::user_partitions() {
-        visit_entity_usage(&*store.snapshot(), partition, "", add)?;
-    }
-    visit_record_usage(&*store.snapshot(), "", add)?;
-    Ok(totals)
+const fn size(info: &PrefixInfo) -> u64 {
+    info.bytes + info.remembered_bytes
 }

@@ -276,10 +276,10 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         }
     }
 
-    /// Returns true if a prefix of `id` has no allowance left for a needless tombstone.
-    pub(crate) fn has_many_deletions(&mut self, id: &EntityId) -> bool {
+    /// Returns true if a prefix of `id` has no space for a deletion that frees nothing.
+    pub(crate) fn is_prefix_exhausted(&mut self, id: &EntityId) -> bool {
         let quotas = self.context.quotas.as_ref();
-        quotas.is_some_and(|quotas| quotas.has_many_deletions(id, &mut self.batch))
+        quotas.is_some_and(|quotas| quotas.is_exhausted(id, &mut self.batch))
     }
 
     fn check_reads(&self) -> Result<(), ServiceError> {

@@ -376,7 +376,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Adds a new row to the search index, or deletes a stored one.
     pub(super) fn put_index_row(&mut self, row: &[u8], value: Option<Bytes>) {
-        if let Some(PrefixRow { prefix, usage }) = PrefixRow::read(row) {
+        if let Some(PrefixRow { prefix, usage, .. }) = PrefixRow::read(row) {
             let difference = if value.is_some() {
                 usage
             } else {

@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use grapevine_model::{Collection, PartitionId, PrefixRow, Usage, counts_for};
+use grapevine_model::{
+    Collection, EntityId, PartitionId, PartitionSet, PrefixRow, Usage, counts_for,
+};
 
 use crate::{Rows, StoreError, Table, layout, rows::try_scan};
 
@@ -13,15 +15,34 @@ const AFTER_TEXT: u8 = u8::MAX;
 pub fn scan_usage(rows: &dyn Rows, prefix: &str) -> Result<Usage, StoreError> {
     let mut total = Usage::default();
     let add = &mut |_: Collection, _: &str, usage: Usage| total += usage;
-    for partition in PartitionId::user_partitions() {
-        visit_entity_usage(rows, partition, prefix, add)?;
-    }
-    visit_record_usage(rows, prefix, add)?;
+    visit_usage(rows, PartitionSet::USER, prefix, add)?;
     Ok(total)
 }
 
-/// Calls `visit` with the key and the usage of each entity of `partition` that counts for `prefix`.
-pub fn visit_entity_usage(
+/// Calls `visit` with the key and the usage of each row of `partitions` that counts for `prefix`.
+pub fn visit_usage(
+    rows: &dyn Rows,
+    partitions: PartitionSet,
+    prefix: &str,
+    visit: &mut dyn FnMut(Collection, &str, Usage),
+) -> Result<(), StoreError> {
+    for partition in partitions.iter() {
+        visit_entities(rows, partition, prefix, visit)?;
+    }
+    let from = [&[PrefixRow::TAG], prefix.as_bytes()].concat();
+    let to = [&from[..], &[AFTER_TEXT]].concat();
+    rows.scan(Table::Search.range(&from, &to), &mut |key, _| {
+        if let Some(row) = PrefixRow::read(key)
+            && row.prefix.starts_with(prefix)
+            && partitions.contains(row.partition)
+        {
+            visit(Collection::IdempotencyKeys, row.prefix, row.usage);
+        }
+        ControlFlow::Continue(())
+    })
+}
+
+fn visit_entities(
     rows: &dyn Rows,
     partition: PartitionId,
     prefix: &str,
@@ -50,18 +71,23 @@ pub fn visit_entity_usage(
     Ok(())
 }
 
-/// Like [`visit_entity_usage`], for the idempotency records of all partitions.
-pub fn visit_record_usage(
+/// Calls `visit` with each entity of `partition` that has remembered deletions, and with their size
+/// in bytes. It reads only an index.
+pub fn visit_deletions(
     rows: &dyn Rows,
-    prefix: &str,
-    visit: &mut dyn FnMut(Collection, &str, Usage),
+    partition: PartitionId,
+    visit: &mut dyn FnMut(&EntityId, u64),
 ) -> Result<(), StoreError> {
-    let from = [&[PrefixRow::TAG], prefix.as_bytes()].concat();
-    let to = [&from[..], &[AFTER_TEXT]].concat();
-    rows.scan(Table::Search.range(&from, &to), &mut |key, _| {
-        if let Some(row) = PrefixRow::read(key).filter(|row| row.prefix.starts_with(prefix)) {
-            visit(Collection::IdempotencyKeys, row.prefix, row.usage);
-        }
-        ControlFlow::Continue(())
-    })
+    let [from, to] = layout::keys_after(partition, None);
+    try_scan(
+        rows,
+        Table::Remembered.range(&from, &to),
+        &mut |key, row| {
+            visit(
+                &layout::parse_entity_key(key)?,
+                layout::parse_bytes_value(row),
+            );
+            Ok(ControlFlow::Continue(()))
+        },
+    )
 }

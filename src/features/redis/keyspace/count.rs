@@ -122,6 +122,6 @@ pub(crate) async fn count_keys(
         return Ok(None);
     }
     service.require_on_owners(FeatureName::Redis)?;
-    let counts = Box::pin(service.call_for_all_partitions(CountKeys)).await?;
+    let counts = Box::pin(service.call_for_partitions(PartitionSet::USER, CountKeys)).await?;
     Ok(Some(counts.into_iter().sum()))
 }

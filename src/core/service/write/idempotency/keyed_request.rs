@@ -3,7 +3,8 @@
 use grapevine_api::Counter;
 use grapevine_crdt::raw::{Acceptance, Dot, Entity};
 use grapevine_model::{
-    CountKey, EntityId, Grant, IdempotencyKey, IdempotencyRecord, RecordPool, RecordedCount, Role,
+    CountKey, EntityId, Grant, GrantId, IdempotencyKey, IdempotencyRecord, RecordPool,
+    RecordedCount, Role,
 };
 
 use crate::{
@@ -119,7 +120,8 @@ pub(crate) fn reserve_key(
     writer.is_replay = find_record(id, &record, writer)?.is_some();
     if !writer.is_replay {
         writer.write(id, |edit| Ok((vec![record.put(edit.dot, edit.time)], ())))?;
-        // The writes may be under other prefixes, and have records of their own.
+        // The batch may delete data, so it must run. This record only detects a reused key: each
+        // count of the batch has a record of its own.
         if writer.check_quotas(None).is_err() {
             writer.batch.roll_back();
             writer.written.clear();
@@ -140,15 +142,18 @@ fn new_record(
         .filter(|grant| grant.role() == Role::Add);
     // All visitors share a public token. With an allowance, one of them could stop the others.
     let is_user = context.scope().is_limited() && public.is_none();
-    let pool = match (public, is_user, is_offline) {
-        (Some(grant), ..) => RecordPool::public(grant.id()),
-        (None, true, true) => RecordPool::USER_OFFLINE,
-        (None, true, false) => RecordPool::USER_REQUESTS,
-        (None, false, true) => RecordPool::OFFLINE,
-        (None, false, false) => RecordPool::REQUESTS,
-    };
     let quotas = context.quotas.as_deref().filter(|_| is_user);
     let prefix = quotas.and_then(|quotas| quotas.record_prefix(counter));
+    let user = prefix.and(context.grant.as_deref()).map(Grant::id);
+    let pool = match (public, user, is_offline) {
+        (Some(grant), ..) => RecordPool::public(grant.id()),
+        (None, Some(_), true) => RecordPool::USER_OFFLINE,
+        (None, Some(GrantId::User(_)), false) => RecordPool::USER_REQUESTS,
+        // A busy backend forgets its own oldest keys before it reaches the allowance.
+        (None, Some(token @ GrantId::Token(_)), false) => RecordPool::limited(token),
+        (None, None, true) => RecordPool::OFFLINE,
+        (None, None, false) => RecordPool::REQUESTS,
+    };
     // The record covers all times at which the request may have come. Otherwise a retry on a node
     // with a right clock would look like a new request.
     let earliest_ms = context

@@ -143,7 +143,12 @@ impl IdempotencyKeys {
         let usage = &lock(&self.state).usage;
         let public_pools = usage.keys().filter(|pool| pool.is_public()).count() as u64;
         let excess = usage.iter().map(|(pool, usage)| {
-            let max_bytes = self.max_bytes / if pool.is_public() { public_pools } else { 1 };
+            let max_bytes = match *pool {
+                // Allowances bound these pools, so that no user evicts the keys of another.
+                RecordPool::USER_REQUESTS | RecordPool::USER_OFFLINE => u64::MAX,
+                pool if pool.is_public() => self.max_bytes / public_pools,
+                _ => self.max_bytes,
+            };
             (*pool, usage.bytes.saturating_sub(max_bytes))
         });
         Ok(excess.collect())

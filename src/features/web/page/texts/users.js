@@ -1,7 +1,7 @@
 // The texts for users and quotas. Only admins load them.
 
 const en = {
-  help: "The figures are those of this node. Quotas, blocks and purges apply to all nodes.",
+  help: "The requests are those of this node. Quotas, blocks and purges apply to all nodes.",
   prefixes: "Largest prefixes",
   prefix: "Prefix",
   stored: "Stored",
@@ -28,7 +28,7 @@ const en = {
 
 /** @type {typeof en} */
 const vi = {
-  help: "Số liệu là của máy này. Hạn mức, lệnh chặn và lệnh xóa sạch áp dụng cho mọi máy.",
+  help: "Số yêu cầu là của máy này. Hạn mức, lệnh chặn và lệnh xóa sạch áp dụng cho mọi máy.",
   prefixes: "Các tiền tố lớn nhất",
   prefix: "Tiền tố",
   stored: "Đã lưu",

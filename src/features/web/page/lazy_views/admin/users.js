@@ -34,10 +34,10 @@ export default function Users() {
   const { run, isRunning, error: failure } = useAction();
   const button = (/** @type {string} */ label, /** @type {() => Promise<unknown>} */ act) =>
     html`<button type="button" class="link" disabled=${isRunning} onClick=${() => run(() => act().then(reload))}>${label}</button>`;
-  const prefixes = data?.prefixes.map(({ prefix, bytes, deleted_bytes, quota_bytes, has_own_quota }) => [
+  const prefixes = data?.prefixes.map(({ prefix, bytes, remembered_bytes, quota_bytes, has_own_quota }) => [
     html`<span class="mono">${prefix}</span>`,
     formatSize(bytes),
-    formatSize(deleted_bytes),
+    formatSize(remembered_bytes),
     (quota_bytes === null ? texts.noQuota : formatSize(Number(quota_bytes))) + (has_own_quota ? "" : ` (${texts.default})`),
     prefix.endsWith("/") && button(texts.purge, () => purge(prefix)),
   ]);
