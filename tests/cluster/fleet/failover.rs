@@ -6,7 +6,7 @@ use grapevine_config::{LinkKind, NodeConfig};
 
 use super::{bundles::carry, uplink::hub_of};
 use crate::support::{
-    nodes::{Kind, TestCluster, TestNode, all_equal, close, get, put},
+    nodes::{Kind, TestCluster, TestNode, all_equal, close, get, put, secrets, url},
     wait::eventually,
 };
 
@@ -49,10 +49,22 @@ async fn a_leaf_leaves_a_hub_that_cannot_store_and_stays_if_no_hub_can() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leaves_of_two_hubs_that_are_cut_off_from_each_other_meet_at_one() {
+    Box::pin(leaves_meet(|hub| hub.peer_addr().to_string())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaves_move_over_websockets_too() {
+    Box::pin(leaves_meet(url)).await;
+}
+
+/// Two hubs are cut off from each other. Their leaves dial them at `address`.
+async fn leaves_meet(address: fn(&TestNode) -> String) {
     let site = TestCluster::new();
     let mut hubs = Vec::new();
     for name in ["one", "two"] {
         let mut config = site.config(name, &[]);
+        config.websocket_peers = true;
+        config.cluster_secrets = secrets();
         // Nobody listens there, so the hubs cannot reach each other.
         config.advertise_peer = Some("127.0.0.1:1".to_owned());
         hubs.push(TestNode::start(config).await);
@@ -66,12 +78,14 @@ async fn the_leaves_of_two_hubs_that_are_cut_off_from_each_other_meet_at_one() {
     for (name, hub) in ["north", "south"].into_iter().zip(&hubs) {
         let config = NodeConfig {
             link: LinkKind::Metered,
-            ..site.config(name, &[hub])
+            cluster_secrets: secrets(),
+            seeds: vec![address(hub)],
+            ..site.config(name, &[])
         };
         let shop = TestNode::start(config).await;
         put(shop.store(), name, b"1").await;
         eventually("the link", async || get(hub.store(), name)).await;
-        let seeds = hubs.iter().map(|hub| hub.peer_addr().to_string());
+        let seeds = hubs.iter().map(address);
         shop.seeds().send_replace(seeds.collect());
         shops.push(shop);
     }
