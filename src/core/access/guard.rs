@@ -58,11 +58,10 @@ impl Principal {
     /// Returns the claim `sub` of a JWT, or the id of an access token.
     #[must_use]
     pub fn user_name(&self) -> Option<String> {
-        match self {
-            Self::By(grant) => Some(grant.id().to_string()),
-            Self::User(user) => Some(user.grant().name().to_owned()),
-            Self::Open | Self::Owner => None,
-        }
+        self.grant().map(|grant| match grant.id() {
+            id @ GrantId::Token(_) => id.to_string(),
+            GrantId::User(_) => grant.name().to_owned(),
+        })
     }
 
     fn has_expired(&self, now_ms: u64) -> bool {

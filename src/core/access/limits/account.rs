@@ -2,28 +2,30 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
-use tokio::{sync::Mutex, time::sleep};
+use tokio::time::sleep;
 
 use super::{
     client_id::ClientId,
     fair_semaphore::{FairPermit, FairSemaphore},
     refusals::{LimitExceeded, LimitKind, Refusals},
-    turns::Turns,
+    turns::{Activity, Turns},
 };
 
 /// All writes wait for the one writer, so its turns are short.
-const WRITER_TURN: Duration = Duration::from_millis(2);
+const WRITER_TURN: Duration = Duration::from_millis(4);
 const HANDLER_TURN: Duration = Duration::from_millis(50);
-const LONG_READ_TURN: Duration = Duration::from_secs(1);
+const LONG_READ_TURN: Duration = Duration::from_millis(250);
 /// Maximum number of requests of one user in the writer's queue. They can share a commit.
 const MAX_QUEUED_WRITES: usize = 32;
+/// Maximum number of entities that one user fetches from replicas at once. Each can have megabytes.
+const MAX_ENTITY_READS: usize = 8;
 /// The time after which a request that waits for the rate tries again.
 const RATE_RETRY_PERIOD: Duration = Duration::from_millis(100);
 
@@ -35,6 +37,7 @@ pub(super) struct Budgets {
     pub(super) streams: FairSemaphore,
     pub(super) request_bytes: FairSemaphore,
     pub(super) response_bytes: FairSemaphore,
+    pub(super) activity: Arc<Mutex<Activity>>,
     pub(super) refusals: Arc<Refusals>,
 }
 
@@ -48,7 +51,7 @@ pub struct Account {
     /// The turns on the threads that parse requests and serve short reads.
     pub handlers: Turns,
     /// A request locks this before it takes one of a few permits that all clients need.
-    pub exclusive: Mutex<()>,
+    pub exclusive: tokio::sync::Mutex<()>,
     pub(super) name: String,
     pub(super) requests: AtomicU64,
     pub(super) refusals: AtomicU64,
@@ -59,11 +62,14 @@ pub struct Account {
 
 impl Account {
     pub(super) fn new(id: ClientId, name: String, budgets: Arc<Budgets>) -> Self {
+        let turns = |length, concurrency| {
+            Turns::new(id, Arc::clone(&budgets.activity), length, concurrency)
+        };
         Self {
-            writer: Turns::new(WRITER_TURN, MAX_QUEUED_WRITES),
-            long_reads: Turns::new(LONG_READ_TURN, 1),
-            handlers: Turns::new(HANDLER_TURN, 1),
-            exclusive: Mutex::default(),
+            writer: turns(WRITER_TURN, MAX_QUEUED_WRITES),
+            long_reads: turns(LONG_READ_TURN, 1),
+            handlers: turns(HANDLER_TURN, MAX_ENTITY_READS),
+            exclusive: tokio::sync::Mutex::default(),
             name,
             requests: AtomicU64::new(0),
             refusals: AtomicU64::new(0),

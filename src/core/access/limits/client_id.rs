@@ -22,14 +22,15 @@ pub(crate) enum ClientId {
 
 impl ClientId {
     pub(crate) fn new(principal: &Principal, source: &RequestSource) -> Self {
-        match principal {
-            Principal::Open | Principal::Owner => Self::Address(source.client.ip()),
-            Principal::User(user) => Self::Subject(user.grant().id()),
-            Principal::By(grant) if grant.role() == Role::Add => {
-                Self::Visitor(grant.id(), client_prefix(source.client.ip()))
-            }
-            Principal::By(grant) if grant.scope().is_limited() => Self::LimitedToken(grant.id()),
-            Principal::By(grant) => Self::UnlimitedToken(grant.id()),
+        let Some(grant) = principal.grant() else {
+            return Self::Address(source.client.ip());
+        };
+        // The replica of a forwarded request has only the grant, and no JWT.
+        match grant.id() {
+            id if !grant.is_user() => Self::UnlimitedToken(id),
+            id @ GrantId::User(_) => Self::Subject(id),
+            id if grant.role() == Role::Add => Self::Visitor(id, client_prefix(source.client.ip())),
+            id @ GrantId::Token(_) => Self::LimitedToken(id),
         }
     }
 

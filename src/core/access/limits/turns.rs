@@ -10,74 +10,192 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cpu_time::ThreadTime;
 use grapevine_util::mutex::lock;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::sleep,
 };
 
-/// A user rests this many times as long as it has worked, so it gets a third of a thread.
-const REST_RATIO: u32 = 2;
-/// The longest rest, because a stalled machine makes any operation look expensive.
-const MAX_REST: Duration = Duration::from_secs(2);
-/// The shortest rest. It earns enough time for a commit of many small writes.
-const MIN_REST: Duration = Duration::from_millis(4);
+use super::client_id::ClientId;
+
+/// A user gets a third of a thread.
+const DIVISOR: u32 = 3;
+/// A stranger gets a tenth while other users are active. Each replica repeats its writes, so with
+/// a third on each of three nodes, it would keep all their writers busy.
+const CONTENDED_DIVISOR: u32 = 10;
+/// A user counts as active for this time after its last operation.
+const ACTIVE_FOR: Duration = Duration::from_secs(2);
+/// The longest rest. The user's next request must not time out.
+const MAX_REST: Duration = Duration::from_secs(10);
+/// A rest earns at least this much work, so that a commit has more than one small write.
+const MIN_TURN: Duration = Duration::from_millis(1);
+
+/// The last operations of the users of a node.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    last: Option<(ClientId, Instant)>,
+    /// The time of the last operation of any user but that in `last`.
+    other_at: Option<Instant>,
+}
+
+impl Activity {
+    /// Notes an operation of `client`, and returns the divisor of its time.
+    fn note(&mut self, client: ClientId, now: Instant) -> u32 {
+        if client.is_user()
+            && let Some((previous, time)) = self.last.replace((client, now))
+            && previous != client
+        {
+            self.other_at = Some(time);
+        }
+        if client.is_stranger() && self.other_at.is_some_and(|time| now < time + ACTIVE_FOR) {
+            CONTENDED_DIVISOR
+        } else {
+            DIVISOR
+        }
+    }
+}
+
+/// The work for which a user has not rested yet: a leaky bucket.
+#[derive(Debug)]
+struct Debt {
+    work: Duration,
+    updated_at: Instant,
+    divisor: u32,
+}
+
+impl Debt {
+    fn at(&self, now: Instant) -> Duration {
+        let repayment = now.saturating_duration_since(self.updated_at) / self.divisor;
+        self.work.saturating_sub(repayment)
+    }
+}
 
 /// The turns of one user for one kind of work.
 #[derive(Debug)]
 pub struct Turns {
-    /// The rest that the user may owe without waiting.
-    credit: Duration,
-    /// The time at which the user has rested for all its work.
-    rested_at: Mutex<Instant>,
+    client: ClientId,
+    activity: Arc<Mutex<Activity>>,
+    /// The debt up to which the user does not wait.
+    length: Duration,
+    debt: Mutex<Debt>,
+    /// Keeps the order of the operations that wait for the end of a rest.
+    queue: tokio::sync::Mutex<()>,
     permits: Arc<Semaphore>,
 }
 
 impl Turns {
-    /// A turn has about `length` of work, by at most `concurrency` operations at a time.
-    pub(crate) fn new(length: Duration, concurrency: usize) -> Self {
+    /// A turn has about `length` of work. At most `concurrency` operations have a permit.
+    pub(super) fn new(
+        client: ClientId,
+        activity: Arc<Mutex<Activity>>,
+        length: Duration,
+        concurrency: usize,
+    ) -> Self {
         Self {
-            credit: length * REST_RATIO,
-            rested_at: Mutex::new(Instant::now()),
+            client,
+            activity,
+            length,
+            debt: Mutex::new(Debt {
+                work: Duration::ZERO,
+                updated_at: Instant::now(),
+                divisor: DIVISOR,
+            }),
+            queue: tokio::sync::Mutex::default(),
             permits: Arc::new(Semaphore::new(concurrency)),
         }
     }
 
-    /// Waits behind the user's own work.
+    /// Waits until the user has rested for its earlier work.
+    pub async fn rest(&self) {
+        let _first = self.queue.lock().await;
+        while let Some(rest) = self.remaining_rest(Instant::now()) {
+            sleep(rest).await;
+        }
+    }
+
+    /// Like [`Self::rest`], for work on another thread or node. Without the permit, any number of
+    /// operations could begin before the first one is charged.
     pub async fn acquire(&self) -> OwnedSemaphorePermit {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
-        while let Some(rest) = self.remaining_rest() {
-            sleep(rest + MIN_REST).await;
-        }
+        self.rest().await;
         permit.expect("the semaphore is never closed")
     }
 
     /// Returns true if the user must rest before its next operation.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        self.remaining_rest().is_some()
+        self.remaining_rest(Instant::now()).is_some()
     }
 
-    fn remaining_rest(&self) -> Option<Duration> {
-        lock(&self.rested_at).checked_duration_since(Instant::now() + self.credit)
+    fn remaining_rest(&self, now: Instant) -> Option<Duration> {
+        let debt = lock(&self.debt);
+        let excess = debt.at(now).checked_sub(self.length)?;
+        Some((excess + MIN_TURN) * debt.divisor)
     }
 
-    /// Runs `work`, and charges its time to the user.
-    pub fn charge<T>(&self, work: impl FnOnce() -> T) -> T {
-        let start = Instant::now();
+    /// Adds the time of some work to the user's debt.
+    pub fn charge(&self, work: Duration) {
+        self.charge_at(work, Instant::now());
+    }
+
+    fn charge_at(&self, work: Duration, now: Instant) {
+        let divisor = lock(&self.activity).note(self.client, now);
+        let mut debt = lock(&self.debt);
+        *debt = Debt {
+            work: (debt.at(now) + work).min(self.length + MAX_REST / divisor),
+            updated_at: now,
+            divisor,
+        };
+    }
+
+    /// Runs `work`, and charges its CPU time. By the wall clock, a user would also pay for the
+    /// threads of others that have interrupted it.
+    pub fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
+        let start = ThreadTime::now();
         let result = work();
-        let end = Instant::now();
-        let cost = end.duration_since(start) * (1 + REST_RATIO);
-        let mut rested_at = lock(&self.rested_at);
-        *rested_at = (start.max(*rested_at) + cost).min(end + self.credit + MAX_REST);
+        self.charge(start.elapsed());
         result
     }
 
-    /// Waits for a turn, runs `work`, and charges the time in which it is polled. It is not delayed
-    /// once it has begun, because it may have a lock that other clients need.
-    pub async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        drop(self.acquire().await);
+    /// Like [`Self::measure`], for each poll. It never delays `work`, which may have a lock that
+    /// other clients need.
+    pub async fn measure_polls<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
-        poll_fn(|context| self.charge(|| work.as_mut().poll(context))).await
+        poll_fn(|context| self.measure(|| work.as_mut().poll(context))).await
+    }
+
+    /// Waits for a turn, and then runs and charges `work`.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        self.rest().await;
+        self.measure_polls(work).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_model::GrantId;
+
+    use super::*;
+
+    #[test]
+    fn a_stranger_rests_longer_while_another_user_is_active() {
+        let activity = Arc::default();
+        let [ann, eve] = [1, 2].map(|id| {
+            let client = ClientId::Subject(GrantId::User(id));
+            Turns::new(client, Arc::clone(&activity), MIN_TURN, 1)
+        });
+        let work = Duration::from_millis(500);
+        let mut now = Instant::now();
+        for (is_alone, factor) in [(true, 3), (false, 10), (true, 3)] {
+            if !is_alone {
+                ann.charge_at(MIN_TURN / 2, now);
+            }
+            eve.charge_at(work, now);
+            assert_eq!(eve.remaining_rest(now), Some(work * factor));
+            assert_eq!(ann.remaining_rest(now), None);
+            now += work * factor;
+            assert_eq!(eve.remaining_rest(now), None);
+        }
     }
 }

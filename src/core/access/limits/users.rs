@@ -70,6 +70,7 @@ impl Users {
             streams: budget(max_listeners, STRANGER_STREAMS),
             request_bytes: budget(MEMORY_BYTES, stranger_bytes),
             response_bytes: budget(MEMORY_BYTES, stranger_bytes),
+            activity: Arc::default(),
             refusals,
         };
         Self {

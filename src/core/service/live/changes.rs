@@ -24,7 +24,7 @@ use crate::{
     data::{maps::reads::map_change, to_api, topics::listed_message},
     long_read,
     offline::signer::VersionSigner,
-    read::long_read::begin_remote_read,
+    read::long_read::{begin_remote_read, replica_read},
     request::session::{behind, missing_writes},
 };
 
@@ -101,15 +101,13 @@ impl Service {
         render: impl FnOnce(ChangesRead) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         if view.is_sharded() {
-            let coordinator = Coordinator::new(self);
-            let page = coordinator.read_page((&view, position), since, budget, &selection);
-            // The replicas do the work, and have only a few permits for all clients.
-            let turn = match &caller.account {
-                Some(account) => Some(account.long_reads.acquire().await),
-                None => None,
-            };
-            let page = page.await?;
-            drop(turn);
+            let service = self.shared().ok_or_else(ServiceError::closing)?;
+            let read = Box::pin(async move {
+                Coordinator::new(&service)
+                    .read_page((&view, position), since, budget, &selection)
+                    .await
+            });
+            let page = replica_read(caller.account(), read).await?;
             return long_read(caller.account(), move || Ok(render(page))).await;
         }
         let positions = Arc::clone(self.checkpoints.positions());

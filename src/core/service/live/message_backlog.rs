@@ -12,6 +12,7 @@ use grapevine_store::Snapshot;
 use super::messages::{MessageRange, PAGE, first_key, message_item, missed_ids, scan_page};
 use crate::{
     Caller, ChangeItem, Coordinator, CutView, Service, ServiceError, long_read,
+    read::long_read::replica_read,
     sharding::{MessagesCall, require_base},
 };
 
@@ -103,7 +104,10 @@ impl MessageBacklog {
                 .await
             }
             Self::Remote(call) => {
-                let (items, next) = Coordinator::new(service).read_messages(*call).await?;
+                let service = service.shared().ok_or_else(ServiceError::closing)?;
+                let read =
+                    Box::pin(async move { Coordinator::new(&service).read_messages(*call).await });
+                let (items, next) = replica_read(caller.account(), read).await?;
                 Ok((items, next.map(Box::new).map(Self::Remote)))
             }
         }

@@ -51,7 +51,16 @@ impl Service {
         session: &Session,
         id: &EntityId,
     ) -> Result<Reader, ServiceError> {
-        let reader = self.read_partition(caller, session, id.partition()).await?;
+        let needs = self
+            .begin_reading(caller, session, id.partition().into())
+            .await?;
+        // Hundreds of requests may have waited for the same write, and the entity may be large.
+        let _turn = match &caller.account {
+            Some(account) => Some(Box::pin(account.handlers.acquire()).await),
+            None => None,
+        };
+        let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
+        let reader = self.reader(caller, view);
         let view = &reader.view;
         if matches!(view, DataView::Cluster(_)) {
             // A refused client must not learn which partitions are reachable.

@@ -4,6 +4,7 @@ use std::{
     cell::RefCell,
     sync::{Arc, LazyLock},
     thread::available_parallelism,
+    time::{Duration, Instant},
 };
 
 use grapevine_store::run_blocking;
@@ -30,6 +31,12 @@ static USER_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
 
 /// Long reads that wait for other nodes use no core, so many more of them can run.
 static REMOTE_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(32)));
+
+/// The disk and the replicas also work for a long read. So its user pays for a part of its
+/// duration, beside its CPU time. The other part may be the network, or the work of other clients.
+const WAIT_DIVISOR: u32 = 4;
+/// A page takes less than this, unless the replica is busy with others or hangs.
+const MAX_CHARGED_WAIT: Duration = Duration::from_millis(200);
 
 thread_local! {
     /// The permit of the long read that runs on this thread.
@@ -76,10 +83,38 @@ pub async fn long_read<T: Send + 'static>(
         let _released = PermitGuard;
         // A client that disconnects does not end the read, so it must not end the turn.
         let _turn = turn;
-        match account {
-            Some(account) => account.long_reads.charge(read),
-            None => read(),
-        }
+        let Some(account) = account else {
+            return read();
+        };
+        let start = Instant::now();
+        let result = account.long_reads.measure(read);
+        charge_wait(&account, start);
+        result
     });
     read.await.map_err(ServiceError::internal)?
+}
+
+/// Like [`long_read`], for a read that only calls replicas. All clients share their permits.
+pub(crate) async fn replica_read<T: Send + 'static>(
+    account: Option<Arc<Account>>,
+    read: impl Future<Output = Result<T, ServiceError>> + Send + 'static,
+) -> Result<T, ServiceError> {
+    let Some(account) = account else {
+        return read.await;
+    };
+    let turn = account.long_reads.acquire().await;
+    // A client that disconnects does not stop the replicas, so it must not end the turn.
+    let task = tokio::spawn(async move {
+        let start = Instant::now();
+        let result = account.long_reads.measure_polls(read).await;
+        charge_wait(&account, start);
+        drop(turn);
+        result
+    });
+    task.await.map_err(ServiceError::internal)?
+}
+
+fn charge_wait(account: &Account, start: Instant) {
+    let wait = start.elapsed().min(MAX_CHARGED_WAIT);
+    account.long_reads.charge(wait / WAIT_DIVISOR);
 }

@@ -101,6 +101,10 @@ impl Service {
                 reply_bytes: 0,
             };
             while !forwarding.pending.is_empty() {
+                // Each round encodes the pending writes again.
+                if let Some(account) = &caller.account {
+                    account.handlers.rest().await;
+                }
                 forwarding.round().await;
             }
             let follow_ups = forwarding.follow_ups;
@@ -224,7 +228,8 @@ impl Forwarding<'_> {
             is_tracked: self.caller.tracker().is_some(),
         };
         if store == service.store.identity().store_id {
-            return Ok(options.run(service, writes).await?);
+            let caller = service.forwarded_caller(&options.origin);
+            return Ok(options.run(service, caller, writes).await?);
         }
         let writes = Cbor(try_map(writes, EncodedWrite::new)?);
         let call = WriteCall { options, writes };

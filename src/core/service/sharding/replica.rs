@@ -8,6 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -17,7 +18,7 @@ use grapevine_model::{Condition, EntityId, FeatureName, PartitionSet};
 use grapevine_store::{BatchWriter, CommitThread, Rows, Snapshot};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ClusterRows, Origin, sessions::wait_for_required};
 use crate::{
@@ -148,11 +149,29 @@ impl ServiceCall for WriteCall {
 
 impl Handler<WriteCall> for Service {
     async fn handle(&self, call: WriteCall) -> Result<<WriteCall as Call>::Response, ServiceError> {
-        let writes = try_map(call.writes.0, |write| write.decode(&self.features))?;
-        let response = call.options.run(self, writes).await?;
-        response
-            .convert(EncodedReply::new, EncodedWrite::new)
-            .map(Cbor)
+        let caller = self.forwarded_caller(&call.options.origin);
+        let account = caller.account();
+        let work = pin!(async {
+            let writes = try_map(call.writes.0, |write| write.decode(&self.features))?;
+            let response = call.options.run(self, caller, writes).await?;
+            response
+                .convert(EncodedReply::new, EncodedWrite::new)
+                .map(Cbor)
+        });
+        let Some(account) = account else {
+            return work.await;
+        };
+        if timeout(MAX_TURNS_TIME, account.handlers.rest())
+            .await
+            .is_err()
+        {
+            return Ok(Cbor(WriteResponse {
+                results: Vec::new(),
+                full: Some(Full::Turn),
+                vectors: RequiredWrites::default(),
+            }));
+        }
+        account.handlers.measure_polls(work).await
     }
 }
 
@@ -161,9 +180,9 @@ impl WriteOptions {
     pub(super) async fn run(
         self,
         service: &Service,
+        caller: Caller,
         writes: Vec<Write>,
     ) -> Result<WriteResponse, ServiceError> {
-        let caller = service.forwarded_caller(&self.origin);
         let partitions: PartitionSet = writes.iter().map(|write| write.id.partition()).collect();
         let needs = self.needs.within(partitions);
         wait_for_required(service, &caller, partitions, &needs).await?;
@@ -405,7 +424,6 @@ fn commit(
             Ok((Reply::Deleted, Vec::new()))
         },
     );
-    let reply_bytes = result.reply_bytes();
     if matches!(result.full, Some(Full::Turn)) {
         let rest = indexes[result.replies.len()..].iter().copied();
         deferred.extend(rest.zip(result.rest.into_iter().flatten()));
@@ -415,7 +433,7 @@ fn commit(
     Pass {
         results: results.collect(),
         deferred,
-        reply_bytes,
+        reply_bytes: result.reply_bytes,
         full: result.full,
     }
 }

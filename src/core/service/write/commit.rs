@@ -248,7 +248,7 @@ async fn commit_in_turns(
                 .map(|_| Err(ServiceError::Unavailable(error.to_string())))
                 .collect(),
         };
-        reply_bytes += result.reply_bytes();
+        reply_bytes += result.reply_bytes;
         replies.append(&mut result.replies);
         if reply_bytes >= MAX_REPLY_BYTES {
             result.full = Some(Full::Replies);

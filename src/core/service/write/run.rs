@@ -29,6 +29,10 @@ pub(super) const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
 const LONG_TRANSACTION_BYTES: usize = 16 * 1_024 * 1_024;
 const LONG_TRANSACTION_TIME: Duration = Duration::from_millis(200);
 
+/// An estimate of the work that follows a write, for each byte of its rows and its reply: the log,
+/// the flush, the pushes and the response. Many clients share that work, so it cannot be measured.
+const COST_PER_BYTE: Duration = Duration::from_nanos(10);
+
 /// Writes in their order. A write that could not be parsed, or that was refused, has its error.
 pub type WriteList = Vec<Result<Write, ServiceError>>;
 
@@ -65,12 +69,22 @@ pub fn run_all(
             break;
         }
         let write = writes.next().expect("a write is left");
-        let work = || write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
-        let outcome = match account {
-            Some(account) => account.writer.charge(work),
-            None => work(),
+        let bytes_before = batch.commit_bytes() + bytes;
+        let work = || {
+            let outcome = write.and_then(|write| run(replies.len(), write, batch, &mut read_bytes));
+            bytes += outcome.as_ref().map_or(0, |(reply, _)| reply.bytes());
+            outcome
         };
-        bytes = bytes.saturating_add(outcome.as_ref().map_or(0, |(reply, _)| reply.bytes()));
+        let outcome = if let Some(account) = account {
+            let outcome = account.writer.measure(work);
+            let growth = (batch.commit_bytes() + bytes).saturating_sub(bytes_before);
+            account
+                .writer
+                .charge(COST_PER_BYTE * u32::try_from(growth).unwrap_or(u32::MAX));
+            outcome
+        } else {
+            work()
+        };
         let is_unfinished =
             matches!(&outcome, Ok((Reply::Feature(reply), _)) if reply.is_unfinished());
         replies.push(outcome);
@@ -89,6 +103,7 @@ pub fn run_all(
         rest: writes.collect(),
         full,
         bytes: bytes.saturating_add(read_bytes),
+        reply_bytes: bytes,
     }
 }
 
@@ -236,18 +251,11 @@ pub struct CommitResult {
     pub(crate) full: Option<Full>,
     /// The approximate size of the replies and of the entities that were read, in bytes.
     pub bytes: usize,
+    /// The part of `bytes` that the replies have.
+    pub(crate) reply_bytes: usize,
 }
 
 impl CommitResult {
-    /// Returns the approximate size of the replies, in bytes.
-    pub(crate) fn reply_bytes(&self) -> usize {
-        self.replies
-            .iter()
-            .flatten()
-            .map(|(reply, _)| reply.bytes())
-            .sum()
-    }
-
     /// Takes the replies, and adds to `written` what the next session token must name.
     pub(crate) fn take_replies(&mut self, written: &mut Writes) -> Replies {
         for receipt in self

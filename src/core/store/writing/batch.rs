@@ -105,6 +105,12 @@ impl<'w> BatchWriter<'_, 'w> {
         Ok(())
     }
 
+    /// Returns the size of the whole commit so far in bytes, with the writes of other batches.
+    #[must_use]
+    pub const fn commit_bytes(&self) -> usize {
+        self.write_batch.bytes()
+    }
+
     /// Returns the size of the writes so far in bytes. [`Self::check_space`] no longer counts them.
     pub const fn take_size(&mut self) -> usize {
         let bytes = self.write_batch.bytes();
