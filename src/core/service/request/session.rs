@@ -91,7 +91,9 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let Some(permit) = self.limits.session_permit(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
-            return Err(caller.refuse_share(LimitKind::Waits, behind(detail.to_owned())));
+            // A 429 would promise too much: other replicas may have stored a part of the request.
+            caller.note_refusal(LimitKind::Waits);
+            return Err(behind(detail.to_owned()));
         };
         let deadline = Instant::now() + self.settings.token_wait;
         let mut commits = self.store.changes();
