@@ -3,6 +3,8 @@
 //! `type` is a stable name for programs, `title` says it in words, `detail` says what happened this
 //! time, and `field` names the part of the request that is wrong.
 
+use std::sync::LazyLock;
+
 use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header},
@@ -11,6 +13,7 @@ use axum::{
 use grapevine_api::{InvalidField, WriteConcern};
 use grapevine_model::{InvalidKey, InvalidTopic, set::InvalidSet};
 use grapevine_service::ServiceError;
+use grapevine_util::warnings::Warnings;
 use serde_json::{Map, Value, json};
 
 use crate::server::request_id;
@@ -193,6 +196,18 @@ impl IntoResponse for Problem {
     }
 }
 
+fn log_refusal(detail: &str) {
+    static WARNINGS: LazyLock<Warnings> = LazyLock::new(Warnings::default);
+    if let Some(repeated) = WARNINGS.due(detail) {
+        tracing::warn!(
+            request_id = request_id::current(),
+            detail,
+            repeated,
+            "a request was refused"
+        );
+    }
+}
+
 impl From<ServiceError> for Problem {
     // The lint asks for an arm when the service gets a new variant.
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -226,11 +241,7 @@ impl From<ServiceError> for Problem {
             ServiceError::RateLimited(_) => Self::new(ProblemKind::RateLimited, detail),
             ServiceError::Overloaded(_) => Self::new(ProblemKind::Overloaded, detail),
             ServiceError::Unavailable(_) => {
-                tracing::warn!(
-                    request_id = request_id::current(),
-                    detail,
-                    "a request was refused"
-                );
+                log_refusal(&detail);
                 Self::new(ProblemKind::Unavailable, detail)
             }
             ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => {

@@ -354,7 +354,12 @@ impl Service {
         principal: Result<Principal, Refusal>,
         source: RequestSource,
     ) -> Result<Caller, Refusal> {
-        if let Err(Refusal::BadToken | Refusal::BadJwt(_) | Refusal::Expired) = principal {
+        if let Err(Refusal::BadToken | Refusal::BadJwt(_) | Refusal::Expired) = principal
+            && self
+                .users
+                .address_account(source.client.ip())
+                .may_audit_refusal()
+        {
             audit::refused(self.audit, &source, None, None);
         }
         let principal = principal?;

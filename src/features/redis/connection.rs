@@ -198,6 +198,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let account = self.client.account();
             if let Some(account) = &account {
                 account.wait_for_rate().await;
+            } else if self.client.service.issuer().is_some() && self.client.caller().is_err() {
+                // The command may have a JWT.
+                let users = self.client.service.users();
+                users
+                    .wait_for_signature_check(self.client.address.ip())
+                    .await;
             }
             if let Some((index, arguments)) = take(&mut self.client, arguments, &mut pipeline) {
                 self.run(&mut pipeline).await?;

@@ -126,6 +126,21 @@ impl Issuer {
         self.unknown_key.notified().await;
     }
 
+    /// Returns true if `token` looks like a JWT, and its signature must still be checked.
+    #[must_use]
+    pub fn needs_check(&self, token: &str) -> bool {
+        // An access token has one dot.
+        token.matches('.').count() > 1
+            && self
+                .cached_user(blake3::hash(token.as_bytes()).as_bytes())
+                .is_none()
+    }
+
+    fn cached_user(&self, hash: &[u8; 32]) -> Option<Arc<User>> {
+        let user = lock(&self.cache).users.get(hash).cloned();
+        user.filter(|user| self.has_key_of(user))
+    }
+
     /// Waits a moment for new keys if `token` is a JWT with an unknown key.
     pub async fn wait_for_key(&self, token: &str) {
         let Ok(header) = read_header(token) else {
@@ -140,9 +155,8 @@ impl Issuer {
 
     /// Returns the user of a token. The token may have expired.
     pub(crate) fn verify(&self, token: &str, now_ms: u64) -> Result<Arc<User>, InvalidJwt> {
-        let hash = blake3::hash(token.as_bytes()).into();
-        let cached = lock(&self.cache).users.get(&hash).cloned();
-        if let Some(user) = cached.filter(|user| self.has_key_of(user)) {
+        let hash: [u8; 32] = blake3::hash(token.as_bytes()).into();
+        if let Some(user) = self.cached_user(&hash) {
             return Ok(user);
         }
         let keys = self.keys().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! The rate, the shares and the turns of one user on this node.
 
 use std::{
+    num::NonZeroU32,
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
@@ -28,6 +29,8 @@ const MAX_QUEUED_WRITES: usize = 32;
 const MAX_ENTITY_READS: usize = 8;
 /// The time after which a request that waits for the rate tries again.
 const RATE_RETRY_PERIOD: Duration = Duration::from_millis(100);
+/// The rate of refusals in the audit log. One batch can have a thousand, and would flood the log.
+const AUDIT_RATE: Quota = Quota::per_minute(NonZeroU32::new(60).expect("it is not zero"));
 
 /// The limits that all accounts of a node have in common.
 #[derive(Debug)]
@@ -57,6 +60,7 @@ pub struct Account {
     pub(super) refusals: AtomicU64,
     id: ClientId,
     rate: Option<DefaultDirectRateLimiter>,
+    audit_rate: DefaultDirectRateLimiter,
     budgets: Arc<Budgets>,
 }
 
@@ -75,6 +79,7 @@ impl Account {
             refusals: AtomicU64::new(0),
             id,
             rate: budgets.rate.map(RateLimiter::direct),
+            audit_rate: RateLimiter::direct(AUDIT_RATE),
             budgets,
         }
     }
@@ -100,6 +105,12 @@ impl Account {
 
     fn exceeds_rate(&self) -> bool {
         self.rate.as_ref().is_some_and(|rate| rate.check().is_err())
+    }
+
+    /// Returns true if the audit log may get another refusal of this client.
+    #[must_use]
+    pub fn may_audit_refusal(&self) -> bool {
+        self.audit_rate.check().is_ok()
     }
 
     /// Logs and counts that a limit has refused this user.

@@ -10,7 +10,7 @@ use crate::{Principal, RequestSource};
 /// The key under which limits count a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ClientId {
-    /// A client that needs no token.
+    /// A client without a valid token.
     Address(IpAddr),
     UnlimitedToken(GrantId),
     LimitedToken(GrantId),

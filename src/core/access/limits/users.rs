@@ -2,12 +2,14 @@
 
 use std::{
     collections::BTreeMap,
+    net::IpAddr,
     num::NonZeroU32,
     sync::{Arc, Mutex, atomic::Ordering},
+    time::Duration,
 };
 
 use governor::Quota;
-use grapevine_util::mutex::lock;
+use grapevine_util::{mutex::lock, network::client_prefix};
 
 use super::{
     account::{Account, Budgets},
@@ -27,6 +29,8 @@ const MEMORY_BYTES: usize = 192 * 1_024 * 1_024;
 const STRANGER_BYTES: usize = 32 * 1_024 * 1_024;
 const STRANGER_CONNECTIONS: usize = 512;
 const STRANGER_STREAMS: usize = 100;
+/// At this cost, an address gets about a thousand checks of signatures per second.
+const SIGNATURE_COST: Duration = Duration::from_micros(333);
 
 /// The settings from which the limits of users follow.
 #[derive(Clone, Copy, Debug)]
@@ -83,18 +87,34 @@ impl Users {
     #[must_use]
     pub fn account(&self, principal: &Principal, source: &RequestSource) -> Option<Arc<Account>> {
         let id = ClientId::new(principal, source);
-        if !id.is_user() {
-            return None;
-        }
+        id.is_user()
+            .then(|| self.get_or_insert(id, || principal.user_name().unwrap_or_default()))
+    }
+
+    /// Returns the account that pays for the clients at `address` until they are admitted.
+    #[must_use]
+    pub fn address_account(&self, address: IpAddr) -> Arc<Account> {
+        let address = client_prefix(address);
+        self.get_or_insert(ClientId::Address(address), || address.to_string())
+    }
+
+    /// Waits until the node may check a signature for `address`. It refuses nothing, because honest
+    /// users can have the same address as a forger.
+    pub async fn wait_for_signature_check(&self, address: IpAddr) {
+        let account = self.address_account(address);
+        account.handlers.rest().await;
+        account.handlers.charge(SIGNATURE_COST);
+    }
+
+    fn get_or_insert(&self, id: ClientId, name: impl FnOnce() -> String) -> Arc<Account> {
         let mut accounts = lock(&self.accounts);
         if accounts.len() >= MAX_ACCOUNTS {
             evict(&mut accounts);
         }
-        let account = accounts.entry(id).or_insert_with(|| {
-            let name = principal.user_name().unwrap_or_default();
-            Arc::new(Account::new(id, name, Arc::clone(&self.budgets)))
-        });
-        Some(Arc::clone(account))
+        let account = accounts
+            .entry(id)
+            .or_insert_with(|| Arc::new(Account::new(id, name(), Arc::clone(&self.budgets))));
+        Arc::clone(account)
     }
 
     /// Returns the counts of each user. The addresses of a public token count together.

@@ -3,7 +3,10 @@
 //! It reads the access token, lets the service admit the client, and protects a node without tokens
 //! from web pages. What a client may do is decided by the service, in each of its operations.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 
 use axum::{
     extract::ConnectInfo,
@@ -18,6 +21,7 @@ use axum::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_model::Role;
+use grapevine_server::ConnectionPermit;
 use grapevine_service::{
     Caller, RequestSource, ServiceError,
     access::{Principal, Refusal},
@@ -50,12 +54,32 @@ pub(crate) enum Admission {
 }
 
 impl HttpState {
-    /// Gives the node time to load a new key of the issuer, if the JWT of a request needs that.
-    pub(super) async fn wait_for_jwt_key(&self, headers: &HeaderMap) {
-        if let Some(issuer) = self.issuer()
-            && let Ok(Some(token)) = bearer_token(headers)
-        {
-            Box::pin(issuer.wait_for_key(token)).await;
+    /// If a request has a new JWT, waits for the key of the issuer and for the turn of the address.
+    pub(super) async fn wait_for_jwt_check(&self, request: &Parts, has_body: bool) {
+        let Some(issuer) = self.issuer() else {
+            return;
+        };
+        let headers = &request.headers;
+        let peer = peer(request);
+        let password = self.password(headers, peer).ok().flatten();
+        let token = bearer_token(headers).ok().flatten().or(password.as_deref());
+        let Some(token) = token.filter(|token| issuer.needs_check(token)) else {
+            return;
+        };
+        // Anybody can cause these waits, so a full node may close the connection meanwhile. A
+        // connection with a body is idle already.
+        let permit = request
+            .extensions
+            .get::<Arc<ConnectionPermit>>()
+            .filter(|_| !has_body);
+        if let Some(permit) = permit {
+            permit.mark_idle();
+        }
+        Box::pin(issuer.wait_for_key(token)).await;
+        let address = self.proxies.client(peer, headers).ip();
+        Box::pin(self.users().wait_for_signature_check(address)).await;
+        if let Some(permit) = permit {
+            permit.mark_busy();
         }
     }
 
@@ -113,10 +137,7 @@ impl HttpState {
         if admission == Some(&Admission::Owner) {
             return Ok(self.admit_owner());
         }
-        let peer = match extensions.get() {
-            Some(ConnectInfo(peer)) => *peer,
-            None => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-        };
+        let peer = peer(request);
         let source = RequestSource {
             client: self.proxies.client(peer, headers),
             id: request_id::CURRENT.get(),
@@ -211,6 +232,13 @@ impl HttpState {
             .and_then(|origin| origin.split_once("://"));
         let is_own = origin_host.is_some_and(|(_, own)| host == Some(own.as_bytes()));
         !is_own && self.cors.allowed(headers).is_none()
+    }
+}
+
+fn peer(request: &Parts) -> SocketAddr {
+    match request.extensions.get() {
+        Some(ConnectInfo(peer)) => *peer,
+        None => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
     }
 }
 

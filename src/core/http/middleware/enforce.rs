@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::{
     Extension,
+    body::HttpBody as _,
     extract::{Request, State},
     http::{Method, header::CONTENT_LENGTH},
     middleware::Next,
@@ -60,7 +61,8 @@ async fn admit_and_run(
     next: Next,
 ) -> (Response, Option<Caller>) {
     let (mut parts, body) = request.into_parts();
-    state.wait_for_jwt_key(&parts.headers).await;
+    let has_body = !body.is_end_stream();
+    state.wait_for_jwt_check(&parts, has_body).await;
     let caller = match state.authorize(&parts, &guard.policy) {
         Ok(caller) => caller,
         Err(problem) => return ((guard.policy.render_problem)(problem, &parts), None),

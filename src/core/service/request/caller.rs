@@ -312,11 +312,16 @@ impl Caller {
         Err(self.refuse(id, detail))
     }
 
-    /// Returns the error for a request that the token does not allow. The audit log has an entry
-    /// for each.
+    /// Returns the error for a request that the token does not allow, and logs the refusal.
     #[must_use]
     pub fn refuse(&self, id: Option<&EntityId>, detail: String) -> ServiceError {
-        audit::refused(self.audit, &self.source, Some(&self.principal), id);
+        if self
+            .account
+            .as_deref()
+            .is_none_or(Account::may_audit_refusal)
+        {
+            audit::refused(self.audit, &self.source, Some(&self.principal), id);
+        }
         ServiceError::Forbidden(detail)
     }
 }

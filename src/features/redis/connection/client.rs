@@ -1,6 +1,9 @@
 //! A client: who it is, what it may do, and the commands about that.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+};
 
 use bytes::Bytes;
 use grapevine_model::Role;
@@ -8,6 +11,7 @@ use grapevine_service::{
     Caller, ClientAddress, RequestId, RequestSource, ServiceError, WriteTracker,
     access::{Account, LimitKind, Principal, Refusal, SharePermit},
 };
+use grapevine_util::warnings::Warnings;
 
 use super::transaction::Transaction;
 use crate::{
@@ -53,7 +57,7 @@ pub(crate) struct Client {
     pub(crate) service: Arc<RedisService>,
     /// The number of the connection.
     id: u64,
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     /// The client with its rights; `None` if it must first send an access token.
     caller: Option<Caller>,
     /// Why it was not let in.
@@ -268,7 +272,14 @@ impl Client {
     /// Ends the connection of a browser. A web page can make it send commands here, in the body of
     /// a request.
     pub(crate) fn foreign(&mut self, _arguments: &[Bytes]) -> Result<Reply, RedisError> {
-        tracing::warn!(client = %self.address, "an HTTP request came to the port for Redis clients; its connection is closed");
+        static WARNINGS: LazyLock<Warnings> = LazyLock::new(Warnings::default);
+        if let Some(repeated) = WARNINGS.due("http") {
+            tracing::warn!(
+                client = %self.address,
+                repeated,
+                "an HTTP request came to the port for Redis clients; its connection is closed"
+            );
+        }
         self.has_ended = true;
         Ok(Reply::Several(Vec::new()))
     }

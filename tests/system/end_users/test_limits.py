@@ -1,0 +1,29 @@
+"""Refused clients cannot use up the log or the CPU of a node."""
+
+import contextlib
+import time
+
+import pytest
+
+from support.nodes import eventually
+
+
+@pytest.mark.parametrize(("lifetime_s", "status"), [(600, 403), (-1, 401)])
+def test_refused_requests_do_not_flood_the_audit_log(node, issuer, lifetime_s, status):
+    node.token = issuer.token("eve", exp=time.time() + lifetime_s)
+    with contextlib.closing(node.connect()) as connection:
+        for _ in range(300):
+            assert connection.fetch("GET", "/v1/kv/secret").status == status
+    node.token = issuer.token("ann")
+    assert node.send("GET", "/v1/kv/the-last-one").status == 403
+    eventually(lambda: "the-last-one" in node.log.read_text(), True)
+    assert 60 <= node.log.read_text().count("outcome") < 300
+
+
+def test_forged_tokens_lock_out_no_user_with_the_same_address(node, issuer):
+    signed, _ = issuer.token("bob").rsplit(".", 1)
+    node.token = f"{signed}.{issuer.token().split('.')[2]}"
+    with contextlib.closing(node.connect()) as connection:
+        assert {connection.fetch("GET", "/v1/changes").status for _ in range(200)} == {401, 429}
+    node.token = issuer.token("ann")
+    node.call("GET", "/v1/changes")
