@@ -3,7 +3,10 @@
 use reqwest::{RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
-use super::world::{World, token_of};
+use super::{
+    shares::{begin_upload, read_status},
+    world::{World, token_of},
+};
 use crate::support::responses::{expect, send};
 
 /// The operations that need no token.
@@ -200,6 +203,23 @@ async fn every_operation_checks_the_rights_of_its_token() {
             let expected = (!is_allowed).then_some(403);
             let who = format!("limited to {collection}");
             check(operation, &who, response.status().as_u16(), expected);
+            // The refusal must not wait for the body.
+            if !is_allowed && operation.documented["requestBody"].is_object() {
+                let request = format!(
+                    "{} {}",
+                    operation.method.to_uppercase(),
+                    operation.path.replace(' ', "%20")
+                );
+                let mut upload = begin_upload(&world, &token, &request, 0).await;
+                let status = read_status(&mut upload).await;
+                // The upload says that it is JSON.
+                let is_json =
+                    operation.documented["requestBody"]["content"]["application/json"].is_object();
+                assert!(
+                    status == "403" || (status == "415" && !is_json),
+                    "{request}: {status}"
+                );
+            }
         }
     }
     let roles = ["metrics", "read", "add", "write", "admin"];

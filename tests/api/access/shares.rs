@@ -3,7 +3,11 @@
 use std::sync::mpsc;
 
 use futures_util::future::select_all;
-use grapevine_service::{RequestSource, long_read};
+use grapevine_service::{
+    Caller, RequestSource,
+    access::{LimitKind, SharePermit},
+    long_read,
+};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -27,8 +31,33 @@ async fn tokens(world: &World) -> [String; 3] {
     [admin, ann, bob]
 }
 
+fn admit(world: &World, token: &str) -> Caller {
+    let caller = world.nodes[0]
+        .service()
+        .admit(Some(token), RequestSource::local());
+    caller.expect("the token is valid")
+}
+
+/// Takes the whole share of a user, except for `free` units.
+fn take_share(user: &Caller, kind: LimitKind, free: usize) -> SharePermit {
+    let mut permit = user.share(kind);
+    let mut units = 0;
+    for bit in (0..30).rev() {
+        if permit.resize(units + (1 << bit)).is_ok() {
+            units += 1 << bit;
+        }
+    }
+    permit.resize(units - free).expect("a permit can shrink");
+    permit
+}
+
 /// Sends a request with `bytes` bytes of its body, but not the last one.
-async fn begin_upload(world: &World, token: &str, request: &str, bytes: usize) -> TcpStream {
+pub(super) async fn begin_upload(
+    world: &World,
+    token: &str,
+    request: &str,
+    bytes: usize,
+) -> TcpStream {
     let stream = TcpStream::connect(world.nodes[0].http_addr()).await;
     let mut stream = stream.expect("the node listens");
     let text = format!(
@@ -44,7 +73,7 @@ async fn begin_upload(world: &World, token: &str, request: &str, bytes: usize) -
     stream
 }
 
-async fn read_status(stream: &mut TcpStream) -> String {
+pub(super) async fn read_status(stream: &mut TcpStream) -> String {
     let mut line = [0; 12];
     let read = timeout(DEADLINE, stream.read_exact(&mut line)).await;
     read.expect("a response in time").expect("a status line");
@@ -111,22 +140,52 @@ async fn uploads_that_never_end_take_only_the_share_of_their_user() {
 }
 
 #[tokio::test]
-async fn a_request_without_the_rights_is_refused_before_its_body_arrives() {
+async fn a_vcard_without_the_rights_is_refused_before_its_body_arrives() {
     let world = World::set(|_| {}).await;
     let [_, ann, _] = tokens(&world).await;
-    for request in [
-        "PUT /v1/kv/a",
-        "PATCH /v1/maps/a",
-        "PUT /v1/sets/a",
-        "POST /v1/counters/bob-a/increment",
-        "POST /v1/topics/a/messages",
-        "POST /v1/contacts",
-        "POST /v1/groups/rename",
-        "PUT /dav/contacts/a.vcf",
-    ] {
-        let mut upload = begin_upload(&world, &ann, request, 0).await;
-        assert_eq!(read_status(&mut upload).await, "403", "{request}");
+    let mut upload = begin_upload(&world, &ann, "PUT /dav/contacts/a.vcf", 0).await;
+    assert_eq!(read_status(&mut upload).await, "403");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn streams_and_redis_connections_count_for_the_connections_of_their_user() {
+    let world = World::set(|config| config.redis = Some(([127, 0, 0, 1], 0).into())).await;
+    let [admin, ann, bob] = tokens(&world).await;
+    let address = world.nodes[0].redis_addr().expect("the node serves Redis");
+    let _share = take_share(&admit(&world, &ann), LimitKind::Connections, 2);
+    let stream = send(world.request(0, &ann, "GET", "/v1/watch")).await;
+    assert_eq!(stream.status(), 200);
+    let mut first = RedisClient::connect(address).await;
+    assert_eq!(first.request(&format!("AUTH {ann}")).await, "+OK\r\n");
+    let mut second = RedisClient::connect(address).await;
+    let refusal = second.request(&format!("AUTH {ann}")).await;
+    assert!(refusal.contains("its limit of connections"), "{refusal}");
+    assert_eq!(world.status(&ann, "GET", "/v1/counters").await, 429);
+    first.request("RESET").await;
+    for token in [&ann, &admin, &bob] {
+        assert_eq!(world.status(token, "GET", "/v1/counters").await, 200);
     }
+    drop((stream, first, second));
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_large_response_must_fit_into_the_share_of_its_user() {
+    let world = World::set(|_| {}).await;
+    let admin = world.first().await;
+    let ann = world.limited(&admin, "read", "kv", "a").await;
+    let bob = world.limited(&admin, "read", "kv", "a").await;
+    let put = world
+        .request(0, &admin, "PUT", "/v1/kv/a")
+        .body(vec![0_u8; 100_000]);
+    assert!(send(put).await.status().is_success());
+    let share = take_share(&admit(&world, &ann), LimitKind::ResponseMemory, 90_000);
+    for (token, status) in [(&ann, 429), (&bob, 200), (&admin, 200)] {
+        assert_eq!(world.status(token, "GET", "/v1/kv/a").await, status);
+    }
+    drop(share);
+    assert_eq!(world.status(&ann, "GET", "/v1/kv/a").await, 200);
     world.close().await;
 }
 
@@ -134,10 +193,7 @@ async fn a_request_without_the_rights_is_refused_before_its_body_arrives() {
 async fn long_reads_of_one_user_do_not_delay_the_lists_of_others() {
     let world = World::set(|_| {}).await;
     let [admin, ann, bob] = tokens(&world).await;
-    let ann = world.nodes[0]
-        .service()
-        .admit(Some(&ann), RequestSource::local());
-    let account = ann.expect("the token is valid").account();
+    let account = admit(&world, &ann).account();
     let mut senders = Vec::new();
     let mut starts = Vec::new();
     for _ in 0..12 {
