@@ -1,6 +1,6 @@
 //! Each user has a rate, shares and turns, so the others keep their service (invariant 39).
 
-use std::sync::mpsc;
+use std::{sync::mpsc, time::Duration};
 
 use futures_util::future::select_all;
 use grapevine_service::{
@@ -212,6 +212,33 @@ async fn long_reads_of_one_user_do_not_delay_the_lists_of_others() {
         }
     }
     drop(senders);
+    world.close().await;
+}
+
+#[tokio::test]
+async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
+    let world = World::set(|_| {}).await;
+    let admin = world.first().await;
+    let ann = world.limited(&admin, "write", "kv", "a").await;
+    let account = admit(&world, &ann).account().expect("Ann is a user");
+    account.handlers.charge(Duration::from_millis(500));
+    let service = world.nodes[0].service();
+    let now = service.now_ms();
+    let id = "0199c82c-c000-7000-8000-000000000001";
+    let edit = json!({
+        "id": id, "collection": "kv", "op": "put", "key": "a", "text": "old", "at": now - 10,
+    });
+    let merge = world.request(0, &ann, "POST", "/v1/merge");
+    let merge = send(merge.json(&json!({"now": now, "edits": [edit]})));
+    let (merge, _) = tokio::join!(merge, async {
+        while service.users().requests().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        send(world.request(0, &admin, "PUT", "/v1/kv/a").body("new")).await
+    });
+    assert_ne!(expect(merge, 200).await["results"][0]["status"], "rejected");
+    let value = send(world.request(0, &admin, "GET", "/v1/kv/a")).await;
+    assert_eq!(value.text().await.expect("a text"), "new");
     world.close().await;
 }
 

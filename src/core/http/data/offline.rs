@@ -44,7 +44,7 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
 )]
 pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     // The body can take minutes on a slow link. That time is no difference between the clocks.
-    let arrival_ms = request.state.now_ms();
+    let arrival_ms = request.arrival_ms();
     let MergeBody { now, edits } = request.json().await?;
     let now = read_instant(&now).ok_or_else(|| {
         let detail =

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     middleware::write_headers::WriteHeaders, policy::Policy, problem::RedactedProblem,
-    state::HttpState, suggestions::add_usage,
+    request::api_request::ArrivalTime, state::HttpState, suggestions::add_usage,
 };
 
 /// The state of [`enforce_policy`] for one route.
@@ -61,6 +61,7 @@ async fn admit_and_run(
     next: Next,
 ) -> (Response, Option<Caller>) {
     let (mut parts, body) = request.into_parts();
+    let arrival = ArrivalTime(state.now_ms());
     let has_body = !body.is_end_stream();
     state.wait_for_jwt_check(&parts, has_body).await;
     let caller = match state.authorize(&parts, &guard.policy) {
@@ -72,6 +73,9 @@ async fn admit_and_run(
     }
     if let Some(caller) = &caller {
         parts.extensions.insert(caller.clone());
+        if caller.is_user() {
+            parts.extensions.insert(arrival);
+        }
     }
     let request = Request::from_parts(parts, body);
     let response = run_within_limits(state, &guard.policy, caller.as_ref(), request, next).await;

@@ -23,6 +23,11 @@ use crate::{problem::Problem, server::departure::Cancelable, state::HttpState};
 /// The result of a handler.
 pub type ApiResult = Result<Response, Problem>;
 
+/// An extension of a user's request: the time before it waited for a turn, in milliseconds since
+/// 1970.
+#[derive(Clone, Copy)]
+pub(crate) struct ArrivalTime(pub(crate) u64);
+
 /// Extracts a request whose client was admitted. `Q` has all query parameters that it may have. It
 /// takes the body, so it is the last argument of a handler.
 pub struct ApiRequest<Q = NoQuery> {
@@ -67,6 +72,12 @@ impl<Q> ApiRequest<Q> {
     #[must_use]
     pub const fn parts(&self) -> &Parts {
         &self.parts
+    }
+
+    /// Returns the time at which the headers arrived. Call it before the body is read.
+    pub(crate) fn arrival_ms(&self) -> u64 {
+        let arrival = self.parts.extensions.get::<ArrivalTime>();
+        arrival.map_or_else(|| self.state.now_ms(), |arrival| arrival.0)
     }
 
     /// Reads `If-Match` and `If-None-Match`.
