@@ -4,7 +4,8 @@
 
 The hostile user runs all attacks at once, or those that you name. The benchmark fails if the honest
 user gets an error or loses an edit. The goal for the 99th percentile is five times the quiet one.
-The attack `disk` writes until a quota stops it; it does not fill your disk.
+The attack `disk` writes until a quota stops it; it does not fill your disk. Use a release build:
+in a debug build, the encryption between the nodes takes seconds for a large value.
 """
 
 import json
@@ -30,6 +31,7 @@ from ..common import (
 )
 from . import attacks
 from .honest import HonestUser
+from .user import User
 
 NAMES = ["one", "two", "three"]
 KEY = Ed25519PrivateKey.generate()
@@ -101,11 +103,13 @@ def measure(stack, options, has_layout):
     attacker.start()
     stack.callback(attacker.kill)
     users["attack"].work(options.seconds, victims)
+    users["attack"].clean_up(User(nginx, "127.0.0.4", nodes[0].token), attacks.FILLED_MAP)
     pipe.send("stop")
     title = "with a layout" if has_layout else "without a layout"
     print_header(f"attack, {title}", "results")
-    for name, results in pipe.recv().items():
-        print_row(name, listed(results))
+    results = pipe.recv()
+    for name, counts in results.items():
+        print_row(name, listed(counts))
     converge()
     print_header("honest user", "requests", "errors", "lost edits", "median", "99th percentile")
     for name, user in users.items():
@@ -115,7 +119,11 @@ def measure(stack, options, has_layout):
     ratio = users["attack"].percentile_ms(99) / users["quiet"].percentile_ms(99)
     print(f"\nThe 99th percentile is {ratio:.1f} times the quiet one.")
     print(f"nginx took a node for dead {nginx.disabled_count()} times.", flush=True)
-    return not any(user.errors or user.lost for user in users.values())
+    return not (
+        any(user.errors or user.lost for user in users.values())
+        or any(attacks.BREACH in counts for counts in results.values())
+        or nginx.disabled_count()
+    )
 
 
 def main():
@@ -128,7 +136,7 @@ def main():
     for layout in [options.layout] if options.layout else ["without", "with"]:
         with ExitStack() as stack:
             passed &= measure(stack, options, layout == "with")
-    sys.exit(0 if passed else "The honest user got an error or lost an edit.")
+    sys.exit(0 if passed else "An attack has succeeded.")
 
 
 if __name__ == "__main__":

@@ -3,12 +3,12 @@
 import base64
 import itertools
 import os
+import random
 import threading
 import time
 from collections import Counter
-from contextlib import contextmanager
 
-from tests.system.support.nodes import FAILURES, Refused
+from tests.system.support.nodes import FAILURES
 
 from ..common import TOKEN_HEADER
 from .user import User, now_ms, path_of
@@ -16,16 +16,19 @@ from .user import User, now_ms, path_of
 # Attacks that use up space have their own prefixes, so that a full quota does not end the others.
 TEAMS = ["shared", "sets", "values"]
 LARGE_MAP = "users/eve/large"
+FILLED_MAP = "teams/shared/filled"
+# The result of an attack that has reached its goal.
+BREACH = "BREACH"
 # Attacks, each with its number of connections and its pause in seconds.
 ATTACKS = {
     "patches": (1, 0),
     "invented_session": (3, 1),
-    "invented_version": (1, 1),
+    "invented_version": (2, 1),
     "invented_time": (1, 0.3),
-    "uploads": (64, 1),
+    "uploads": (64, 10),
     "lists": (12, 0),
     "deletions": (1, 0),
-    "fields": (1, 60),
+    "fields": (1, 0.1),
     "disk": (1, 0.1),
     "author": (1, 1),
     "cluster": (1, 1),
@@ -39,8 +42,8 @@ def long_integer(number):
     return b"\xfd" + number.to_bytes(8, "little")
 
 
-def future_time():
-    return long_integer((now_ms() + 55_000) << 16)
+def future_time(ahead_ms=55_000):
+    return long_integer((now_ms() + ahead_ms) << 16)
 
 
 def token_text(data):
@@ -54,20 +57,11 @@ class Attacker(User):
         super().__init__(nginx, "127.0.0.2", token)
         # The records of the team that were attacked. The honest user writes them next.
         self.victims = victims
-
-    @contextmanager
-    def attacking(self, key):
-        """Hands the record to the honest user afterwards, unless a write may still be running."""
-        try:
-            yield
-        except Refused as error:
-            if error.status < 500 or ":behind" in str(error):
-                self.victims.put((key, self.session))
-            raise
-        self.victims.put((key, self.session))
+        self.filled_parts = 0
 
     def prepare(self):
         self.call("PUT", path_of("maps", LARGE_MAP), {f"f{number}": 1 for number in range(50_000)})
+        self.call("PUT", path_of("maps", FILLED_MAP), {"a": 1})
 
     def patches(self, turn):
         edit = {"collection": "maps", "key": LARGE_MAP, "op": "patch"}
@@ -83,16 +77,21 @@ class Attacker(User):
         self.call("GET", "kv?prefix=users/eve/")
 
     def invented_version(self, turn):
-        edit = {"collection": "maps", "key": f"teams/shared/version{turn}"}
-        (result,) = self.merge(edit | {"op": "put", "fields": {"text": "first"}})
+        collection, value = random.choice([("maps", {"fields": {"a": 1}}), ("kv", {"text": "a"})])
+        edit = {"collection": collection, "key": f"teams/shared/version{turn}"}
+        (result,) = self.merge(edit | {"op": "put"} | value)
         if "version" not in result:
             return result["status"]
         (change,) = self.call("GET", f"changes?prefix={edit['key']}").json()["items"]
         # The format, the number of replicas, and the first of them.
         start = base64.urlsafe_b64decode(change["value"]["version"] + "==")[:8]
-        version = token_text(start + long_integer(2**63) + bytes(3) + future_time())
-        with self.attacking(edit["key"]):
-            return self.merge(edit | {"op": "remove", "version": version})[0]["status"]
+        future = future_time(random.choice([55_000, 3_600_000]))
+        version = token_text(start + long_integer(2**63) + bytes(3) + future)
+        operation = "delete" if collection == "kv" else "remove"
+        status = self.merge(edit | {"op": operation, "version": version})[0]["status"]
+        # After a failure, the removal may still run, and rightly remove a later write.
+        self.victims.put((path_of(collection, edit["key"]), self.session))
+        return status
 
     def invented_time(self, _):
         self.session = {TOKEN_HEADER: token_text(b"\x02\0\0\0\x01" + future_time())}
@@ -119,25 +118,24 @@ class Attacker(User):
         self.call("PATCH", path, {"add": [str(member) for member in range(1_000)]})
         self.call("DELETE", path)
 
-    def fields(self, turn):
-        key = f"teams/shared/fields{turn}"
-        with self.attacking(key):
-            for part in range(12):
-                names = [f"{part}-{number:01000}" for number in range(1_000)]
-                for value in [1, None]:
-                    self.call(
-                        "PATCH", path_of("maps", key), dict.fromkeys(names, value) | {"text": "x"}
-                    )
+    def fields(self, _):
+        if self.filled_parts == 12:
+            return "full"
+        names = [f"{self.filled_parts}-{number:01000}" for number in range(1_000)]
+        for value in [1, None]:
+            self.call("PATCH", path_of("maps", FILLED_MAP), dict.fromkeys(names, value))
+        self.filled_parts += 1
+        return None
 
     def disk(self, turn):
         self.call("PUT", path_of("kv", f"teams/values/{turn}"), os.urandom(1_000_000))
 
     def author(self, _):
         post = self.call("POST", "topics/chat-shared/messages", {"author": "ann", "body": "x"})
-        return f"shown as {post.json()['author']}"
+        return BREACH if post.json()["author"] == "ann" else "own name"
 
     def cluster(self, _):
-        return f"{len(self.call('GET', 'cluster').json()['members'])} members shown"
+        return BREACH if self.call("GET", "cluster").json()["members"] else "no members"
 
 
 def run(new_attacker, names, pipe):

@@ -1,18 +1,26 @@
 """The honest user, who writes, reads and synchronizes, and later looks for lost edits."""
 
+import sys
 import time
 from collections import Counter
 from contextlib import suppress
-from string import digits
-from urllib.parse import unquote
+from functools import partial
 
-from tests.system.support.nodes import FAILURES
+from tests.system.support.nodes import FAILURES, Refused, retry
 
 from .user import User, now_ms, path_of
 
 PAUSE_S = 0.02
 # After this time, an offline edit is clearly later than an online write.
 OVERWRITE_AFTER_MS = 2_000
+
+
+def read_body(connection, path):
+    """Fails if the node does not say whether it has the value."""
+    response = connection.fetch("GET", f"/v1/{path}")
+    if response.status not in (200, 404):
+        raise Refused(path, response)
+    return response.body
 
 
 class HonestUser(User):
@@ -61,13 +69,13 @@ class HonestUser(User):
             self.put_offline(self.online_writes.pop(0)[1], now_ms())
         self.position = self.sync(self.position)
 
-    def overwrite(self, key, session):
+    def overwrite(self, path, session):
         """Writes a record of the team. With the attacker's session, the write is not concurrent."""
         own_session, self.session = self.session, session
         text = "honest" * 500
         with suppress(*FAILURES):
-            self.call("PUT", path_of("maps", key), {"text": text})
-            self.expected[path_of("maps", key)] = text
+            self.call("PUT", path, {"text": text})
+            self.expected[path] = text
         self.session = own_session
 
     def work(self, seconds, victims):
@@ -83,12 +91,29 @@ class HonestUser(User):
             self.put_offline(f"{self.prefix}old", self.began_ms)
             self.sync(self.first_position)
 
+    def clean_up(self, admin, filled_map):
+        """An admin writes, and deletes data of the attacker. Then this user reuses a record."""
+        path = path_of("maps", filled_map)
+        try:
+            admin.call("PUT", "kv/note", "x" * 100_000)
+            for item in admin.call("GET", "kv?prefix=teams/values/&limit=50").json()["items"]:
+                # A read gives no session token, so the next node may not have the value yet.
+                response = admin.connection.fetch("DELETE", f"/v1/{path_of('kv', item['key'])}")
+                if response.status >= 300 and response.status != 404:
+                    raise Refused(item["key"], response)
+            admin.call("DELETE", path)
+        except FAILURES as error:
+            self.errors[f"admin {getattr(error, 'status', 'no response')}"] += 1
+        self.overwrite(path, admin.session)
+
     def verify(self, nodes):
-        connections = [node.connect() for node in nodes]
-        for path, text in self.expected.items():
-            responses = [connection.fetch("GET", f"/v1/{path}") for connection in connections]
-            if any(text.encode() not in response.body for response in responses):
-                self.lost[f"missing {unquote(path).rstrip(digits)}"] += 1
+        for node in nodes:
+            connection = node.connect()
+            for path, text in self.expected.items():
+                body = retry(path, partial(read_body, connection, path), 30)
+                if text.encode() not in body:
+                    self.lost[f"missing on {node.name}"] += 1
+                    print(f"{node.name}: {path} is {body[-200:]}", file=sys.stderr)
 
     def percentile_ms(self, percent):
         return sorted(self.latencies_ms)[len(self.latencies_ms) * percent // 100]

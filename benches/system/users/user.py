@@ -6,7 +6,8 @@ from urllib.parse import quote
 
 from ..common import TOKEN_HEADER
 
-TIMEOUT_S = 15
+# Longer than that of the nodes.
+TIMEOUT_S = 40
 
 
 def now_ms():
