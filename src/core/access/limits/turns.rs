@@ -7,6 +7,7 @@ use std::{
     future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -169,6 +170,23 @@ impl Turns {
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         self.rest().await;
         self.measure_polls(work).await
+    }
+
+    /// Like [`Self::run`], and also rests between two polls. `work` must have no shared lock.
+    pub async fn throttle<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(self.measure_polls(work));
+        loop {
+            let turn = poll_fn(|context| {
+                if self.is_over() {
+                    return Poll::Ready(None);
+                }
+                work.as_mut().poll(context).map(Some)
+            });
+            match turn.await {
+                Some(result) => return result,
+                None => self.rest().await,
+            }
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use axum::{
 };
 use grapevine_model::{Collection, Since, Topic};
 use grapevine_server::ConnectionPermit;
-use grapevine_service::{Event, Filter, Listener};
+use grapevine_service::{Event, Filter, Listener, access::Account};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -168,6 +168,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
     let upgrade =
         upgrade.map_err(|rejection| Problem::malformed("Upgrade", rejection.body_text()))?;
     let service = request.state.service.clone();
+    let account = request.caller.account();
     let listener = service.watch(request.caller, &filters, since).await?;
     let Some(upgrade) = upgrade else {
         return Ok(events::respond(listener, "change"));
@@ -179,7 +180,7 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
         .on_upgrade(async move |socket| {
             // The socket keeps the permit of its connection.
             let _permit = permit;
-            send_events(socket, listener).await;
+            send_events(socket, listener, account.as_deref()).await;
         }))
 }
 
@@ -205,14 +206,25 @@ fn last_event(headers: &HeaderMap) -> Result<Option<Since>, Problem> {
     read_position(FIELD, value.map(|id| id.to_str().unwrap_or_default()))
 }
 
+/// A user could keep a thread busy with empty frames, so it pays for the time.
+async fn receive(
+    socket: &mut WebSocket,
+    account: Option<&Account>,
+) -> Option<Result<Message, axum::Error>> {
+    match account {
+        Some(account) => account.handlers.throttle(socket.recv()).await,
+        None => socket.recv().await,
+    }
+}
+
 /// Sends everything from `listener` through `socket`. Messages from the client are ignored.
-async fn send_events(mut socket: WebSocket, mut listener: Listener) {
+async fn send_events(mut socket: WebSocket, mut listener: Listener, account: Option<&Account>) {
     loop {
         let mut next = Box::pin(listener.next());
         let event = loop {
             tokio::select! {
                 event = &mut next => break event,
-                received = socket.recv() => match received {
+                received = receive(&mut socket, account) => match received {
                     Some(Ok(Message::Close(_)) | Err(_)) | None => return,
                     // The library would answer by itself, but keep any number of answers that the
                     // client does not read.
