@@ -8,7 +8,8 @@
 //!   (`entity_removal`).
 //! - A *clearing* deletes them. A replica writes one when it creates an entity that it may have
 //!   garbage-collected before, so that the old fields do not come back from other replicas. In a
-//!   map, a clearing can also replace many tombstones.
+//!   map, a clearing can also replace many tombstones. It leaves the traces of offline edits,
+//!   because a client may send its edit again.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
 
@@ -54,7 +55,7 @@ impl Entity {
     /// covers a cell, it covers everything that this cell had seen. If it covers another clearing,
     /// it covers everything that the other one covers.
     pub fn merge_cell(&mut self, FieldCell { field: key, cell }: FieldCell) -> bool {
-        if self.is_cleared(cell.dot) {
+        if self.is_cleared(&key, cell.dot) {
             return false;
         }
         let cleared = match (&key, &cell.value) {
@@ -64,7 +65,7 @@ impl Entity {
         // The `Field` decides which of its cells wins, and which stay as conflicts.
         let changed = self.fields.merge(key, cell);
         if changed && let Some(cleared) = cleared {
-            self.retain(|_, cell| !cleared.covers(cell.dot));
+            self.retain(|key, cell| !cleared.covers(cell.dot) || key.is_trace());
         }
         changed
     }
@@ -300,6 +301,12 @@ impl Entity {
         self.fields.totals().tombstone_bytes
     }
 
+    /// Returns the part of [`Self::tombstone_bytes`] that the traces of offline edits take.
+    #[must_use]
+    pub fn trace_bytes(&self) -> usize {
+        self.fields.totals().trace_bytes
+    }
+
     /// Returns false if this map or counter has nothing to clean up, at any time.
     #[must_use]
     pub fn may_need_clean_up(&self) -> bool {
@@ -323,10 +330,9 @@ impl Entity {
         self.fields = SharedFields::new(fields.collect());
     }
 
-    /// Returns true if a clearing covers the write `dot`. The cells of this write must not come
-    /// back.
-    fn is_cleared(&self, dot: Dot) -> bool {
-        self.clearings().any(|dots| dots.covers(dot))
+    /// Returns true if a clearing has deleted the cell that the write `dot` made in the field `key`.
+    fn is_cleared(&self, key: &FieldKey, dot: Dot) -> bool {
+        self.clearings().any(|dots| dots.covers(dot)) && !key.is_trace()
     }
 
     /// Returns the dots that each clearing covers.

@@ -9,6 +9,9 @@ use crate::{
     raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, Value},
 };
 
+/// The start of the name of a *trace*: an attribute which records that an offline edit was applied.
+pub const TRACE_PREFIX: &str = "edit/";
+
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
 /// ```
@@ -75,6 +78,11 @@ impl FieldKey {
             Self::Register(_) | Self::Attribute(_) => true,
             Self::Removal(_) | Self::Clearing(_) => false,
         }
+    }
+
+    pub(crate) fn is_trace(&self) -> bool {
+        self.attribute()
+            .is_some_and(|name| name.starts_with(TRACE_PREFIX))
     }
 
     /// The one replica that may write this field, if it is a single-writer slot.

@@ -45,7 +45,7 @@ mod version_vector;
 pub use cell::{Cell, Rank, Value};
 pub use entity::Entity;
 pub use fence::{Fence, MAX_LEASE_BYTES};
-pub use field::{Field, FieldKey, MergeRule};
+pub use field::{Field, FieldKey, MergeRule, TRACE_PREFIX};
 pub use field_cell::FieldCell;
 pub use lww_map::LwwMapView;
 pub use malformed::Malformed;

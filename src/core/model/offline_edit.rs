@@ -30,7 +30,7 @@ use uuid::Uuid;
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
-pub use retries::traced;
+pub use retries::{MAX_TRACE_BYTES, traced};
 pub use trace::{has_trace, writes_of};
 
 /// The longest time that a request is assumed to be on its way. If `not_after` is still earlier,

@@ -1,8 +1,8 @@
 //! Frees a map that is full of tombstones.
 //!
 //! Each removed field leaves a tombstone with its name, for as long as deletions are remembered.
-//! After a write that cancels the whole map, one *clearing* can stand for all of them. The clearing
-//! also deletes the traces of offline edits, so it is only for maps that would soon refuse writes.
+//! After a write that cancels the whole map, one *clearing* can stand for all of them. Each replica
+//! must then index the whole map again, so this is only for maps that would soon refuse writes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::raw::{CausalContext, Cell, Dot, FieldCell, FieldKey, Value};
 
 impl OrMapView<'_> {
     /// This must be the view of a map after the write `dot`. Returns other cells for that write,
-    /// which leave no tombstone. Returns `None` if a value of an earlier write is left.
+    /// which leave no tombstones but traces. Returns `None` if an earlier value is left.
     ///
     /// Law: replicas show the same with these cells, also after merges with concurrent writes.
     #[must_use]

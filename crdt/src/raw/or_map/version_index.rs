@@ -39,7 +39,7 @@ impl VersionIndex {
         let mut counts = BTreeMap::new();
         for (key, field) in fields {
             for_each_fact(key, field, |fact| {
-                *counts.entry(Reverse(fact)).or_insert(0) += 1
+                *counts.entry(Reverse(fact)).or_insert(0) += 1;
             });
         }
         Self(Tree::new(counts.into_iter().collect()))

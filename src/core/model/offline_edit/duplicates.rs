@@ -144,7 +144,15 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
     let mut cells = Vec::new();
     for group in value_groups(collection, entity, &duplicates) {
         let concurrent: Vec<_> = group.iter().flat_map(|(_, field)| field.cells()).collect();
-        let stale = duplicates.stale(&concurrent, can_replace);
+        let mut stale = duplicates.stale(&concurrent, can_replace);
+        // In a map, a clearing stands for the tombstones that have removed a duplicate.
+        for cleared in entity
+            .clearings()
+            .filter(|_| collection == Collection::Maps)
+        {
+            let dots = concurrent.iter().map(|cell| cell.dot);
+            stale.extend(dots.filter(|dot| duplicates.is_covered(*dot, cleared)));
+        }
         for (key, field) in group {
             cells.extend(replacing(field, &stale).map(|seen| marker(key.clone(), dot, seen)));
         }

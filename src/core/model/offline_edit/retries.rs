@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{CausalContext, Dot, Entity, FieldCell, FieldKey, OfflineWrite};
+use grapevine_crdt::raw::{
+    CausalContext, Dot, Entity, FieldCell, FieldKey, OfflineWrite, TRACE_PREFIX,
+};
 use uuid::Version;
 
 use super::{
     EditOutcome, OfflineEdit,
-    trace::{TRACE_PREFIX, dots, duplicated_traces, find, trace_name},
+    trace::{dots, duplicated_traces, find, trace_name},
 };
 use crate::data::register::marker;
 
@@ -15,9 +17,9 @@ use crate::data::register::marker;
 /// each of its edits.
 const CLIENT_DIGITS: usize = 20;
 
-/// An entity with more tombstones accepts no offline edit, because each edit adds a trace. This is
-/// below the limit of the store, so online writes still work.
-const MAX_TOMBSTONE_BYTES: usize = 20 * 1_024 * 1_024;
+/// An entity with more traces accepts no offline edit. This is below the limit of the store, so
+/// online writes still work.
+pub const MAX_TRACE_BYTES: usize = 16 * 1_024 * 1_024;
 
 impl OfflineEdit {
     /// Returns the name of the attribute that records that the edit was applied.
@@ -58,8 +60,8 @@ pub fn traced(
     if find(offline.entity, name).is_some() {
         return (Vec::new(), EditOutcome::AlreadyThere);
     }
-    if offline.entity.tombstone_bytes() > MAX_TOMBSTONE_BYTES {
-        let why = "this item has too many recent edits and deleted fields; replace it with PUT";
+    if offline.entity.trace_bytes() > MAX_TRACE_BYTES {
+        let why = "this item has too many recent offline edits; change it with an ordinary request";
         return (Vec::new(), EditOutcome::Rejected(why.to_owned()));
     }
     let (mut cells, outcome) = decide();

@@ -5,11 +5,8 @@
 //! earlier writes of a client that never got a version for them. Traces are tombstones, and are
 //! remembered as long as deletions are. An older edit is refused.
 
-use grapevine_crdt::raw::{Dot, Entity, Field, FieldKey};
+use grapevine_crdt::raw::{Dot, Entity, Field, FieldKey, TRACE_PREFIX};
 use uuid::Uuid;
-
-/// The prefix of the name of a trace. The id of the edit follows.
-pub(super) const TRACE_PREFIX: &str = "edit/";
 
 pub(super) fn trace_name(id: Uuid) -> String {
     format!("{TRACE_PREFIX}{}", id.simple())

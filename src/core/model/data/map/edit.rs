@@ -17,7 +17,7 @@ use crate::{
     merged,
 };
 
-/// If a map has more tombstones than this, a put or a delete replaces them by a clearing.
+/// If the deleted fields of a map take more than this, a put or a delete frees them.
 const COMPACTION_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// New values of fields. `None` deletes the field.
@@ -170,7 +170,7 @@ impl<'a> MapEdit<'a> {
 
     /// Returns `cells`, or cells with the same result that also free a map full of tombstones.
     fn compacted(&self, cells: Vec<FieldCell>) -> Vec<FieldCell> {
-        if self.entity.tombstone_bytes() <= COMPACTION_BYTES {
+        if self.entity.tombstone_bytes() - self.entity.trace_bytes() <= COMPACTION_BYTES {
             return cells;
         }
         let after = merged(self.entity, &cells);

@@ -80,7 +80,7 @@ impl OfflineOperation for Operation {
                 return (Vec::new(), EditOutcome::without_version());
             }
             let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
-                self.write(write, edit.id, now_ms)
+                self.write(write, edit.id, now_ms);
             });
             let after = merged(entity, &cells);
             let after = LazyOrMap::new(&after, now_ms);

@@ -2,7 +2,8 @@
 
 use grapevine_crdt::raw::{Entity, LwwMapView, OrMapView, PnCounterView};
 use grapevine_model::{
-    Collection, EntityId, Retention, TopicEntity, kv, read_topic_key, set::SetKey,
+    Collection, EntityId, Retention, TopicEntity, kv, offline_edit::MAX_TRACE_BYTES,
+    read_topic_key, set::SetKey,
 };
 
 use crate::{CommandWriter, CounterCommand, Preconditions, Reply, ServiceError, set_commands};
@@ -15,7 +16,11 @@ pub(super) fn has_data(id: &EntityId, entity: &Entity) -> bool {
         Collection::Sets => {
             entity.is_visible() && SetKey::from_id(id).is_some_and(|set| set.id() != *id)
         }
-        _ => OrMapView::new(entity).has_data() || has_tallies(id, entity),
+        _ => {
+            OrMapView::new(entity).has_data()
+                || has_tallies(id, entity)
+                || entity.trace_bytes() > MAX_TRACE_BYTES
+        }
     }
 }
 
@@ -39,7 +44,8 @@ pub(crate) fn purge_entity(
     if has_tallies(id, &entity) {
         return CounterCommand::Purge.run(id, &Preconditions::default(), writer);
     }
-    if entity.binding().is_some() {
+    // A new epoch also drops the traces, so that the key accepts offline edits again.
+    if entity.binding().is_some() || entity.trace_bytes() > MAX_TRACE_BYTES {
         writer.unbind(id, now_ms)?;
     }
     writer.write(id, |edit| {

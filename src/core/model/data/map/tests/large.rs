@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::{
-    EditOutcome, EntityVersion, Frontier, MergeContext, OfflineEdit, Schema, data::register::marker,
+    Collection, EditOutcome, EntityVersion, Frontier, MergeContext, OfflineEdit, Schema,
+    data::register::marker, offline_edit::without_duplicates,
 };
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -138,6 +139,23 @@ fn a_put_or_a_delete_frees_a_map_that_is_full_of_tombstones() {
         (replaced.tombstone_bytes(), fields(&replaced)),
         (0, json!({"a": 1}))
     );
+}
+
+#[test]
+fn a_repeated_offline_edit_does_not_bring_back_a_compacted_map() {
+    let put = offline_edit(1, 9, "a", &EntityVersion::default());
+    let vector = VersionVector::default();
+    let empty = Entity::default();
+    let [first, duplicate] = [1, 2].map(|replica| apply(&put, &empty, &vector, dot(replica, 1)).0);
+    let stored = merged(&empty, &first);
+    let deleted = edit(&stored, 1, 2, |map| map.delete());
+    let cells = OrMapView::new(&deleted).compacted_write(dot(1, 2));
+    let compacted = merged(&stored, &cells.expect("no value is left"));
+
+    let (cells, outcome, _) = apply(&put, &compacted, &vector, dot(1, 3));
+    assert_eq!((cells, outcome), (Vec::new(), EditOutcome::AlreadyThere));
+    let both = merged(&compacted, &duplicate);
+    assert!(!without_duplicates(Collection::Maps, &both).is_visible());
 }
 
 proptest! {
