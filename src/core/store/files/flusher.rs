@@ -167,6 +167,10 @@ fn flush(
     let started = Instant::now();
     catch_corruption(|| data.apply(&frozen.rows, state, &frozen.state, &frozen.mark))?;
     let view = data.view()?;
+    // Otherwise the next write to each of them would decode and index it again, on the writer.
+    frozen
+        .rows
+        .visit_large_entities(|key, stored| view.entity_cache.insert(key, stored.clone()));
     let elapsed = started.elapsed();
     publication
         .histograms

@@ -26,7 +26,9 @@ use bytes::Bytes;
 use grapevine_model::PARTITIONS;
 
 use super::memtable::shard::Shard;
-use crate::{RowChange, RowValue, StoreError, Table, options::BatchLimits, rows::Order};
+use crate::{
+    RowChange, RowValue, StoreError, StoredEntity, Table, options::BatchLimits, rows::Order,
+};
 
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
@@ -163,6 +165,15 @@ impl Memtable {
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::newest`], for the large entities, which are decoded.
+    pub(crate) fn visit_large_entities(&self, mut visit: impl FnMut(&[u8], &StoredEntity)) {
+        for shard in &self.tables[Table::Entities.index()] {
+            for (key, stored) in shard.read().expect(NOT_POISONED).large_entities() {
+                visit(key, stored);
+            }
+        }
     }
 
     /// Returns the number of row versions.

@@ -19,6 +19,10 @@ use crate::{
     layout, read_entity,
 };
 
+/// A debug build encodes a row again to check it, up to this size. With a longer row, the check
+/// would cost far more than the write.
+const MAX_ASSERTED_BYTES: usize = 32 * 1024;
+
 /// The stored rows about an entity before it changes.
 #[derive(Debug, Default)]
 pub(super) struct PreviousRows {
@@ -150,11 +154,13 @@ impl WriteBatch<'_> {
             let (hash, row) = hash_and_encode(id, entity)?;
             (hash, row.len(), RowValue::Bytes(row))
         };
-        debug_assert_eq!(hash, layout::entity_hash(id, entity)?);
-        debug_assert_eq!(
-            row.clone().into_bytes(),
-            layout::encode_entity(hash, entity)?
-        );
+        if row_bytes <= MAX_ASSERTED_BYTES {
+            debug_assert_eq!(hash, layout::entity_hash(id, entity)?);
+            debug_assert_eq!(
+                row.clone().into_bytes(),
+                layout::encode_entity(hash, entity)?
+            );
+        }
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
         self.count(partition, state, id, old, (hash, entity))?;
         if self.usage.is_some() {

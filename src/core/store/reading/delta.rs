@@ -88,8 +88,9 @@ pub fn visit_changed(
 fn has_later_replica(entity: &Entity, dot: Dot, base: &VersionVector) -> bool {
     entity.is_large()
         && entity
-            .cells()
-            .any(|(_, cell)| cell.dot.replica > dot.replica && !base.covers(cell.dot))
+            .last_dots()
+            .iter()
+            .any(|last| last.replica > dot.replica && !base.covers(last))
 }
 
 /// The rows of the log of a partition whose dots a vector does not cover.
@@ -149,13 +150,12 @@ impl<'a> UncoveredLog<'a> {
                 return Ok(end_full_page(page, before));
             }
             let key = layout::entity_key(partition, &id);
-            let Some(row) = rows.get(Table::Entities, &key)? else {
+            let Some(stored) = rows.stored_entity(&key)? else {
                 continue;
             };
-            if !page.entities.is_empty() && bytes + row.len() > budget.bytes {
+            if !page.entities.is_empty() && bytes + stored.row_bytes > budget.bytes {
                 return Ok(end_full_page(page, before));
             }
-            let stored = layout::decode_entity(&row)?;
             if omitted < MAX_OMITTED_RECORDS
                 && obsolete.is_some_and(|obsolete| obsolete.contains(&id, &stored.entity))
             {
@@ -171,9 +171,9 @@ impl<'a> UncoveredLog<'a> {
             // Each page that reaches another replica of this entity sends it again. So a long one
             // makes room for as many other bytes, or a map of 500 starts could go out 500 times.
             if page.entities.is_empty() && has_later_replica(&stored.entity, dot, base) {
-                budget.bytes = budget.bytes.max(MAX_MERGED_BYTES.min(2 * row.len()));
+                budget.bytes = budget.bytes.max(MAX_MERGED_BYTES.min(2 * stored.row_bytes));
             }
-            bytes += row.len();
+            bytes += stored.row_bytes;
             page.entities
                 .push(EntityCells::delta(id.clone(), &stored.entity, base));
             sent.insert(id);

@@ -219,6 +219,27 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
 }
 
 #[tokio::test]
+async fn a_large_map_stays_decoded_after_its_flush() -> TestResult {
+    let directory = tempdir()?;
+    let mut eager_flush = options(directory.path());
+    eager_flush.batch_rows = 1;
+    let store = open(eager_flush)?;
+    let id = EntityId::new(Collection::Maps, "a")?;
+    change(&store, &id, 0..LARGE_ENTITY_FIELDS, Some(b"")).await?;
+    while store.snapshot().memtable_rows() > 0 {
+        tokio::task::yield_now().await;
+    }
+    let key = layout::entity_key(id.partition(), &id);
+    let cached = store
+        .snapshot()
+        .data
+        .entity_cache
+        .get_or_read(&key, || Err(StoreError::Closed))?;
+    assert!(cached.entity.is_large());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> TestResult {
     let directory = tempdir()?;
     // The test measures the memtable, so a pause must not flush it.

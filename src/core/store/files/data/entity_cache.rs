@@ -18,37 +18,32 @@ const MAX_ROW_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) struct EntityCache(Mutex<Entries>);
 
 impl EntityCache {
-    /// Returns the entity in the row `key`, which has `row_bytes` bytes.
+    /// Returns the entity in the row `key`.
     pub(crate) fn get_or_read(
         &self,
         key: &[u8],
-        row_bytes: usize,
         read: impl FnOnce() -> Result<StoredEntity, StoreError>,
     ) -> Result<StoredEntity, StoreError> {
         if let Some(entry) = lock(&self.0).by_key.get(key) {
-            return Ok(entry.stored.clone());
+            return Ok(entry.clone());
         }
         let stored = read()?;
         if stored.entity.is_large() {
-            let entry = Entry {
-                stored: stored.clone(),
-                row_bytes,
-            };
-            let evicted = lock(&self.0).insert(key, entry);
-            // Freeing takes milliseconds, so it happens without the lock.
-            drop(evicted);
+            self.insert(key, stored.clone());
         }
         Ok(stored)
     }
-}
 
-struct Entry {
-    stored: StoredEntity,
-    row_bytes: usize,
+    /// Adds the entity that the view has in the row `key`.
+    pub(crate) fn insert(&self, key: &[u8], stored: StoredEntity) {
+        let evicted = lock(&self.0).insert(key, stored);
+        // Freeing takes milliseconds, so it happens without the lock.
+        drop(evicted);
+    }
 }
 
 struct Entries {
-    by_key: LruCache<Vec<u8>, Entry>,
+    by_key: LruCache<Vec<u8>, StoredEntity>,
     /// The sum over all entries.
     row_bytes: usize,
 }
@@ -64,7 +59,7 @@ impl Default for Entries {
 
 impl Entries {
     /// Adds an entry, and returns those that it has evicted.
-    fn insert(&mut self, key: &[u8], entry: Entry) -> Vec<Entry> {
+    fn insert(&mut self, key: &[u8], entry: StoredEntity) -> Vec<StoredEntity> {
         // Two threads can read the same row at the same time.
         if !self.by_key.contains(key) {
             self.row_bytes += entry.row_bytes;
@@ -88,16 +83,12 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_the_least_recently_used_entity() {
-        let half = || Entry {
-            stored: StoredEntity::default(),
+        let half = || StoredEntity {
             row_bytes: MAX_ROW_BYTES / 2,
+            ..StoredEntity::default()
         };
         let cache = EntityCache::default();
-        let is_cached = |key| {
-            cache
-                .get_or_read(key, 0, || Err(StoreError::Closed))
-                .is_ok()
-        };
+        let is_cached = |key| cache.get_or_read(key, || Err(StoreError::Closed)).is_ok();
         for key in [b"a", b"b", b"b"] {
             lock(&cache.0).insert(key, half());
         }

@@ -58,7 +58,7 @@ impl DataView {
             let decode =
                 || layout::decode_entity(&self.value(Table::Entities, key, value, pack)?);
             if value.is_long() {
-                self.entity_cache.get_or_read(key, value.length, decode)
+                self.entity_cache.get_or_read(key, decode)
             } else {
                 decode()
             }

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashTable;
 
-use crate::{RowValue, rows::between};
+use crate::{RowValue, StoredEntity, rows::between};
 
 /// A longer value is shared, and not copied into the buffer.
 const MAX_COPIED_BYTES: usize = 1_024;
@@ -120,6 +120,17 @@ impl Shard {
     /// Returns the keys of all rows, in no order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.rows.iter().map(|row| self.bytes(&row.key))
+    }
+
+    /// Returns the rows whose newest version is a large entity, in no order.
+    pub(crate) fn large_entities(&self) -> impl Iterator<Item = (&[u8], &StoredEntity)> {
+        self.rows.iter().filter_map(|row| {
+            let Value::Shared(position) = row.newest.value else {
+                return None;
+            };
+            let large = self.shared[position as usize].as_large()?;
+            Some((self.bytes(&row.key), &large.stored))
+        })
     }
 
     /// Returns the value of a version; `None` if it deletes its row.
