@@ -8,6 +8,8 @@ use crate::raw::{
 
 /// The approximate encoded size of a tombstone, without its name and its causal context.
 const TOMBSTONE_BYTES: usize = 28;
+/// The approximate encoded size of another cell, without its name and its value.
+const CELL_BYTES: usize = 48;
 /// The approximate encoded size of a dot.
 const DOT_BYTES: usize = 21;
 
@@ -63,6 +65,10 @@ impl CellTotals {
             totals.count(key, field, Sign::Plus);
         }
         totals
+    }
+
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        CELL_BYTES * self.contents + self.data_bytes.max(self.value_bytes) + self.tombstone_bytes
     }
 
     pub(crate) fn count(&mut self, key: &FieldKey, field: &Field, sign: Sign) {

@@ -295,6 +295,12 @@ impl Entity {
         self.fields.totals().data_bytes
     }
 
+    /// Returns the approximate encoded size of all cells, with their names. It visits no cell.
+    #[must_use]
+    pub fn encoded_bytes(&self) -> usize {
+        self.fields.totals().encoded_bytes()
+    }
+
     /// Returns the approximate encoded size of the tombstones, with their names.
     #[must_use]
     pub fn tombstone_bytes(&self) -> usize {

@@ -125,8 +125,7 @@ impl PageBuilder {
 
     /// Counts the bytes that were read for an item, shown or hidden.
     pub fn count(&mut self, entity: &Entity) {
-        let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
-        self.read_bytes += values.map(<[u8]>::len).sum::<usize>();
+        self.read_bytes += entity.encoded_bytes();
     }
 
     /// Returns the page.

@@ -251,7 +251,7 @@ impl Coordinator<'_> {
                     break;
                 }
                 budget.entities -= entities.len();
-                budget.bytes = budget.bytes.saturating_sub(value_bytes(&entities));
+                budget.bytes = budget.bytes.saturating_sub(encoded_bytes(&entities));
                 page.entities.extend(entities);
                 if next.is_some() {
                     return Ok(ChangesResponse { next, ..page });
@@ -334,10 +334,11 @@ fn first_partitions(range: ChangeRange<'_>, partitions: PartitionSet, writes: u6
     partitions.iter().take_while(is_needed).collect()
 }
 
-fn value_bytes(entities: &[(EntityId, Entity)]) -> usize {
-    let cells = entities.iter().flat_map(|(_, entity)| entity.cells());
-    let values = cells.filter_map(|(_, cell)| cell.bytes());
-    values.map(<[u8]>::len).sum()
+fn encoded_bytes(entities: &[(EntityId, Entity)]) -> usize {
+    entities
+        .iter()
+        .map(|(_, entity)| entity.encoded_bytes())
+        .sum()
 }
 
 #[cfg(test)]

@@ -130,8 +130,7 @@ pub fn read_changes(
                 if is_duplicate || (since.is_none() && !entity.is_visible()) {
                     continue;
                 }
-                let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
-                bytes += values.map(<[u8]>::len).sum::<usize>();
+                bytes += entity.encoded_bytes();
                 page.entities.push((id, entity));
             }
             after = batch.next;
