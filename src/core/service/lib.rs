@@ -87,6 +87,7 @@ pub use sharding::rebalance;
 pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
 pub use write::concern::WriteTracker;
 pub use write::idempotency::{IdempotencyKeys, RecordPlan, StableVectors};
+pub use write::map_fields::MapFields;
 pub use write::{
     Command, CommandPart, CommandWriter, CommitContext, CommitResult, FeatureCommand, FeatureReply,
     HintedChange, OtherPartitions, Outcome, PendingWrites, Replies, Reply, RequestContext,

@@ -30,8 +30,8 @@ pub fn runtime_builder() -> Builder {
     builder
 }
 
-/// Runs `read`, which waits for the disk.
-pub(crate) fn blocking<T>(read: impl FnOnce() -> T) -> T {
+/// Runs `read`, which waits for the disk or takes long. Other tasks go on meanwhile.
+pub fn blocking<T>(read: impl FnOnce() -> T) -> T {
     // A blocking thread may run a runtime of its own.
     let has_workers = |runtime: Handle| runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
     if CAN_HAND_OVER.get() && Handle::try_current().is_ok_and(has_workers) {

@@ -64,19 +64,18 @@ impl Preconditions {
         }
     }
 
-    /// Returns true if there are none.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.if_match.is_none() && self.if_none_match.is_none() && self.lease.is_none()
+    /// Returns true for `If-Match: *` without `If-None-Match`.
+    pub(crate) const fn requires_only_existence(&self) -> bool {
+        matches!(self.if_match, Some(Tags::Any)) && self.if_none_match.is_none()
     }
 
     /// Checks the preconditions of a write. `current` returns the tag of the stored entity, or
-    /// `None` if there is none. It is called only if there are preconditions.
+    /// `None` if there is none. It is called only if a precondition needs the tag.
     pub fn check_write(
         &self,
         current: impl FnOnce() -> Result<Option<Tag>, ServiceError>,
     ) -> Result<(), ServiceError> {
-        if self.is_empty() {
+        if self.if_match.is_none() && self.if_none_match.is_none() {
             return Ok(());
         }
         let current = current()?;

@@ -23,6 +23,7 @@ mod encoding;
 mod feature_command;
 mod hint;
 pub(crate) mod idempotency;
+pub(crate) mod map_fields;
 mod reads;
 pub(crate) mod receipt;
 mod reply;

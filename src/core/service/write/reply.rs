@@ -9,7 +9,7 @@ use grapevine_crdt::raw::Dot;
 use grapevine_model::{Collection, EditOutcome, EntityId, EntityVersion, FAMILY_SEPARATOR};
 use serde::{Deserialize, Serialize};
 
-use crate::{ServiceError, Tag};
+use crate::{MapFields, ServiceError, Tag};
 
 /// The approximate size limit for all values that one command returns.
 const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;
@@ -66,7 +66,7 @@ pub enum Reply {
     /// The fields of a map after the write.
     Map {
         /// The fields.
-        fields: serde_json::Map<String, serde_json::Value>,
+        fields: MapFields,
         /// The time when the map expires, if it does (milliseconds since 1970).
         expires_ms: Option<u64>,
         /// True if the write created the map.
@@ -175,7 +175,7 @@ impl Reply {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
-            Self::Map { fields, .. } => serde_json::to_vec(fields).map_or(0, |json| json.len()),
+            Self::Map { fields, .. } => fields.bytes(),
             Self::Field { json, .. } => json.to_string().len(),
             Self::Feature(reply) => reply.bytes(),
             Self::Transaction(replies) => replies.iter().map(Self::bytes).sum(),

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
 use crate::{
-    Lifetime, Preconditions, ServiceError, Tag,
+    Lifetime, MapFields, Preconditions, ServiceError, Tag,
     data::maps::reads::no_map,
     write::{CommandWriter, Reply, map_edit},
 };
@@ -78,6 +78,10 @@ impl MapCommand {
                     value
                         .map(|value| Tag::from_json(&value.to_json()))
                         .transpose()
+                }
+                // Any tag matches, and that of a map needs all its fields.
+                _ if preconditions.requires_only_existence() => {
+                    Ok(write.exists().then(|| Tag::from_content(&[])))
                 }
                 Self::Put { .. }
                 | Self::Patch { .. }
@@ -168,7 +172,11 @@ fn reply(
     let after = merged(entity, &cells);
     let map = Map::read(&after, now_ms);
     let reply = Reply::Map {
-        fields: map.as_ref().map(Map::to_json).unwrap_or_default(),
+        fields: if after.is_large() {
+            MapFields::Large(after.clone(), now_ms)
+        } else {
+            MapFields::Json(map.as_ref().map(Map::to_json).unwrap_or_default())
+        },
         is_new: is_new && map.is_some(),
         expires_ms: map.and_then(|map| map.expires_ms),
     };
