@@ -33,6 +33,13 @@ impl DotIndex {
         self.cells.get(&Reverse(dot)).is_some()
     }
 
+    /// Returns each dot once, sorted.
+    pub(crate) fn dots(&self) -> Vec<Dot> {
+        let mut dots: Vec<_> = self.cells.iter().map(|(dot, _)| dot.0).collect();
+        dots.reverse();
+        dots
+    }
+
     pub(crate) fn last_dot(&self, replica: ReplicaId) -> Option<Dot> {
         self.last
             .get(&replica)

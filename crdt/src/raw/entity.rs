@@ -246,6 +246,9 @@ impl Entity {
     /// Returns the dots of all cells, sorted and each once.
     #[must_use]
     pub fn dots(&self) -> Vec<Dot> {
+        if let Some(index) = self.fields.dot_index() {
+            return index.dots();
+        }
         let mut dots: Vec<_> = self.cells().map(|(_, cell)| cell.dot).collect();
         dots.sort_unstable();
         dots.dedup();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Claim, Collection, EntityId, Op};
 use grapevine_store::{DeltaBudget, read_delta};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::failover::{Api, Cluster, succeed, unless_unavailable};
 use crate::{
@@ -201,4 +201,29 @@ async fn an_idle_cluster_with_listeners_sends_at_most_twice_the_bytes_of_one_wit
     let (sharded, plain) = tokio::join!(idle_bytes(true), idle_bytes(false));
     println!("idle for 30 s: {sharded} bytes with a layout, {plain} without");
     assert!(sharded <= 2 * plain);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_event_of_a_large_map_has_its_fields_up_to_a_limit() {
+    let cluster = Cluster::start(1, 1).await;
+    let gateway = cluster.api(&cluster.gateway);
+    let mut watch = open(&gateway, "/v1/watch?collection=maps").await;
+    // The second map is above the limit only with the overhead of its fields.
+    for (key, length, has_value) in [("large", 200, true), ("larger", 1_020, false)] {
+        let fields: Value = (0..1_000)
+            .map(|name| (name.to_string(), "x".repeat(length)))
+            .collect();
+        let path = format!("/v1/maps/{key}");
+        let response = succeed(|| gateway.request("PUT", &path).json(&fields)).await;
+        assert_eq!(response.json::<Value>().await.expect("JSON"), fields);
+        let change = loop {
+            let change = watch.expect().await.data;
+            if change["key"] == key {
+                break change;
+            }
+        };
+        assert_ne!(change["deleted"], true);
+        assert_eq!(change["value"].get("fields"), has_value.then_some(&fields));
+    }
+    cluster.close().await;
 }

@@ -334,6 +334,8 @@ mod tests {
                 prop_assert_eq!(lazy.deadline(), whole.deadline(now_ms));
                 prop_assert_eq!(LazyOrMap::clean_up_times(&entity), whole.clean_up_times());
                 prop_assert!(entity.may_need_clean_up() || whole.clean_up_times().is_empty());
+                let dots: BTreeSet<_> = entity.cells().map(|(_, cell)| cell.dot).collect();
+                prop_assert_eq!(entity.dots(), Vec::from_iter(dots));
                 prop_assert!(entity.dots().into_iter().all(|dot| entity.has_dot(dot)));
                 prop_assert_eq!(entity.last_dots(), entity.dots().into_iter().collect::<CausalContext>());
                 prop_assert_eq!(entity.fields.totals(), CellTotals::new(&entity.fields.clone().take().collect::<Vec<_>>()));

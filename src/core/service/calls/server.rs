@@ -11,8 +11,8 @@ use crate::{
     cbor::Cbor,
     quota::{deletions::DeletionsCall, report::UsageCall},
     sharding::{
-        CapacityCall, ChangesCall, MessagesCall, RowsCall, SessionCall, VectorsCall, WriteCall,
-        hints::deliver_hints,
+        CapacityCall, ChangesCall, EventsCall, MessagesCall, RowsCall, SessionCall, VectorsCall,
+        WriteCall, hints::deliver_hints,
     },
     write::concern::{ConfirmCall, ConfirmOnHubsCall},
 };
@@ -47,6 +47,7 @@ impl Service {
             .set_refresher(Arc::<Self>::downgrade(&self));
         self.register::<WriteCall>(&mut endpoint, self.clone());
         self.register::<RowsCall>(&mut endpoint, self.clone());
+        self.register::<EventsCall>(&mut endpoint, self.clone());
         self.register::<ChangesCall>(&mut endpoint, self.clone());
         self.register::<VectorsCall>(&mut endpoint, self.clone());
         self.register::<ConfirmCall>(&mut endpoint, self.clone());

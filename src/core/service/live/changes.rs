@@ -10,7 +10,7 @@ use grapevine_api::{Change, ChangesPage};
 use grapevine_crdt::raw::{Entity, PnCounterView, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, KeyRanges, MessageDraft, Origin, PartitionSet, Position,
-    Retention, Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json,
+    Retention, Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, map::Map,
     offline_edit::without_duplicates, read_topic_key, set::Member,
 };
 use grapevine_positions::loss_count_of;
@@ -319,7 +319,17 @@ pub(crate) fn render_change(
     is_local: bool,
     now_ms: u64,
 ) -> Option<Bytes> {
-    let mut change = change(features, signer, id, entity, now_ms, MAX_INLINE_BYTES)?;
+    // All listeners wait for this, so it does not even read a map that is too large.
+    let is_too_large = id.collection() == Collection::Maps
+        && entity.encoded_bytes() - entity.tombstone_bytes() > MAX_CHANGE_BYTES;
+    let mut change = if is_too_large {
+        Change {
+            deleted: Map::read(entity, now_ms).is_none(),
+            ..Change::new(id.collection().name(), id.key(), None)
+        }
+    } else {
+        change(features, signer, id, entity, now_ms, MAX_INLINE_BYTES)?
+    };
     change.local = is_local;
     let mut json = serde_json::to_vec(&change).ok()?;
     if json.len() > MAX_CHANGE_BYTES {

@@ -14,6 +14,7 @@
 //! store, all listeners are disconnected.
 
 mod broadcaster;
+mod map_coalescer;
 mod range_index;
 mod task;
 

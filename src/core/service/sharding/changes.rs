@@ -43,7 +43,7 @@ pub(super) struct PageStart {
 pub(crate) struct ChangesCall {
     partitions: PartitionSet,
     /// The writes that the client has; `None` in a first reading.
-    base: Option<RequiredWrites>,
+    pub(super) base: Option<RequiredWrites>,
     /// The known vectors.
     needs: RequiredWrites,
     start: PageStart,

@@ -8,14 +8,16 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use grapevine_crdt::raw::Dot;
-use grapevine_model::{Collection, Cut, KeyRanges, PartitionId, PartitionSet, Position, Topic};
+use grapevine_model::{
+    Collection, Cut, EntityId, KeyRanges, PartitionId, PartitionSet, Position, Topic,
+};
 use grapevine_positions::{CutView, PositionError, RequiredWrites};
 use grapevine_store::{State, Store};
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    Coordinator, MessagesCall,
+    Coordinator, EventsCall, MessagesCall,
     changes::{ChangeRange, PageStart},
 };
 use crate::{
@@ -200,9 +202,11 @@ impl Follower {
         let mut start = PageStart::at(PartitionId::new(0));
         let mut sent = RequiredWrites::default();
         loop {
-            let call = range.call(partitions, start, PAGE);
+            let writer = self.service.store.replica();
+            let changes = range.call(partitions, start, PAGE);
+            let call = EventsCall { changes, writer };
             let within = self.service.call_timeout();
-            let page = self.service.call(replica, call, within).await?;
+            let (page, large) = self.service.call(replica, call, within).await?;
             // Only a partition that one snapshot has given in full is complete up to its vector.
             let is_whole = |id: &PartitionId| {
                 (*id != start.partition || start.after.is_none())
@@ -214,9 +218,7 @@ impl Follower {
                 sent.insert(*id, vector);
             }
             let now_ms = self.service.now_ms();
-            let entities = page.entities.iter();
-            let watched = entities.filter(|(id, _)| self.listeners.has_listener(id));
-            let items = watched.filter_map(|(id, entity)| {
+            let due_dots = |id: &EntityId, dots: Vec<Dot>| {
                 let partition = id.partition();
                 // An entity without such a write comes with the next round.
                 let is_due = |dot: &Dot| {
@@ -227,22 +229,28 @@ impl Follower {
                         .is_some_and(|vector| vector.covers(*dot));
                     (is_known || is_ahead) && !base.vector(partition).covers(*dot)
                 };
-                let dots: Box<[Dot]> = entity.dots().into_iter().filter(is_due).collect();
-                let is_local =
-                    is_changed_by(self.service.store.replica(), entity, base.vector(partition));
-                let json = (!dots.is_empty()).then(|| {
-                    render_change(
-                        &self.service.features,
-                        &self.service.signer,
-                        id,
-                        entity,
-                        is_local,
-                        now_ms,
-                    )
-                })??;
+                let dots: Box<[Dot]> = dots.into_iter().filter(is_due).collect();
+                (!dots.is_empty()).then_some(dots)
+            };
+            let entities = page.entities.iter();
+            let watched = entities.filter(|(id, _)| self.listeners.has_listener(id));
+            let items = watched.filter_map(|(id, entity)| {
+                let dots = due_dots(id, entity.dots())?;
+                let is_local = is_changed_by(writer, entity, base.vector(id.partition()));
+                let Service {
+                    features, signer, ..
+                } = &*self.service;
+                let json = render_change(features, signer, id, entity, is_local, now_ms)?;
                 Some(ChangeItem::remote(id.clone(), json, dots))
             });
-            self.send(items.collect(), None);
+            let large = large
+                .into_iter()
+                .filter(|event| self.listeners.has_listener(&event.id))
+                .filter_map(|event| {
+                    let dots = due_dots(&event.id, event.dots)?;
+                    Some(ChangeItem::remote(event.id, event.json, dots))
+                });
+            self.send(items.chain(large).collect(), None);
             let Some(next) = page.next else {
                 return Ok(sent);
             };

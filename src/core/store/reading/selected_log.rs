@@ -111,7 +111,7 @@ impl SelectedLog<'_> {
             } else {
                 layout::decode_entity(&row)?.entity
             };
-            let dots = entity.cells().map(|(_, cell)| cell.dot);
+            let dots = entity.dots().into_iter();
             let new = dots.filter(|dot| Some(*dot) > after && !self.base.covers(*dot));
             batch.writes.extend(new.min().map(|dot| (dot, id)));
         }

@@ -3,7 +3,7 @@
 //! This file chooses between those commits and followers for every listener.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering},
@@ -11,9 +11,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{
-    Collection, EntityId, KeyRanges, Position, Topic, TopicEntity, read_topic_key,
-};
+use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
@@ -22,7 +20,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Broadcaster, Broadcasters, Feed, FeedSubject, POSITION_PERIOD, Subscription};
+use super::{
+    Broadcaster, Broadcasters, Feed, FeedSubject, POSITION_PERIOD, Subscription,
+    map_coalescer::MapCoalescer,
+};
 use crate::{
     CutView, Features, Positions, Service,
     access::pause_for,
@@ -101,38 +102,6 @@ impl Feed {
                 events
             }
         }
-    }
-}
-
-/// The maps in the commits that wait for the task.
-///
-/// An event has a whole map, so it can cost a thousand times more than the write of one field. If
-/// the task made one for each write, a single large map would delay all listeners without limit.
-struct Backlog<'a> {
-    /// The number of the last commit that changes each map.
-    last_commits: BTreeMap<&'a EntityId, u64>,
-    skipped: BTreeSet<&'a EntityId>,
-}
-
-impl<'a> Backlog<'a> {
-    fn new(commits: &'a [Commit]) -> Self {
-        let mut last_commits = BTreeMap::new();
-        for Commit { ids, snapshot } in commits {
-            let maps = ids.iter().filter(|id| id.collection() == Collection::Maps);
-            last_commits.extend(maps.map(|id| (id, snapshot.commit_number())));
-        }
-        Self {
-            last_commits,
-            skipped: BTreeSet::new(),
-        }
-    }
-
-    /// Returns true for a large map that changes again after `snapshot`.
-    fn skip(&mut self, id: &'a EntityId, snapshot: &Snapshot) -> bool {
-        let is_outdated = self.last_commits.get(id) > Some(&snapshot.commit_number())
-            && matches!(snapshot.entity(id), Ok(Some(map)) if map.is_large());
-        self.skipped.extend(is_outdated.then_some(id));
-        is_outdated
     }
 }
 
@@ -261,15 +230,15 @@ impl FeedTask {
 
     /// Takes the commits that have waited. No position is sent before the last one is taken.
     async fn take_all(&mut self, commits: Vec<Commit>) {
-        let mut backlog = Backlog::new(&commits);
+        let mut coalescer = MapCoalescer::new(&commits);
         for commit in &commits {
-            self.take(commit, &mut backlog);
+            self.take(commit, &mut coalescer);
             self.send_due_changes();
             tokio::task::coop::consume_budget().await;
         }
     }
 
-    fn take<'a>(&mut self, commit: &'a Commit, backlog: &mut Backlog<'a>) {
+    fn take<'a>(&mut self, commit: &'a Commit, coalescer: &mut MapCoalescer<'a>) {
         let before = std::mem::replace(&mut self.reached, commit.snapshot.state().clone());
         let ours = self
             .service
@@ -292,13 +261,13 @@ impl FeedTask {
                 topics.entry(topic).or_default().push(message);
             }
             // A skipped change may have come from another node.
-            let was_skipped = backlog.skipped.contains(id);
+            let was_skipped = coalescer.skipped.contains(id);
             let is_local = |entity: &_| {
                 !was_skipped
                     && is_changed_by(ours, entity, &before.partition(id.partition()).vector)
             };
             if broadcasters.watchers.has_listener(id)
-                && !backlog.skip(id, snapshot)
+                && !coalescer.skip(id, snapshot)
                 && let Some(change) =
                     change_item(&self.features, &self.signer, snapshot, id, is_local, now_ms)
             {
