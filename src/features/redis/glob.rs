@@ -1,35 +1,10 @@
 //! Patterns for names, as in `KEYS news.*`.
 
-/// Returns true if `text` matches `pattern`: `*` stands for any characters, `?` for one, `[ab]`,
-/// `[a-c]` and `[^a]` for one of a set. A backslash takes away the meaning of the next character.
+/// A pattern: `*` stands for any characters, `?` for one, `[ab]`, `[a-c]` and `[^a]` for one of a
+/// set. A backslash takes away the meaning of the next character.
 ///
-/// The time is at most the product of both lengths.
-pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Where to go on when the rest does not match: after the last `*`, one character later.
-    let mut retry: Option<(&[u8], &[u8])> = None;
-    loop {
-        if let [b'*', rest @ ..] = pattern {
-            retry = Some((rest, text));
-            pattern = rest;
-            continue;
-        }
-        match (text.split_first(), one(pattern, text.first().copied())) {
-            (None, _) if pattern.is_empty() => return true,
-            (Some((_, more)), Some(rest)) => (pattern, text) = (rest, more),
-            _ => match retry {
-                Some((after, [_, later @ ..])) => {
-                    retry = Some((after, later));
-                    pattern = after;
-                    text = later;
-                }
-                Some((_, [])) | None => return false,
-            },
-        }
-    }
-}
-
-/// A pattern that is prepared for many texts, or for long ones. It tries 64 positions of the
-/// pattern at once (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992).
+/// A match reads its text once, and tries 64 positions of the pattern at a time (Baeza-Yates and
+/// Gonnet, "A New Approach to Text Searching", 1992).
 #[derive(Clone, Debug)]
 pub(super) struct Glob {
     words: Vec<GlobWord>,
@@ -65,7 +40,7 @@ impl Glob {
             // If no byte matches, the rest of the pattern does not matter.
             let position = std::mem::take(&mut pattern);
             for byte in 0..=u8::MAX {
-                if let Some(rest) = one(position, Some(byte)) {
+                if let Some(rest) = one(position, byte) {
                     word.matching[usize::from(byte)] |= bit;
                     pattern = rest;
                 }
@@ -75,7 +50,11 @@ impl Glob {
         Self { words, length }
     }
 
-    /// Returns the result of [`matches()`].
+    /// Returns the maximum number of steps of [`Self::matches`].
+    pub(super) const fn cost(&self, text: &[u8]) -> usize {
+        self.words.len() * (text.len() + 1)
+    }
+
     pub(super) fn matches(&self, text: &[u8]) -> bool {
         let mut states = vec![0_u64; self.length / 64 + 1];
         states[0] = 1;
@@ -86,6 +65,9 @@ impl Glob {
                 *state = (*state & word.stars) | (advancing << 1) | carry;
                 carry = advancing >> 63;
             }
+            if states.iter().all(|state| *state == 0) {
+                return false;
+            }
         }
         (states[self.length / 64] >> (self.length % 64)) & 1 == 1
     }
@@ -93,8 +75,7 @@ impl Glob {
 
 /// Matches one character. Returns the rest of the pattern, or `None` if the character does not
 /// match.
-fn one(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
-    let byte = byte?;
+fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
@@ -171,8 +152,6 @@ mod tests {
             ("[a", "a", true),
             ("a[\\]]", "a]", true),
         ] {
-            let found = matches(pattern.as_bytes(), text.as_bytes());
-            assert_eq!(found, expected, "{pattern:?} {text:?}");
             // The padding moves the pattern across the border between two words.
             for padding in [0, 61, 62, 63, 64].map(|length| "x".repeat(length)) {
                 let glob = Glob::new(format!("{padding}{pattern}").as_bytes());
@@ -180,7 +159,7 @@ mod tests {
                 assert_eq!(found, expected, "{pattern:?} {text:?}");
             }
         }
-        assert!(!matches("*a".repeat(50).as_bytes(), &[b'a'; 40]));
+        assert!(!Glob::new("*a".repeat(50).as_bytes()).matches(&[b'a'; 40]));
     }
 
     #[test]

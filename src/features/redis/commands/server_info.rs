@@ -5,8 +5,9 @@ use grapevine_service::Caller;
 use grapevine_telemetry::metrics::resident_bytes;
 
 use crate::{
+    commands::scan::checked_pattern,
     connection::client::{Client, VERSION, unknown_subcommand, wrong_arguments},
-    glob::matches,
+    glob::Glob,
     keyspace::count_keys,
     protocol::{
         decoder::integer,
@@ -183,10 +184,12 @@ fn server_kind() -> Vec<String> {
 pub(crate) fn config(_: &mut Client, arguments: &[Bytes]) -> Result<Reply, RedisError> {
     match &arguments[1..] {
         [get, patterns @ ..] if get.eq_ignore_ascii_case(b"get") && !patterns.is_empty() => {
-            let is_requested = |name: &str| {
-                let mut patterns = patterns.iter().map(|pattern| pattern.to_ascii_lowercase());
-                patterns.any(|pattern| matches(&pattern, name.as_bytes()))
-            };
+            checked_pattern(&patterns.join(&b' ').into())?;
+            let globs: Vec<_> = patterns
+                .iter()
+                .map(|pattern| Glob::new(&pattern.to_ascii_lowercase()))
+                .collect();
+            let is_requested = |name: &str| globs.iter().any(|glob| glob.matches(name.as_bytes()));
             let found = SETTINGS.iter().filter(|(name, _)| is_requested(name));
             let found = found.map(|(name, value)| ((*name).into(), (*value).into()));
             Ok(Reply::Map(found.collect()))

@@ -17,7 +17,7 @@ use crate::{
         client::{Client, unknown_subcommand, wrong_arguments},
         pipeline::Plan,
     },
-    glob::{literal_prefix, matches},
+    glob::{Glob, literal_prefix},
     protocol::reply::{RedisError, Reply},
 };
 
@@ -95,10 +95,11 @@ impl Client {
         match (subcommand.as_slice(), &arguments[2..]) {
             (b"channels", patterns @ ([] | [_])) => {
                 let pattern = patterns.first().map(checked_pattern).transpose()?;
+                let glob = pattern.map(|pattern| Glob::new(pattern));
                 let subjects = count(None).await?.into_keys();
                 let channels = subjects.filter_map(|subject| match subject {
                     Subject::Channel(name)
-                        if pattern.is_none_or(|pattern| matches(pattern, &name)) =>
+                        if glob.as_ref().is_none_or(|glob| glob.matches(&name)) =>
                     {
                         Some(Reply::Bytes(name))
                     }

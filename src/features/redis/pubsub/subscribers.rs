@@ -17,13 +17,13 @@ use serde::{Deserialize, Serialize};
 
 use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError};
 
-use crate::glob::matches;
+use crate::glob::Glob;
 
 /// The subscribers of a member that does not respond in this time are left out.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of comparisons of characters for the reply to one message.
-const MAX_MATCH_STEPS: usize = 4_000_000;
+/// Maximum number of steps of all patterns for the reply to one message.
+const MAX_MATCH_STEPS: usize = 1_000_000;
 
 /// The subject of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,7 +39,14 @@ pub(crate) type Counts = BTreeMap<Subject, u64>;
 
 /// The subscribers of one node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Subscribers(Arc<Mutex<Counts>>);
+pub(crate) struct Subscribers(Arc<Mutex<BTreeMap<Subject, Entry>>>);
+
+#[derive(Debug)]
+struct Entry {
+    count: u64,
+    /// `None` for a channel.
+    glob: Option<Arc<Glob>>,
+}
 
 /// A subscription. It counts until this is dropped.
 #[derive(Debug)]
@@ -48,7 +55,14 @@ pub(crate) struct SubscriberGuard(Subscribers, Subject);
 impl Subscribers {
     /// Counts a subscription.
     pub(crate) fn add(&self, subject: Subject) -> SubscriberGuard {
-        *lock(&self.0).entry(subject.clone()).or_default() += 1;
+        let glob = match &subject {
+            Subject::Channel(_) => None,
+            Subject::Pattern(pattern) => Some(Arc::new(Glob::new(pattern))),
+        };
+        lock(&self.0)
+            .entry(subject.clone())
+            .or_insert(Entry { count: 0, glob })
+            .count += 1;
         SubscriberGuard(self.clone(), subject)
     }
 
@@ -58,16 +72,15 @@ impl Subscribers {
         let counts = lock(&self.0);
         let patterns = counts.range(Subject::Pattern(Bytes::new())..);
         let mut steps_left = MAX_MATCH_STEPS;
-        let patterns = patterns.filter(|(subject, _)| {
-            let (Subject::Pattern(pattern) | Subject::Channel(pattern)) = subject;
-            // Only what follows a star is compared more than once.
-            let after_star = pattern.iter().skip_while(|byte| **byte != b'*').count();
-            let left = steps_left.checked_sub(pattern.len() + after_star * channel.len());
-            steps_left = left.unwrap_or(steps_left);
-            left.is_some() && matches(pattern, channel)
+        let patterns = patterns.map(|(_, entry)| entry).filter(|entry| {
+            entry.glob.as_ref().is_some_and(|glob| {
+                let left = steps_left.checked_sub(glob.cost(channel));
+                steps_left = left.unwrap_or(steps_left);
+                left.is_some() && glob.matches(channel)
+            })
         });
         let direct = counts.get(&Subject::Channel(channel.clone()));
-        patterns.map(|(_, count)| count).chain(direct).sum()
+        patterns.chain(direct).map(|entry| entry.count).sum()
     }
 
     /// Returns the numbers of channels and of patterns that have subscribers.
@@ -78,12 +91,20 @@ impl Subscribers {
     }
 }
 
+impl SubscriberGuard {
+    /// Returns the pattern, which all its subscribers share; `None` for a channel.
+    pub(crate) fn glob(&self) -> Option<Arc<Glob>> {
+        let Self(subscribers, subject) = self;
+        lock(&subscribers.0).get(subject)?.glob.clone()
+    }
+}
+
 impl Drop for SubscriberGuard {
     fn drop(&mut self) {
         let Self(subscribers, subject) = self;
         let mut counts = lock(&subscribers.0);
         match counts.get_mut(subject) {
-            Some(count @ 2..) => *count -= 1,
+            Some(entry) if entry.count > 1 => entry.count -= 1,
             Some(_) | None => drop(counts.remove(subject)),
         }
     }
@@ -111,9 +132,12 @@ impl SubscribersCall {
     fn read(&self, subscribers: &Subscribers) -> Counts {
         let counts = lock(&subscribers.0);
         let Self(Some(subjects)) = self else {
-            return counts.clone();
+            return counts
+                .iter()
+                .map(|(subject, entry)| (subject.clone(), entry.count))
+                .collect();
         };
-        let count = |subject: &Subject| Some((subject.clone(), *counts.get(subject)?));
+        let count = |subject: &Subject| Some((subject.clone(), counts.get(subject)?.count));
         subjects.iter().filter_map(count).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The subscriptions of one client, and the tasks that receive their messages.
 
-use std::{collections::BTreeMap, future::pending};
+use std::{collections::BTreeMap, future::pending, sync::Arc};
 
 use grapevine_api::{Change, Message};
 use grapevine_model::{Channel, MessageDraft};
@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::subscribers::{Subject, SubscriberGuard};
-use crate::{glob::matches, protocol::reply::Reply};
+use crate::{glob::Glob, protocol::reply::Reply};
 
 /// How many messages wait for one client. The others wait in the feed of the node, which all
 /// clients share.
@@ -54,14 +54,20 @@ impl Subscriptions {
 
     pub(crate) fn add(&mut self, subject: Subject, listener: Listener, guard: SubscriberGuard) {
         let (sender, _) = self.queue.get_or_insert_with(|| mpsc::channel(MAX_WAITING));
-        let receiving = receive(listener, subject.clone(), sender.clone());
+        let receiving = receive(listener, subject.clone(), guard.glob(), sender.clone());
         let task = AbortOnDropHandle::new(tokio::spawn(receiving));
         self.tasks.insert(subject, (task, guard));
     }
 }
 
 /// Receives the messages of one subscription until it ends.
-async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<Delivery>) {
+async fn receive(
+    mut listener: Listener,
+    subject: Subject,
+    glob: Option<Arc<Glob>>,
+    sender: mpsc::Sender<Delivery>,
+) {
+    let glob = glob.as_deref();
     loop {
         let changes = match listener.next().await {
             Event::Changes(changes) => changes,
@@ -71,13 +77,13 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
         for item in changes
             .items
             .iter()
-            .filter(|item| may_be_about(&subject, item))
+            .filter(|item| glob.is_none_or(|glob| may_be_about(glob, item)))
         {
             // The message is copied only when there is a permit for it.
             let Ok(permit) = sender.reserve().await else {
                 return;
             };
-            if let Some(message) = message(&subject, item) {
+            if let Some(message) = message(&subject, glob, item) {
                 permit.send(Delivery::Message(subject.clone(), message));
             }
         }
@@ -86,16 +92,13 @@ async fn receive(mut listener: Listener, subject: Subject, sender: mpsc::Sender<
 }
 
 /// Returns false if the key of a change shows that it is in no channel of the subscription.
-fn may_be_about(subject: &Subject, item: &ChangeItem) -> bool {
-    let Subject::Pattern(pattern) = subject else {
-        return true;
-    };
+fn may_be_about(glob: &Glob, item: &ChangeItem) -> bool {
     let topic = item.id.key().split_once('/').map(|(topic, _)| topic);
-    topic.is_some_and(|topic| Channel::may_differ_from(topic) || matches(pattern, topic.as_bytes()))
+    topic.is_some_and(|topic| Channel::may_differ_from(topic) || glob.matches(topic.as_bytes()))
 }
 
 /// Returns the push for a change that is a message of the subscription.
-fn message(subject: &Subject, item: &ChangeItem) -> Option<Reply> {
+fn message(subject: &Subject, glob: Option<&Glob>, item: &ChangeItem) -> Option<Reply> {
     let message: Message = match subject {
         Subject::Channel(_) => serde_json::from_slice(&item.json).ok()?,
         Subject::Pattern(_) => {
@@ -106,7 +109,7 @@ fn message(subject: &Subject, item: &ChangeItem) -> Option<Reply> {
     let channel = Channel::name_in(&message.topic, message.channel.as_deref());
     let is_subscribed = match subject {
         Subject::Channel(name) => *name == channel,
-        Subject::Pattern(pattern) => matches(pattern, &channel),
+        Subject::Pattern(_) => glob?.matches(&channel),
     };
     let is_base64 = message.encoding.is_some();
     let body = is_subscribed.then(|| MessageDraft::payload(message.body, is_base64))??;
