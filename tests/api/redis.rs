@@ -15,6 +15,7 @@ use crate::{
 
 mod channels;
 mod copies;
+mod costs;
 mod flush;
 mod growth;
 mod hot_keys;

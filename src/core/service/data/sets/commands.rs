@@ -190,6 +190,12 @@ pub fn add(
     members: &[impl AsRef<[u8]>],
     writer: &mut CommandWriter<'_, '_>,
 ) -> Result<u64> {
+    // Each member repeats the key of its set, and the quota is checked only at the end.
+    if members.len() > limit(MAX_CLEARED_MEMBERS) && writer.context.scope().is_limited() {
+        let detail =
+            format!("a limited token can add at most {MAX_CLEARED_MEMBERS} members at a time");
+        return Err(ServiceError::too_large(None, detail));
+    }
     let state = state(set, writer)?;
     let mut generation = state.generation();
     if generation.is_none() {
