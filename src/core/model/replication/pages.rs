@@ -32,10 +32,10 @@ impl CellName {
         }
     }
 
-    /// Returns true if this is the name of a cell of `field`.
+    /// Returns the hash of the field, which the names of all its cells share.
     #[must_use]
-    pub fn is_of(&self, field: &FieldKey) -> bool {
-        self.field == hash_of(field)
+    pub const fn field_hash(&self) -> u64 {
+        self.field
     }
 
     /// Returns the names of all cells of `entity`, sorted, without duplicates.

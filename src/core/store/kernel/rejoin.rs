@@ -172,9 +172,17 @@ impl Comparison<'_> {
 /// This happens in a network partition, when our side collects without the nodes that evicted us.
 /// The caller then rewrites cells for the peer's edits too, so that both sides get the same data.
 fn is_gone_here(entity: &Entity, theirs: &BTreeSet<CellName>, ours: &VersionVector) -> bool {
+    let fields: BTreeMap<_, _> = entity
+        .fields()
+        .map(|(key, field)| {
+            (
+                CellName::new(key, field.winner()).field_hash(),
+                (key, field),
+            )
+        })
+        .collect();
     let is_stored_or_replaced = |name: &CellName| {
-        let mut fields = entity.fields().filter(|(key, _)| name.is_of(key));
-        fields.any(|(key, field)| {
+        fields.get(&name.field_hash()).is_some_and(|(key, field)| {
             !matches!(key, FieldKey::Attribute(_))
                 || field
                     .cells()
