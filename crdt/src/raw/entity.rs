@@ -21,6 +21,9 @@ use crate::raw::{
     shared_fields::{Iter, SharedFields},
 };
 
+/// The size of the values from which a map is large, also with few fields.
+const LARGE_MAP_BYTES: usize = 64 * 1_024;
+
 /// The fields of one entity. A clone shares them until one of the two changes.
 ///
 /// ```
@@ -178,11 +181,13 @@ impl Entity {
         self.fields.totals().fields
     }
 
-    /// Returns true if the entity has at least [`LARGE_ENTITY_FIELDS`] fields.
+    /// Returns true if the entity has at least [`LARGE_ENTITY_FIELDS`] fields, or is a long map.
     #[must_use]
     #[inline]
     pub fn is_large(&self) -> bool {
-        self.field_count() >= LARGE_ENTITY_FIELDS
+        let totals = self.fields.totals();
+        totals.fields >= LARGE_ENTITY_FIELDS
+            || (totals.creations > 0 && totals.value_bytes >= LARGE_MAP_BYTES)
     }
 
     /// Returns the fields that a change of `key` copies if a clone of the entity exists.

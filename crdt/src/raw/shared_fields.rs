@@ -104,7 +104,7 @@ impl SharedFields {
         if let Some(summary) = shared.summary.take() {
             shared.mask_candidates = summary.outdated_masks;
         }
-        shared.mask_candidates.add(key.map_field());
+        shared.mask_candidates.add_key(&key);
         if let Some(bytes) = shared.further_slots_bytes.get_mut() {
             *bytes += further_slot_bytes(&shared.root, &key);
         }

@@ -26,29 +26,27 @@ struct SummedView<'a> {
 }
 
 impl<'a> SummedView<'a> {
-    /// Has all cells of the fields `names`, and of those to which a cancellation applies. `None`
-    /// stands for all fields.
-    fn new(entity: &'a Entity, root: &'a Chunk, names: Option<&BTreeSet<String>>) -> Self {
-        let Some((names, mut complete)) = names.zip(entity.cancelled_fields()) else {
+    /// Has all cells of `paths`, and of the fields to which a cancellation applies. `None` stands
+    /// for all paths.
+    fn new(entity: &'a Entity, root: &'a Chunk, paths: Option<BTreeSet<Path<'a>>>) -> Self {
+        let Some((mut paths, cancelled)) = paths.zip(entity.cancelled_fields()) else {
             return Self {
                 map: OrMapView::new(entity),
                 oldest_baseline: None,
             };
         };
         let mut required = Selection::new(None);
-        for name in &complete {
+        for name in cancelled {
             required.add_range(root, &KeyRange::slots(name));
+            paths.insert(name.into());
         }
-        complete.extend(names.iter().map(String::as_str));
-        for name in &complete {
-            required.add_values(entity, name);
-        }
+        required.add_paths(entity, &paths);
         let keys = required.fields.iter().map(|(key, _)| *key).collect();
         let mut view = Self::with_keys(entity, root, &keys);
         // A mask would seem outdated without its values.
-        view.map
-            .masks
-            .retain(|path, _| complete.contains(path.field()));
+        view.map.masks.retain(|path, _| {
+            paths.contains(path) || path.steps().any(|(object, _)| paths.contains(&object))
+        });
         view
     }
 
@@ -91,18 +89,18 @@ impl MapSummary {
     }
 
     fn new(entity: &Entity, root: &Chunk, candidates: &MaskCandidates) -> Self {
-        let mut outdated_masks = MaskCandidates(Some(BTreeSet::new()));
         let has_no_masks = entity.fields.totals().nested == 0;
-        let candidates = if has_no_masks {
-            &outdated_masks
+        let paths = if has_no_masks {
+            Some(BTreeSet::new())
         } else {
-            candidates
+            candidates.paths()
         };
         let SummedView {
             map,
             oldest_baseline,
-        } = SummedView::new(entity, root, candidates.0.as_ref());
-        outdated_masks.add(map.outdated_masks().map(Path::field));
+        } = SummedView::new(entity, root, paths);
+        let mut outdated_masks = MaskCandidates(Some(BTreeSet::new()));
+        outdated_masks.add(map.outdated_masks().cloned());
         let cancelled_paths: usize = map
             .cancellations
             .iter()
@@ -176,16 +174,17 @@ impl<'a> LazyOrMap<'a> {
     /// Returns a view that may lack all fields. Use it only to change the lifetime of the map.
     pub fn for_expiry(&self) -> Cow<'_, OrMapView<'a>> {
         match self.latest.and(self.entity.fields.root()) {
-            Some(root) => {
-                Cow::Owned(SummedView::new(self.entity, root, Some(&BTreeSet::new())).map)
-            }
+            Some(root) => Cow::Owned(SummedView::new(self.entity, root, Some(BTreeSet::new())).map),
             None => Cow::Borrowed(self.whole()),
         }
     }
 
-    /// Returns a view that may lack all fields but `names`. Use it only to get these fields, and to
-    /// set, remove or add to them.
-    pub fn partial<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Cow<'_, OrMapView<'a>> {
+    /// Returns a view that may lack all but `paths`. Use it only to get, set, remove or add to
+    /// these, and to create the objects above them.
+    pub fn partial<'p>(
+        &self,
+        paths: impl IntoIterator<Item = impl Into<Path<'p>>>,
+    ) -> Cow<'_, OrMapView<'a>> {
         // The first write to an absent key cancels all its fields.
         let (Some(latest), None, Some(root)) =
             (self.latest, self.whole.get(), self.entity.fields.root())
@@ -193,15 +192,14 @@ impl<'a> LazyOrMap<'a> {
             return Cow::Borrowed(self.whole());
         };
         let entity = self.entity;
-        let names = BTreeSet::from_iter(names);
+        let paths: BTreeSet<Path<'_>> = paths.into_iter().map(Into::into).collect();
+        let names: BTreeSet<_> = paths.iter().map(Path::field).collect();
         let mut selection = OrMapView::selection(entity);
         let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX.to_owned());
         selection.fields.extend(
             creations.filter(|(_, field)| field.cells().any(|cell| content(cell).is_some())),
         );
-        for name in &names {
-            selection.add_values(entity, name);
-        }
+        let selected_members = selection.add_paths(entity, &paths);
         selection.fields.sort_by_key(|(key, _)| *key);
         selection.fields.dedup_by_key(|(key, _)| *key);
         for name in names {
@@ -209,6 +207,7 @@ impl<'a> LazyOrMap<'a> {
         }
         selection.fields.extend(OrMapView::metadata_fields(entity));
         let mut map = OrMapView::from_selection(entity, selection);
+        map.selected_members = selected_members;
         // The summary has shown that the map exists.
         map.omitted.push(GenerationSum {
             generation: latest,
@@ -285,19 +284,21 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_of_a_map_visits_few_of_its_nested_values() {
+    fn a_summary_and_the_view_of_one_path_visit_few_nested_values() {
         let mut entity = Entity::default();
         let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(1));
         let map = OrMapView::new(&entity);
         let mut write = map.write(dot, Timestamp::from_unix_ms(1), 1);
-        write.create_map();
+        write.create_map().create_object(&"items".into());
         for name in (0..1_000).map(|number| number.to_string()) {
-            let path = Path::from(&*name);
+            let path = Path::from("items").join(&name);
             write.create_object(&path).set(path.join("a"), Vec::new());
         }
         let cells = write.finish();
         entity.merge_under(None, cells);
         assert!(LazyOrMap::new(&entity, 1).for_expiry().entries.len() < 50);
+        let path = Path::from("items").join("7");
+        assert!(LazyOrMap::new(&entity, 1).partial([path]).entries.len() < 5);
     }
 
     proptest! {

@@ -58,6 +58,15 @@ impl<'a> Path<'a> {
         std::iter::once(self.field).chain(names(&self.members))
     }
 
+    /// Returns the objects that this path leads through, each with the name of the next member.
+    pub(super) fn steps(&self) -> impl Iterator<Item = (Self, &str)> {
+        let mut object = Self::from(self.field);
+        names(&self.members).map(move |name| {
+            let member = object.join(name);
+            (std::mem::replace(&mut object, member), name)
+        })
+    }
+
     /// Returns true if this is `other`, or a path below it.
     #[must_use]
     pub fn starts_with(&self, other: &Path<'_>) -> bool {

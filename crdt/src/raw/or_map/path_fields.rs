@@ -11,15 +11,32 @@ use super::{
 use crate::raw::{Cell, Entity, Field, FieldKey};
 
 impl FieldKey {
-    /// Returns the field of a map to which the values, creations or masks under this key belong.
+    /// Returns the path in a map to which the values, creations or masks under this key belong.
     #[must_use]
-    pub fn map_field(&self) -> Option<&str> {
+    pub fn map_path(&self) -> Option<Path<'_>> {
         let has_values = self.attribute()?.starts_with(['=', '~']) || is_nested(self);
-        has_values.then(|| split_key(self).0)
+        let (field, members) = has_values.then(|| split_key(self))?;
+        Some(Path::new(field, members))
+    }
+
+    /// Returns true for the key of a creation of a map or of an object.
+    #[must_use]
+    pub fn is_creation(&self) -> bool {
+        let text = self
+            .attribute()
+            .and_then(|name| name.strip_prefix(PATH_PREFIX));
+        text.is_some_and(|text| path::skip(text).starts_with('{'))
     }
 }
 
 impl Entity {
+    /// Returns true if a creation of the object at `path` is stored.
+    #[must_use]
+    pub fn has_creation(&self, path: &Path<'_>) -> bool {
+        self.fields_with_prefix(format!("{PATH_PREFIX}{path}{{"))
+            .any(|(_, field)| field.cells().any(|cell| content(cell).is_some()))
+    }
+
     /// Returns the fields of a map that have nested values, creations or masks.
     #[must_use]
     pub fn nested_field_names(&self) -> BTreeSet<&str> {
@@ -68,18 +85,16 @@ impl Entity {
         &self,
         is_selected: impl Fn(&Cell) -> bool,
     ) -> Vec<Vec<(&FieldKey, &Field)>> {
-        let names: BTreeSet<_> = self
+        let paths: BTreeSet<_> = self
             .cells()
             .filter(|(_, cell)| is_selected(cell))
-            .filter_map(|(key, _)| key.map_field())
+            .filter_map(|(key, _)| key.map_path())
             .collect();
         let mut selection = Selection::new(None);
         selection
             .fields
             .extend(self.fields_with_prefix(MAP_CREATION_PREFIX.to_owned()));
-        for name in names {
-            selection.add_values(self, name);
-        }
+        selection.add_paths(self, &paths);
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (key, field) in selection.fields {
             let name = key.attribute().unwrap_or_default();

@@ -1,12 +1,18 @@
 //! Selects the fields for a view of a large map. It takes the sum of a chunk instead of its slots,
 //! where that gives the same results.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{
-    keys::{KeyRange, key_length, value_key},
+    keys::{KeyRange, PATH_PREFIX, key_length, value_key},
     lifetimes::Lifetimes,
+    path::Path,
     summary::{Chunk, SlotSum},
 };
 use crate::raw::{Entity, Field, FieldKey};
+
+/// The objects of which a view has only some members, by the text of their paths.
+pub(super) type SelectedMembers = BTreeMap<String, BTreeSet<String>>;
 
 /// The input of a view.
 pub(super) struct Selection<'a> {
@@ -37,13 +43,39 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Adds the values, creations and masks at the field `name` and below it.
-    pub(super) fn add_values(&mut self, entity: &'a Entity, name: &str) {
-        self.fields.extend(entity.fields.get(&value_key(name)));
-        self.fields.extend(entity.nested_fields(&name.into()));
-        if let Some(root) = entity.fields.root() {
-            self.add_range(root, &KeyRange::single_values(name));
+    /// Adds the values, creations and masks at `paths`, below them and above them. Returns the
+    /// members that it has selected in the objects above.
+    pub(super) fn add_paths(
+        &mut self,
+        entity: &'a Entity,
+        paths: &BTreeSet<Path<'_>>,
+    ) -> SelectedMembers {
+        let mut selected = SelectedMembers::new();
+        let mut paths: Vec<_> = paths.iter().collect();
+        paths.dedup_by(|later, earlier| later.starts_with(earlier));
+        for same_field in paths.chunk_by(|one, other| one.field == other.field) {
+            let name = same_field[0].field;
+            self.fields.extend(entity.fields.get(&value_key(name)));
+            if let Some(root) = entity.fields.root() {
+                self.add_range(root, &KeyRange::single_values(name));
+            }
         }
+        for path in paths {
+            self.fields.extend(entity.nested_fields(path));
+            for (object, name) in path.steps() {
+                selected
+                    .entry(object.to_string())
+                    .or_default()
+                    .insert(name.to_owned());
+            }
+        }
+        for object in selected.keys() {
+            for kind in ['-', '=', '{'] {
+                self.fields
+                    .extend(entity.fields_with_prefix(format!("{PATH_PREFIX}{object}{kind}")));
+            }
+        }
+        selected
     }
 
     /// Adds the fields of `chunk` that are in `range`.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Content, Count, Deadline, Entry, Generation, Slot,
+    Content, Count, Deadline, Entry, Generation, Path, Slot,
     keys::{content, field_name, is_map_creation, key_length},
     lifetimes::Lifetimes,
 };
@@ -30,15 +30,35 @@ pub(crate) struct MapSummary {
     pub(super) clean_up_times: BTreeMap<u64, usize>,
 }
 
-/// The fields whose masks may be outdated: those that had such a mask in the last summary, and
-/// those that have changed since. `None` stands for all fields.
+/// The paths at or below which a mask may be outdated: those of such masks in the last summary, and
+/// those that have changed since. `None` stands for all paths.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MaskCandidates(pub(super) Option<BTreeSet<String>>);
+pub(crate) struct MaskCandidates(pub(super) Option<BTreeSet<(String, String)>>);
 
 impl MaskCandidates {
-    pub(crate) fn add<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+    /// Notes a change under `key`. No mask depends on a creation.
+    pub(crate) fn add_key(&mut self, key: &FieldKey) {
+        if self.0.is_some() && !key.is_creation() {
+            self.add(key.map_path());
+        }
+    }
+
+    pub(super) fn paths(&self) -> Option<BTreeSet<Path<'_>>> {
+        let candidates = self.0.as_ref()?.iter();
+        Some(
+            candidates
+                .map(|(field, members)| Path::new(field, members))
+                .collect(),
+        )
+    }
+
+    pub(super) fn add<'a>(&mut self, paths: impl IntoIterator<Item = Path<'a>>) {
         if let Some(candidates) = &mut self.0 {
-            candidates.extend(names.into_iter().map(str::to_owned));
+            candidates.extend(
+                paths
+                    .into_iter()
+                    .map(|path| (path.field.to_owned(), path.members.into_owned())),
+            );
         }
         self.0
             .take_if(|candidates| candidates.len() > MAX_MASK_CANDIDATES);

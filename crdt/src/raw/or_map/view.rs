@@ -13,7 +13,7 @@ use super::{
     },
     lifetimes::Lifetimes,
     part::{Cancellation, Content, ValueId},
-    selection::Selection,
+    selection::{SelectedMembers, Selection},
     slot::{Run, Slot},
     summary::{Chunk, GenerationSum},
 };
@@ -58,6 +58,7 @@ pub struct OrMapView<'a> {
     pub(crate) cancellations: Vec<(&'a FieldKey, &'a Cancellation)>,
     /// In a view of some fields: the values of the other fields.
     pub(crate) omitted: Vec<GenerationSum>,
+    pub(super) selected_members: SelectedMembers,
 }
 
 /// The merged masks of one path.
@@ -148,6 +149,15 @@ impl<'a> OrMapView<'a> {
         }
     }
 
+    /// Returns the members that this view has of the object at `path`; `None` if it has all.
+    #[must_use]
+    pub fn selected_members(&self, path: &Path<'_>) -> Option<&BTreeSet<String>> {
+        if self.selected_members.is_empty() {
+            return None;
+        }
+        self.selected_members.get(&path.to_string())
+    }
+
     /// Returns an empty selection of the fields of `entity`.
     pub(super) fn selection(entity: &'a Entity) -> Selection<'a> {
         let metadata = Self::from_fields(entity, Self::metadata_fields(entity));
@@ -202,6 +212,7 @@ impl<'a> OrMapView<'a> {
             metadata: Vec::new(),
             cancellations: Vec::new(),
             omitted: Vec::new(),
+            selected_members: SelectedMembers::new(),
         };
         for (key, cell) in
             fields.flat_map(|(key, field)| field.cells().map(move |cell| (key, cell)))

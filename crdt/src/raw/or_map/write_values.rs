@@ -1,7 +1,7 @@
 //! The part of a write that stores and cancels the values at paths.
 
 use super::{
-    Content, Entry, OrMapWrite, Path,
+    Content, Entry, OrMapView, OrMapWrite, Path,
     keys::{creation_keys, value_keys},
     part::{TaggedValue, ValueId},
 };
@@ -109,7 +109,14 @@ impl<'a> OrMapWrite<'a> {
         if self.map.is_flat() {
             return;
         }
-        let entries = self.map.entries_below(path);
+        let entity = self.map.entity;
+        let all_members = self.map.selected_members(path).map(|_| {
+            let fields = entity
+                .nested_fields(path)
+                .chain(OrMapView::metadata_fields(entity));
+            OrMapView::from_fields(entity, fields)
+        });
+        let entries = all_members.as_ref().unwrap_or(self.map).entries_below(path);
         let at_path = entries.partition_point(|entry| entry.members == path.members);
         self.cancel_values(&entries[at_path..], self.is_observed());
     }

@@ -8,6 +8,7 @@
 mod conflicts;
 mod edit;
 mod offline;
+mod partial_json;
 mod patch;
 #[cfg(test)]
 mod tests;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    Cell, Entity, FieldKey, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
+    Cell, Dot, Entity, FieldKey, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
 };
 use serde_json::Value;
 
 use super::{
     FieldValue, Patch,
-    patch::{Creates, PatchWriter},
+    patch::{Creates, PatchWriter, only_object},
     tree::{HiddenWrite, Tree, field_value},
 };
 use crate::{
@@ -26,7 +26,7 @@ pub fn has_conflicts(entity: &Entity) -> bool {
 }
 
 /// Returns [`has_conflicts`] of `after`, which differs from `before` only under `keys`. It usually
-/// reads only the changed fields. `had_conflicts` is the result for `before`.
+/// reads only the changed paths. `had_conflicts` is the result for `before`.
 #[must_use]
 pub fn has_conflicts_after(
     before: &Entity,
@@ -38,19 +38,33 @@ pub fn has_conflicts_after(
         return has_conflicts(after);
     }
     let [old, new] = [before, after].map(|entity| LazyOrMap::new(entity, 0));
-    let (Some(_), Some(mut names), Some(cancelled)) = (
+    let (Some(_), Some(cancelled_before), Some(cancelled)) = (
         old.deadline().and(new.deadline()),
         before.cancelled_fields(),
         after.cancelled_fields(),
     ) else {
         return has_conflicts(after);
     };
-    names.extend(keys.iter().filter_map(FieldKey::map_field).chain(cancelled));
-    if had_conflicts {
-        !has_hidden_writes(&old, &names) || has_conflicts(after)
-    } else {
-        has_hidden_writes(&new, &names)
-    }
+    let changed = keys.iter().filter_map(|key| {
+        let path = key.map_path()?;
+        // An object that is created again neither hides nor reveals its members.
+        let is_created_again = key.is_creation()
+            && after.has_creation(&path)
+            && (!had_conflicts || before.has_creation(&path));
+        Some(if is_created_again {
+            only_object(&path)
+        } else {
+            path
+        })
+    });
+    let paths = cancelled
+        .union(&cancelled_before)
+        .copied()
+        .map(Path::from)
+        .chain(changed)
+        .collect();
+    has_hidden_writes(&new, &paths)
+        || (had_conflicts && (!has_hidden_writes(&old, &paths) || has_conflicts(after)))
 }
 
 /// The result does not depend on the time, so expired data counts as live.
@@ -59,11 +73,19 @@ fn has_hidden_edits(entity: &Entity) -> bool {
     if state.deadline().is_none() {
         return !state.whole().names(0).is_empty();
     }
-    has_hidden_writes(&state, &entity.nested_field_names())
+    has_hidden_writes(
+        &state,
+        &entity
+            .nested_field_names()
+            .into_iter()
+            .map(Path::from)
+            .collect(),
+    )
 }
 
-fn has_hidden_writes(state: &LazyOrMap<'_>, names: &BTreeSet<&str>) -> bool {
-    let map = state.partial(names.iter().copied());
+fn has_hidden_writes(state: &LazyOrMap<'_>, paths: &BTreeSet<Path<'_>>) -> bool {
+    let map = state.partial(paths.iter().cloned());
+    let names: BTreeSet<_> = paths.iter().map(Path::field).collect();
     names.iter().any(|&name| {
         !Tree::is_single_value(&map, name, 0)
             && !Tree::new(&map, name, 0)
@@ -209,6 +231,13 @@ impl<'a> MapConflicts<'a> {
             }
         }
         conflicts
+    }
+
+    /// Returns true if an object that the write `dot` has created is not visible.
+    pub(super) fn has_hidden_creation(&self, dot: Dot) -> bool {
+        self.writes
+            .iter()
+            .any(|write| write.entry.is_creation() && write.entry.cell.dot == dot)
     }
 
     /// Returns the number of conflicts.

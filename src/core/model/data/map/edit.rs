@@ -72,7 +72,7 @@ impl<'a> MapEdit<'a> {
     /// the changes.
     #[must_use]
     pub fn patch(&self, patch: &Patch) -> Vec<FieldCell> {
-        let map = self.state.partial(patch.0.keys().map(String::as_str));
+        let map = self.state.partial(patch.paths());
         let mut write = map.write(self.dot, self.time, self.now_ms);
         if patch.has_values() && !self.exists() {
             write.create_map();

@@ -83,9 +83,15 @@ impl OfflineOperation for Operation {
                 self.write(write, edit.id, now_ms);
             });
             let after = merged(entity, &cells);
-            let after = LazyOrMap::new(&after, now_ms);
-            let after = self.view(&after);
-            let mut later = self.winning_edits(&after, dot, now_ms);
+            let state = LazyOrMap::new(&after, now_ms);
+            let mut after = self.view(&state);
+            let mut conflicts = MapConflicts::from_view(&after, now_ms);
+            if conflicts.has_hidden_creation(dot) {
+                // The result for an object depends on all its members.
+                after = state.partial(after.names(now_ms));
+                conflicts = MapConflicts::from_view(&after, now_ms);
+            }
+            let mut later = self.winning_edits(&after, &conflicts, dot, now_ms);
             if edit.version.lacking(context.vector) > 0 {
                 // An object that seems removed may not have arrived yet.
                 later.retain(|winner| winner.at.is_some());
@@ -107,10 +113,10 @@ impl OfflineOperation for Operation {
 }
 
 impl Operation {
-    /// Returns a view with the fields that the operation changes.
+    /// Returns a view with the paths that the operation changes.
     fn view<'m, 'a>(&self, map: &'m LazyOrMap<'a>) -> Cow<'m, OrMapView<'a>> {
         match self {
-            Self::Patch(patch, _) => map.partial(patch.0.keys().map(String::as_str)),
+            Self::Patch(patch, _) => map.partial(patch.paths()),
             Self::Put(_) | Self::Remove => Cow::Borrowed(map.whole()),
         }
     }
@@ -145,8 +151,14 @@ impl Operation {
     }
 
     /// Returns what is visible where the write `dot` has stored a hidden value, or removed one.
-    fn winning_edits(&self, after: &OrMapView<'_>, dot: Dot, now_ms: u64) -> Vec<WinningEdit> {
-        let mut later: Vec<_> = MapConflicts::from_view(after, now_ms)
+    fn winning_edits(
+        &self,
+        after: &OrMapView<'_>,
+        conflicts: &MapConflicts<'_>,
+        dot: Dot,
+        now_ms: u64,
+    ) -> Vec<WinningEdit> {
+        let mut later: Vec<_> = conflicts
             .iter()
             .filter(|lost| lost.cell.dot == dot)
             .map(|lost| winning_edit(&lost.path, lost.values().1))

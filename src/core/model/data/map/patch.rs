@@ -85,6 +85,13 @@ impl Patch {
             .any(|change| !matches!(change, Change::Remove))
     }
 
+    /// Returns the paths that a view must have for this patch.
+    pub(super) fn paths(&self) -> impl Iterator<Item = Path<'_>> {
+        self.0
+            .iter()
+            .flat_map(|(name, change)| change.paths(Path::from(&**name)))
+    }
+
     /// Returns the patch that replaces the value at `path`.
     pub(super) fn replacing(path: &Path<'_>, value: FieldValue) -> Self {
         let members: Vec<_> = path.names().skip(1).collect();
@@ -121,6 +128,18 @@ impl Patch {
 }
 
 impl Change {
+    fn paths<'a>(&self, path: Path<'a>) -> Vec<Path<'a>> {
+        match self {
+            Self::Remove | Self::Replace(_) => vec![path],
+            Self::Merge(members) if members.0.is_empty() => vec![only_object(&path)],
+            Self::Merge(members) => members
+                .0
+                .iter()
+                .flat_map(|(name, change)| change.paths(path.join(name)))
+                .collect(),
+        }
+    }
+
     /// Reads the change of a path inside of `depth` objects, not counting the map.
     fn from_json(mut json: Value, depth: usize) -> Result<Self, InvalidMap> {
         if let Some(literal) = only_member(&mut json, REPLACE) {
@@ -136,6 +155,11 @@ impl Change {
             leaf => FieldValue::literal(leaf, depth).map(Self::Replace),
         }
     }
+}
+
+/// Returns a path whose view has the object at `path`, but at most one of its members.
+pub(super) fn only_object<'a>(path: &Path<'a>) -> Path<'a> {
+    path.join("")
 }
 
 /// Adds the changes of a patch to a write. The caller decides whether that creates the map.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use grapevine_crdt::raw::{Entry, OrMapView, Path};
 use serde_json::{Map as Object, Value};
 
-use super::{FieldValue, value::MAX_DEPTH};
+use super::{FieldValue, partial_json::decode_selected, value::MAX_DEPTH};
 use crate::data::number::read_number;
 
 /// The live writes at one path and below it.
@@ -229,7 +229,7 @@ impl<'a> StoredValue<'a> {
                 is_object: true,
             });
         }
-        let value = FieldValue::decode(entry.bytes)?;
+        let value = decode_selected(map, &entry)?;
         let is_object = value.is_object();
         let mut json = value.into_json();
         let mut original = None;

@@ -23,7 +23,7 @@ pub(super) const BASE64: &str = "$base64";
 pub(super) const REPLACE: &str = "$replace";
 
 const BYTES_FORMAT: u8 = 1;
-const JSON_FORMAT: u8 = 2;
+pub(super) const JSON_FORMAT: u8 = 2;
 
 /// The reason why a map or a field is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

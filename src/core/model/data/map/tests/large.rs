@@ -13,7 +13,7 @@ use crate::{
     data::register::marker, offline_edit::without_duplicates,
 };
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
+const NAMES: [&str; 8] = ["a", "a", "a.x", "a.y", "a.x.x", "a.y.y", "b", "c.x"];
 
 /// Returns `entity` with tombstones between its fields, so that it is large and shows the same.
 fn padded(entity: &Entity) -> Entity {
@@ -30,14 +30,17 @@ fn padded(entity: &Entity) -> Entity {
     merged(entity, &tombstones)
 }
 
-fn change(kind: u8, name: &str) -> Value {
-    match kind % 5 {
-        0 => json!({name: kind}),
-        1 => json!({name: null}),
-        2 => json!({name: {"x": kind}}),
-        3 => json!({name: {"x": null}}),
-        _ => json!({name: {"$replace": {"x": 1, "y": 2}}}),
-    }
+/// Returns a patch of `path`, which has a dot before each member.
+fn change(kind: u8, path: &str) -> Value {
+    let leaf = match kind % 5 {
+        0 => json!(kind),
+        1 => json!(null),
+        2 => json!({}),
+        3 => json!({"x": null, "y": {"y": kind}}),
+        _ => json!({"$replace": {"x": {"x": 1, "y": 2}, "y": 2}}),
+    };
+    path.rsplit('.')
+        .fold(leaf, |value, name| json!({name: value}))
 }
 
 fn online_cells(map: &MapEdit<'_>, kind: u8, name: &str, now_ms: u64) -> Vec<FieldCell> {
@@ -55,7 +58,8 @@ fn offline_edit(number: u64, kind: u8, name: &str, version: &EntityVersion) -> O
         8 => json!({"op": "remove"}),
         9 => json!({"op": "put", "fields": {name: 1}}),
         10 => json!({"op": "patch", "patch": {name: 1}, "creates": [[]]}),
-        11..16 => json!({"op": "patch", "patch": change(kind, name), "creates": []}),
+        13 => json!({"op": "patch", "patch": change(kind, name), "creates": [["a", "y"]]}),
+        11..13 | 14..16 => json!({"op": "patch", "patch": change(kind, name), "creates": []}),
         _ => json!({"op": "patch", "patch": change(kind, name)}),
     };
     json["id"] = Uuid::from_u64_pair(0x8000, (1 << 63) + number)
