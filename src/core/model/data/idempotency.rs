@@ -23,7 +23,9 @@ use crate::{
     short_hash,
 };
 
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
+/// The format in the dumps of 0.4.0.
+const OLD_FORMAT: u8 = 2;
 /// The length of the key of an entity: its partition and a hash, in hexadecimal digits.
 const KEY_BYTES: usize = 34;
 /// The approximate size of a record on disk with its log and index rows, without the counter's
@@ -212,6 +214,24 @@ impl IdempotencyRecord {
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         codec::decode_versioned(FORMAT, bytes).ok()
+    }
+
+    /// Like [`Self::decode`], for a record in a dump of any release.
+    #[must_use]
+    pub fn from_dump(bytes: &[u8]) -> Option<Self> {
+        Self::decode(bytes).or_else(|| {
+            let (pool, requested_ms, expires_ms, fingerprint, count) =
+                codec::decode_versioned(OLD_FORMAT, bytes).ok()?;
+            Some(Self {
+                pool,
+                prefix: None,
+                requested_ms,
+                expires_ms,
+                timeline: None,
+                fingerprint,
+                count,
+            })
+        })
     }
 
     /// Returns the cell of the write `dot` at `time` that stores the record.

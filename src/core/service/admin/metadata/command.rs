@@ -141,7 +141,7 @@ fn load_request(
     encoded: &str,
     writer: &mut CommandWriter<'_, '_>,
 ) -> Result<(), ServiceError> {
-    let mut record = IdempotencyRecord::decode(&decode(encoded)?).ok_or_else(invalid)?;
+    let mut record = IdempotencyRecord::from_dump(&decode(encoded)?).ok_or_else(invalid)?;
     // The count is a part of the loaded value. Every vector covers this dot, and no slot has it.
     if let Some(count) = &mut record.count {
         count.acceptance.dot.seq = Seq::ZERO;
