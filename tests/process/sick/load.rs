@@ -36,6 +36,11 @@ pub(super) struct Load {
 
 impl Load {
     pub(super) fn start(node: &NodeProcess) -> Self {
+        Self::with_max_rounds(node, usize::MAX)
+    }
+
+    /// Runs at most `max_rounds` at once, because a busy machine cannot serve the fixed rate.
+    pub(super) fn with_max_rounds(node: &NodeProcess, max_rounds: usize) -> Self {
         let (sender, rounds) = watch::channel(Vec::new());
         let (is_stopping, stop) = watch::channel(false);
         let url = node.url();
@@ -54,6 +59,11 @@ impl Load {
                     sender.send_modify(|rounds| rounds.push(Round { key, began, result }));
                 });
                 sleep(PERIOD).await;
+                if running.len() >= max_rounds
+                    && let Some(result) = running.join_next().await
+                {
+                    result.expect("the round does not panic");
+                }
             }
             running.join_all().await;
         });

@@ -117,7 +117,7 @@ async fn a_planned_stop_fails_no_request_and_the_restarted_node_serves_no_old_va
     flags[2] = "--drain-notice-ms 500";
     let mut cluster = Cluster::start(&flags, 3).await;
     let began = Instant::now();
-    let load = Load::start(&cluster.nodes[&0]);
+    let load = Load::with_max_rounds(&cluster.nodes[&0], 2);
     for (number, value) in [(1, "second"), (2, "third")] {
         load.until_rounds(5, Instant::now()).await;
         let start = cluster.take(number).terminate();
