@@ -326,7 +326,8 @@ impl Reports {
     }
 
     pub(super) fn update_topology(&mut self, step: &Step<'_>, peers: &mut Peers) {
-        let Some(us) = step.view.replica() else {
+        // After a failed commit, this node has no incarnation, but its links can still end.
+        let Some(us) = step.view.replica().or(self.topology.us()) else {
             return;
         };
         if !std::mem::take(&mut self.links_changed) {

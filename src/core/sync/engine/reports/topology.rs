@@ -56,6 +56,11 @@ impl Topology {
         topology
     }
 
+    /// Returns the incarnation of this node for which the routes were computed.
+    pub(crate) const fn us(&self) -> Option<ReplicaId> {
+        self.us
+    }
+
     /// Returns the shortest paths from `root`, whose peers are `first`.
     fn tree(&self, root: ReplicaId, first: &[ReplicaId]) -> Tree {
         let mut tree: Tree = first.iter().map(|peer| (*peer, root)).collect();
