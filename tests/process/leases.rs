@@ -62,7 +62,8 @@ async fn set_voters(node: &NodeClient, names: &[&str]) -> Result<Value, RequestE
 async fn voting(directory: &Path) -> Vec<NodeProcess> {
     let nodes = joined(directory, &NAMES).await;
     let first = NodeClient::new(nodes[0].url());
-    let set = set_voters(&first, &NAMES).await.expect("all three agree");
+    // A busy member can miss the time limit for its consent.
+    let set = until("voters", || set_voters(&first, &NAMES)).await;
     assert_eq!(set["working"], true, "{set}");
     nodes
 }

@@ -298,10 +298,12 @@ impl Sites {
         let sites = Self::apart(count).await;
         sites.join().await;
         if voters > 0 {
-            sites.nodes[0]
-                .set_voters(&NAMES[..voters], false)
-                .await
-                .assert_success();
+            // A busy member can miss the time limit for its consent.
+            until("voters", async || {
+                let set = sites.nodes[0].set_voters(&NAMES[..voters], false).await;
+                (set.status == 200).then_some(()).ok_or(set)
+            })
+            .await;
         }
         sites
     }

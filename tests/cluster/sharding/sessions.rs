@@ -13,6 +13,7 @@ use crate::{
         nodes::{TestCluster, TestNode, close, nobody, sees_alive},
         responses::{body, expect, send, token},
         shards::apply,
+        wait::until,
     },
 };
 
@@ -96,7 +97,13 @@ async fn with_voter(count: usize) -> Cluster {
     let cluster = Cluster::start(count, 2).await;
     let gateway = cluster.api(&cluster.gateway);
     let voters = json!({"voters": ["gateway"]});
-    succeed(|| gateway.request("PUT", "/v1/cluster/voters").json(&voters)).await;
+    // A busy member can miss the time limit for its consent.
+    until("the voter", async || {
+        send(gateway.request("PUT", "/v1/cluster/voters").json(&voters))
+            .await
+            .error_for_status()
+    })
+    .await;
     cluster
 }
 

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from support.nodes import ENVIRONMENT, Cluster
+from support.nodes import ENVIRONMENT, Cluster, retry
 from support.sandbox import until
 from support.tools import BUILD_TIMEOUT_S, TARGET, run
 
@@ -52,7 +52,7 @@ def test_a_slim_node_stores_the_data_of_features_that_it_lacks(
             assert slim.send("GET", path).status == 503, path
 
         assert full.send("PUT", "/v1/cluster/voters", {"voters": ["slim"]}).status == 409
-        full.call("PUT", "/v1/cluster/voters", {"voters": ["full"]})
+        retry("the voter", lambda: full.call("PUT", "/v1/cluster/voters", {"voters": ["full"]}), 60)
         full.call("POST", "/v1/leases/job/acquire", {"holder": "worker"})
 
         full.call("PUT", "/v1/contacts/ada", {"name": "Ada Lovelace"})

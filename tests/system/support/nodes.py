@@ -244,7 +244,9 @@ class Cluster:
         for node in self.nodes:
             node.token = self.token
         self.converge()
-        first.call("PUT", "/v1/cluster/voters", {"voters": voters})
+        # A busy member can miss the time limit for its consent.
+        body = {"voters": voters}
+        retry("the voters", lambda: first.call("PUT", "/v1/cluster/voters", body), DEADLINE_S)
         if replication_factor:
             first.call("POST", "/v1/cluster/rebalance", {"replication_factor": replication_factor})
             for node in self.nodes:
