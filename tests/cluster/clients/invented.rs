@@ -205,8 +205,8 @@ async fn the_removal_of_a_contact_covers_no_later_write() {
     // Only a causal context names the first node afterwards.
     for node in [first, second] {
         cluster.sync().await;
-        let patch = json!({"name": node.name()});
-        expect(node.json("PATCH", path, &patch).await, 200).await;
+        let change = json!({"name": node.name()});
+        expect(node.json("PATCH", path, &change).await, 200).await;
     }
     attack(second, "k", &Invention::far_future(), &[replica(first)]).await;
     second.write("DELETE", path, "").await;

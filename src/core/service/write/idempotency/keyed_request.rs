@@ -22,6 +22,7 @@ pub(crate) enum KeyScope {
 }
 
 /// The result of looking up a count.
+#[expect(clippy::large_enum_variant, reason = "nearly all counts are new")]
 pub(crate) enum Lookup {
     New(KeyedCount),
     /// It was counted already. The first response, if it was recorded.
