@@ -127,6 +127,7 @@ export interface Schemas {
   Alarms: Alarms;
   BatchBody: BatchBody;
   BatchResults: BatchResults;
+  BlockBody: BlockBody;
   Blocker: Blocker;
   BoundKey: BoundKey;
   BundleImported: BundleImported;
@@ -224,7 +225,11 @@ export interface Schemas {
   PhoneBody: PhoneBody;
   Photo: Photo;
   PostalAddress: PostalAddress;
+  PrefixInfo: PrefixInfo;
   Problem: Problem;
+  PurgeBody: PurgeBody;
+  PurgeReport: PurgeReport;
+  QuotaBody: QuotaBody;
   RebalanceBody: RebalanceBody;
   RebalancePlan: RebalancePlan;
   RecoveryCounts: RecoveryCounts;
@@ -257,6 +262,8 @@ export interface Schemas {
   UnbindReport: UnbindReport;
   Url: Url;
   UrlBody: UrlBody;
+  UserInfo: UserInfo;
+  UsersReport: UsersReport;
   Voter: Voter;
   Voters: Voters;
   VotersBody: VotersBody;
@@ -282,7 +289,7 @@ export interface AccessRight {
    */
   prefix?: string | null;
   /**
-   * The role: `read`, `add`, `write` or `admin`.
+   * The role: `metrics`, `read`, `add`, `write` or `admin`.
    */
   role: string;
 }
@@ -392,6 +399,19 @@ export interface BatchResults {
    * The results.
    */
   results: WriteResult[];
+}
+/**
+ * Blocks or unblocks a user.
+ */
+export interface BlockBody {
+  /**
+   * False lifts the block.
+   */
+  blocked: boolean;
+  /**
+   * The claim `sub`, or the id of a limited access token.
+   */
+  user: string;
 }
 /**
  * A member that blocks garbage collection.
@@ -675,8 +695,8 @@ export interface ClusterLayout {
   warnings: string[];
 }
 /**
- * The cluster as one node sees it. For a limited access token, all sizes in bytes are 0, `root` is
- * empty and `remaining_ms` is null, because they depend on the values of others.
+ * The cluster as one node sees it. A JWT or a limited token gets only `failover_urls`, and with
+ * `*` in them the `http` of each hub. The other values are then empty or 0.
  */
 export interface ClusterStatus {
   /**
@@ -2085,7 +2105,7 @@ export interface MergeResult {
    */
   leaves_out_later?: boolean;
   /**
-   * `applied`, `already_there`, `lost`, `gone`, `behind`, `too_old` or `rejected`.
+   * `applied`, `already_there`, `lost`, `gone`, `behind`, `too_old`, `over_quota` or `rejected`.
    */
   status: string;
   /**
@@ -2093,7 +2113,7 @@ export interface MergeResult {
    */
   version?: string;
   /**
-   * The reason why the edit was rejected.
+   * The reason why the edit was rejected, or is over the quota.
    */
   why?: string;
 }
@@ -2150,7 +2170,8 @@ export interface Message {
  */
 export interface MessageBody {
   /**
-   * 1 to 256 bytes without control characters.
+   * 1 to 256 bytes without control characters. The node replaces it by the `sub` of a JWT, or by
+   * the name of a limited token that is not public.
    */
   author: string;
   /**
@@ -2605,6 +2626,31 @@ export interface PostalAddress {
   street?: string | null;
 }
 /**
+ * The data under a prefix that users can write.
+ */
+export interface PrefixInfo {
+  /**
+   * The bytes that count towards the quota.
+   */
+  bytes: number;
+  /**
+   * True if an admin has set the quota for this prefix.
+   */
+  has_own_quota: boolean;
+  /**
+   * The prefix, such as `users/ann/`.
+   */
+  prefix: string;
+  /**
+   * The quota; null if there is none.
+   */
+  quota_bytes: number | null;
+  /**
+   * The bytes of remembered deletions and idempotency records.
+   */
+  remembered_bytes: number;
+}
+/**
  * An error (RFC 9457). It may have more fields.
  */
 export interface Problem {
@@ -2636,6 +2682,7 @@ export interface Problem {
     | "urn:problem-type:grapevine:invalid-field"
     | "urn:problem-type:grapevine:unauthorized"
     | "urn:problem-type:grapevine:forbidden"
+    | "urn:problem-type:grapevine:quota-exceeded"
     | "urn:problem-type:grapevine:misdirected-request"
     | "urn:problem-type:grapevine:not-found"
     | "urn:problem-type:grapevine:method-not-allowed"
@@ -2644,6 +2691,7 @@ export interface Problem {
     | "urn:problem-type:grapevine:precondition-failed"
     | "urn:problem-type:grapevine:too-large"
     | "urn:problem-type:grapevine:too-many-attempts"
+    | "urn:problem-type:grapevine:rate-limited"
     | "urn:problem-type:grapevine:unsupported-media-type"
     | "urn:problem-type:grapevine:internal"
     | "urn:problem-type:grapevine:unavailable"
@@ -2660,6 +2708,47 @@ export interface Problem {
     | "urn:problem-type:grapevine:not-reached"
     | "urn:problem-type:grapevine:behind"
     | "urn:problem-type:grapevine:gone";
+}
+/**
+ * The data to purge. Give one of the fields.
+ */
+export interface PurgeBody {
+  /**
+   * A prefix in all collections, such as `users/ann/`, or in one, such as `topics:inbox-ann/`.
+   * If it does not end with a slash, add `*`.
+   */
+  prefix?: string | null;
+  /**
+   * The claim `sub` of a user. It stands for each prefix with `{sub}` in `jwt_write` and
+   * `jwt_read`.
+   */
+  user?: string | null;
+}
+/**
+ * The result of a purge.
+ */
+export interface PurgeReport {
+  /**
+   * The number of deleted items. Each message and each member of a set counts.
+   */
+  deleted: number;
+  /**
+   * The prefixes that were purged.
+   */
+  prefixes: string[];
+}
+/**
+ * Sets the quota of a prefix.
+ */
+export interface QuotaBody {
+  /**
+   * The quota. Null restores the default.
+   */
+  bytes: number | null;
+  /**
+   * The prefix, exactly as the rights of its users have it.
+   */
+  prefix: string;
 }
 /**
  * A request for a new layout.
@@ -3030,7 +3119,7 @@ export interface TokenDraft {
    */
   rights?: AccessRight[];
   /**
-   * The role: `read`, `add`, `write` or `admin`. It is required, unless the token has `rights`.
+   * The role: `metrics`, `read`, `add`, `write` or `admin`. It is required without `rights`.
    */
   role?: string;
 }
@@ -3247,6 +3336,44 @@ export interface UrlBody {
    * The address as it was written.
    */
   url: string;
+}
+/**
+ * A user with a JWT, or a limited access token.
+ */
+export interface UserInfo {
+  /**
+   * The time of the block (RFC 3339); null if the user is not blocked.
+   */
+  blocked_at: string | null;
+  /**
+   * The number of refusals by a limit.
+   */
+  refused: number;
+  /**
+   * The requests since the node started.
+   */
+  requests: number;
+  /**
+   * The name of the access token; null for a JWT.
+   */
+  token_name: string | null;
+  /**
+   * The claim `sub`, or the id of the access token.
+   */
+  user: string;
+}
+/**
+ * The users and prefixes that use the most.
+ */
+export interface UsersReport {
+  /**
+   * The largest prefixes, and those with a quota of their own; the largest first.
+   */
+  prefixes: PrefixInfo[];
+  /**
+   * The users with the most requests to this node, and the blocked ones; the busiest first.
+   */
+  users: UserInfo[];
 }
 /**
  * A voter.
