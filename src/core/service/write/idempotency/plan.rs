@@ -147,9 +147,16 @@ impl RecordPlan {
                 let time = request.time;
                 let awaits_aging = row.is_undated && !request.has_aged;
                 self.awaits_aging |= awaits_aging;
-                let is_obsolete = has_expired && request.is_stable && !awaits_aging;
+                let is_obsolete =
+                    has_expired && request.is_stable && request.can_settle && !awaits_aging;
                 if !is_obsolete && !needs_space {
-                    waiting.insert(partition);
+                    // Later records wait for the same reason, so they need not be read. But the
+                    // records of a lost writer stay unclaimed for ever, and must delay no others.
+                    if !source.stable.contains_key(&partition)
+                        || (request.is_claimed && (awaits_aging || !request.is_stable))
+                    {
+                        waiting.insert(partition);
+                    }
                     return ControlFlow::Continue(());
                 }
                 // The store retains it. It must neither fill the plan, nor push newer records out.
@@ -201,7 +208,8 @@ impl RecordPlan {
             time,
             is_claimed,
             has_aged: entity.cells().all(|(_, cell)| aged.covers(cell.dot)),
-            is_stable: can_settle && dots.all(|dot| source.is_stable(partition, dot)),
+            can_settle,
+            is_stable: dots.all(|dot| source.is_stable(partition, dot)),
             counter,
         })
     }
@@ -247,6 +255,7 @@ impl RecordPlan {
 }
 
 /// The records of one request.
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 struct StoredRequest {
     /// The time of its last count.
     time: Timestamp,
@@ -254,6 +263,8 @@ struct StoredRequest {
     is_claimed: bool,
     /// True if this node has had all its records for the lifetime of a key.
     has_aged: bool,
+    /// True if all earlier duplicates of its counter are stable, or it has only one count.
+    can_settle: bool,
     /// True if no member can count it again, or reset only some of its counts.
     is_stable: bool,
     /// Its counter, if several replicas have counted it.
