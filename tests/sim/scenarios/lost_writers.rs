@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use grapevine_model::{Collection, Cut, EntityId, RecordPool};
+use grapevine_model::{Claim, Collection, Cut, EntityId, RecordPool};
 use grapevine_service::RecordPlan;
 use grapevine_sync::{Message, engine::Request};
 
@@ -283,6 +283,35 @@ fn a_full_pool_plans_only_deletions_that_the_store_makes() {
             .len()
     });
     assert_eq!(operations, [1, 0]);
+}
+
+#[test]
+fn unclaimed_records_do_not_delay_the_deletion_of_others() {
+    let mut scenario = Scenario::new(world(3, None));
+    scenario.send_pages(RECEIVER, 2);
+    let Scenario {
+        mut world,
+        counters,
+        ..
+    } = scenario;
+    world.cut_off(&[WRITER]);
+    for request in 10..30 {
+        world.write_durably(RECEIVER, &counters[0], Change::CountOnce(request));
+    }
+    let partition = counters[0].partition();
+    assert!(world.open(RECEIVER, partition));
+    let node = &world.nodes[RECEIVER];
+    let cut = node.state.cut();
+    let stable = BTreeMap::from([(partition, cut.vector(partition).clone())]);
+    let plan = RecordPlan::new(
+        (&node.rows, &node.state),
+        &stable,
+        &cut,
+        u64::MAX,
+        &BTreeMap::new(),
+    );
+    let deletions = plan.expect("the rows are intact").deletions(&node.state);
+    assert!(matches!(&deletions[0].claim, Claim::Collect { ids, .. } if ids.len() == 20));
 }
 
 /// The writer is lost and forgotten. Only the receiver has its edit of the first of two contacts,
