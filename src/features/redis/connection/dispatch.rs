@@ -122,7 +122,13 @@ pub(crate) async fn alone(
             Alone::Keys | Alone::DbSize | Alone::Members | Alone::HashScan | Alone::PubSub,
         ) => {
             let guard = match &account {
-                Some(account) => Some(account.exclusive.lock().await),
+                Some(account) => {
+                    let guard = account.exclusive.lock().await;
+                    // Otherwise the user would rest with a permit that others need.
+                    account.long_reads.rest().await;
+                    account.handlers.rest().await;
+                    Some(guard)
+                }
                 None => None,
             };
             Some((guard, service.long_replies.acquire().await))
