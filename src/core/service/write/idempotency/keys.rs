@@ -188,7 +188,7 @@ impl IdempotencyKeys {
             help,
             total(|usage| usage.requests),
         );
-        let help = "Their approximate size, which idempotency_keys_mib limits";
+        let help = "Their approximate size, which idempotency_keys_mib and the quotas limit";
         out.gauges(
             "grapevine_idempotency_keys_bytes",
             help,
