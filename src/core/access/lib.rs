@@ -26,6 +26,7 @@ pub use guard::{Guard, Principal, Refusal};
 pub use jwt::{InvalidJwt, Issuer, KeySet, User};
 pub use limits::{
     account::{Account, SharePermit},
+    command_timer::CommandTimer,
     fair_semaphore::{FairPermit, FairSemaphore, pause_for},
     refusals::{LimitExceeded, LimitKind, Refusals},
     turns::Turns,

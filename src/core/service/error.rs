@@ -262,6 +262,12 @@ impl ServiceError {
         }
     }
 
+    /// A command of a limited token that has used its CPU time.
+    #[must_use]
+    pub fn too_slow() -> Self {
+        Self::too_large(None, "this takes too long for a limited token; split it")
+    }
+
     /// An error that only a bug explains.
     pub fn internal(error: impl std::fmt::Display) -> Self {
         Self::Internal(error.to_string())

@@ -1,6 +1,6 @@
 //! A limited token cannot keep the writer busy with one command.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{OK, connect, world};
 use crate::support::responses::{expect, send};
@@ -23,7 +23,7 @@ async fn a_long_transaction_of_a_limited_token_changes_nothing() {
         assert_eq!(client.request(command).await, "+QUEUED\r\n");
     }
     let refusal = client.request("EXEC").await;
-    assert!(refusal.contains("reads too much data"), "{refusal}");
+    assert!(refusal.contains("takes too long"), "{refusal}");
     assert_eq!(client.request("HLEN own:b").await, ":0\r\n");
     world.close().await;
 }
@@ -40,5 +40,30 @@ async fn a_limited_token_adds_at_most_ten_thousand_members_at_once() {
         .request(&format!("SADD own:a {}", members.join(" ")))
         .await;
     assert!(refusal.contains("at most 10000 members"), "{refusal}");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn a_limited_token_cannot_repeat_a_costly_read_in_one_command() {
+    let world = world().await;
+    let admin = world.first().await;
+    // Each read of the field decodes the removed member.
+    for (method, member, status) in [
+        ("PUT", json!(vec![0; 20_000]), 201),
+        ("PATCH", Value::Null, 200),
+    ] {
+        let request = world.request(0, &admin, method, "/v1/maps/own:a");
+        let fields = json!({"f": {"a": 1, "b": member}});
+        let map = expect(send(request.json(&fields)).await, status).await;
+        assert_eq!(map["f"]["a"], 1);
+    }
+    let token = world.limited(&admin, "write", "maps", "own:").await;
+    let mut client = connect(&world).await;
+    assert_eq!(client.request(&format!("AUTH {token}")).await, OK);
+    let refusal = client
+        .request(&format!("HMGET own:a{}", " f".repeat(5_000)))
+        .await;
+    assert!(refusal.contains("takes too long"), "{refusal}");
+    assert_eq!(client.request("HLEN own:a").await, ":1\r\n");
     world.close().await;
 }

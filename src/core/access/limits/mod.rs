@@ -3,6 +3,7 @@
 
 pub(crate) mod account;
 pub(crate) mod client_id;
+pub(crate) mod command_timer;
 pub(crate) mod fair_semaphore;
 pub(crate) mod refusals;
 pub(crate) mod turns;

@@ -24,7 +24,7 @@ use super::{ClusterRows, Origin, sessions::wait_for_required};
 use crate::{
     Call, Caller, Command, CommitContext, DataView, EditSource, Features, Handler, OtherPartitions,
     Reader, Reply, RequiredWrites, Service, ServiceCall, ServiceError, Write, WriteReceipt,
-    access::Account,
+    access::{Account, CommandTimer},
     calls::Routes,
     cbor::{self, Cbor},
     run_all,
@@ -243,8 +243,9 @@ impl WriteOptions {
         };
         let mut results = Vec::new();
         let mut bytes = 0;
+        let mut timer = CommandTimer::default();
         for write in writes {
-            if bytes >= MAX_READ_BYTES {
+            if bytes >= MAX_READ_BYTES || timer.is_over(reader.caller.scope()) {
                 break;
             }
             let reply = write.read(&reader, &mut bytes);

@@ -5,11 +5,14 @@ use std::collections::VecDeque;
 use grapevine_model::Role;
 
 use super::{Replies, Write, WriteList, commit::authorize};
-use crate::{Caller, RequiredWrites, Service, ServiceError, Session, sharding::Commits};
+use crate::{
+    Caller, RequiredWrites, Service, ServiceError, Session, access::CommandTimer, sharding::Commits,
+};
 
 impl Service {
     /// Runs commands of features that only read, from the front of `reads`, until they and their
-    /// replies have about `max_bytes`. Returns their replies, at least one, and that size.
+    /// replies have about `max_bytes`, or a limited token has used its time. Returns their replies,
+    /// at least one, and that size.
     pub async fn read_some(
         &self,
         caller: &Caller,
@@ -32,7 +35,9 @@ impl Service {
             return Ok((replies, bytes));
         }
         let reader = self.read(caller, &Session::default()).await?;
+        let mut timer = CommandTimer::default();
         while bytes < max_bytes
+            && !timer.is_over(caller.scope())
             && let Some(read) = reads.pop_front()
         {
             replies.push(read.and_then(|read| read.read(&reader, &mut bytes)));

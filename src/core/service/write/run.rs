@@ -1,6 +1,6 @@
 //! Runs the writes of one request on the writer thread.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use grapevine_model::EntityId;
 use grapevine_store::{BatchWriter, StoreError};
@@ -22,12 +22,6 @@ use crate::{
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
 /// are refused before they run, because even a small write may return a large entity.
 pub(super) const MAX_REPLY_BYTES: usize = 8 * 1_024 * 1_024;
-
-/// A transaction cannot take turns with other users. That of a limited token is refused when it has
-/// passed both limits. The size alone would refuse many cheap changes of one map, and the time
-/// alone would refuse small transactions on a busy machine.
-const LONG_TRANSACTION_BYTES: usize = 16 * 1_024 * 1_024;
-const LONG_TRANSACTION_TIME: Duration = Duration::from_millis(200);
 
 /// An estimate of the work that follows a write, for each byte of its rows and its reply: the log,
 /// the flush, the pushes and the response. Many clients share that work, so it cannot be measured.
@@ -209,20 +203,13 @@ fn run_transaction(
 ) -> Result<Reply, ServiceError> {
     let mut replies = Vec::with_capacity(parts.len());
     let mut bytes = 0;
-    let start = Instant::now();
     writer.is_in_transaction = true;
     for write in parts {
         if !replies.is_empty() && writer.batch.check_space().is_err() {
             let detail = "the transaction changes too much data for one commit";
             return Err(ServiceError::too_large(None, detail));
         }
-        if writer.context.scope().is_limited()
-            && writer.read_bytes > LONG_TRANSACTION_BYTES
-            && start.elapsed() > LONG_TRANSACTION_TIME
-        {
-            let detail = "the transaction reads too much data; split it";
-            return Err(ServiceError::too_large(None, detail));
-        }
+        writer.check_time()?;
         writer.cleared_members = 0;
         writer.large_sets.clear();
         let reply = run(

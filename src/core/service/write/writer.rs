@@ -12,7 +12,8 @@ use grapevine_model::{
 use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
 
 use crate::{
-    IdempotencyKeys, RequestQuotas, ServiceError, WriteReceipt, data::shared_names, fencing::checks,
+    IdempotencyKeys, RequestQuotas, ServiceError, WriteReceipt, access::CommandTimer,
+    data::shared_names, fencing::checks,
 };
 
 /// The approximate size limit for all entities that one request reads to change them. All other
@@ -95,10 +96,11 @@ pub struct CommandWriter<'a, 'w> {
     /// The sets that had too many members to be deleted, each with the number of those that have
     /// not expired.
     pub(crate) large_sets: BTreeMap<SetKey, u64>,
+    timer: CommandTimer,
 }
 
 impl<'a, 'w> CommandWriter<'a, 'w> {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         batch: BatchWriter<'a, 'w>,
         context: &'a RequestContext,
         fence: Option<Fence>,
@@ -114,6 +116,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             is_in_transaction: false,
             cleared_members: 0,
             large_sets: BTreeMap::new(),
+            timer: CommandTimer::default(),
         }
     }
 
@@ -280,6 +283,14 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
     pub(crate) fn is_prefix_exhausted(&mut self, id: &EntityId) -> bool {
         let quotas = self.context.quotas.as_ref();
         quotas.is_some_and(|quotas| quotas.is_exhausted(id, &mut self.batch))
+    }
+
+    /// Refuses another step of a command that has taken too long.
+    pub fn check_time(&mut self) -> Result<(), ServiceError> {
+        if self.timer.is_over(self.context.scope()) {
+            return Err(ServiceError::too_slow());
+        }
+        Ok(())
     }
 
     fn check_reads(&self) -> Result<(), ServiceError> {

@@ -80,7 +80,7 @@ pub(crate) struct Pipeline {
     writes: VecDeque<Result<Write, ServiceError>>,
     /// Whether any of it changes data.
     has_changes: bool,
-    /// True if the last read reached [`MAX_READ_BYTES`].
+    /// True if the last read reached [`MAX_READ_BYTES`], or left commands for the next one.
     has_read_much: bool,
 }
 
@@ -223,7 +223,7 @@ impl Pipeline {
     ) -> Result<Results, RedisError> {
         let reading = service.read_some(caller, &mut self.writes, MAX_READ_BYTES);
         let (results, bytes) = reading.await?;
-        self.has_read_much = bytes >= MAX_READ_BYTES;
+        self.has_read_much = bytes >= MAX_READ_BYTES || !self.writes.is_empty();
         Ok(results)
     }
 

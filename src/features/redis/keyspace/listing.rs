@@ -54,7 +54,7 @@ pub(crate) async fn can_be_set(reader: &Reader, set: &SetKey) -> Result<bool, Se
 /// Returns the collection that has what a key shows.
 fn visible_collection(reader: &Reader, id: &EntityId) -> Result<Option<Collection>, ServiceError> {
     let read_bytes = &mut 0;
-    let source = &mut SnapshotData { reader, read_bytes };
+    let source = &mut SnapshotData::new(reader, read_bytes);
     let entities = KeyEntities::find(id, source, LookupScope::Visible)?;
     Ok(entities.visible(source)?.collection())
 }

@@ -7,7 +7,9 @@ use grapevine_model::{
     map::Map,
     set::{SetKey, SetState},
 };
-use grapevine_service::{CommandWriter, Reader, ServiceError, bytes_of, first_members};
+use grapevine_service::{
+    CommandWriter, Reader, ServiceError, access::CommandTimer, bytes_of, first_members,
+};
 use grapevine_store::{Rows, family_size};
 
 use super::KeyType;
@@ -38,6 +40,11 @@ pub(super) trait KeyData {
     /// Counts bytes that were read through [`Self::rows`].
     fn note_read(&mut self, bytes: usize);
 
+    /// Refuses another step of a command that has taken too long.
+    fn check_step(&mut self) -> Result<(), ServiceError> {
+        Ok(())
+    }
+
     /// Refuses to read another key if too much was read, unless [`Self::entity`] does that.
     fn check(&self) -> Result<(), ServiceError> {
         Ok(())
@@ -59,6 +66,10 @@ fn set_time(
 }
 
 impl KeyData for CommandWriter<'_, '_> {
+    fn check_step(&mut self) -> Result<(), ServiceError> {
+        self.check_time()
+    }
+
     fn now_ms(&self) -> u64 {
         self.context.now_ms
     }
@@ -86,11 +97,29 @@ pub(super) const MAX_READ_BYTES: usize = 32 * 1_024 * 1_024;
 
 /// A snapshot, and the size of the entities that were read from it.
 pub(super) struct SnapshotData<'a> {
-    pub(super) reader: &'a Reader,
-    pub(super) read_bytes: &'a mut usize,
+    reader: &'a Reader,
+    read_bytes: &'a mut usize,
+    timer: CommandTimer,
+}
+
+impl<'a> SnapshotData<'a> {
+    pub(super) fn new(reader: &'a Reader, read_bytes: &'a mut usize) -> Self {
+        Self {
+            reader,
+            read_bytes,
+            timer: CommandTimer::default(),
+        }
+    }
 }
 
 impl KeyData for SnapshotData<'_> {
+    fn check_step(&mut self) -> Result<(), ServiceError> {
+        if self.timer.is_over(self.reader.caller.scope()) {
+            return Err(ServiceError::too_slow());
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<(), ServiceError> {
         if *self.read_bytes > MAX_READ_BYTES {
             let detail = "the keys hold too much data together; ask for fewer keys at a time";

@@ -92,6 +92,7 @@ impl SetOperation {
         let mut sets = Vec::new();
         for id in keys {
             source.check()?;
+            source.check_step()?;
             let entities = KeyEntities::find(id, source, LookupScope::Visible)?;
             let visible = entities.visible(source)?;
             if visible.has_other_type(Some(KeyType::Set)) {
@@ -106,6 +107,7 @@ impl SetOperation {
         let mut reader = MemberReader { source, bytes: 0 };
         let mut members = reader.all(sets.next().and_then(Option::as_ref))?;
         for set in sets.flatten() {
+            reader.source.check_step()?;
             match self {
                 Self::Intersection => members = reader.filter(members, set, true)?,
                 Self::Difference => members = reader.filter(members, set, false)?,

@@ -93,6 +93,7 @@ impl KeyQuery {
             Self::Values(names) => {
                 let mut bytes = 0;
                 let values = names.iter().map(|name| {
+                    source.check_step()?;
                     let value = map.and_then(|map| Some(map.get(name)?.into_bytes()));
                     bytes += value.as_ref().map_or(0, Vec::len);
                     check_reply_size(bytes).map(|()| value)

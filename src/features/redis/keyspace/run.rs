@@ -20,6 +20,10 @@ use super::{
 /// A longer value is written at once, so that it counts for the size of its commit.
 const MAX_SHARED_BYTES: usize = 4 * 1_024;
 
+/// A command such as `RENAME` has this many operations. A client cannot split it, so only commands
+/// with more have a time limit.
+const MAX_UNTIMED_OPERATIONS: usize = 2;
+
 /// The hooks of Redis, for the service.
 pub const FEATURE: &dyn Feature = &Hooks;
 
@@ -85,11 +89,14 @@ impl FeatureCommand for KeysCommand {
     }
 
     fn read(&self, reader: &Reader, read_bytes: &mut usize) -> Result<Reply, ServiceError> {
-        let mut source = SnapshotData { reader, read_bytes };
+        let mut source = SnapshotData::new(reader, read_bytes);
         self.check_access(&reader.caller)?;
         let replies = collect(self.0.iter().map(|(id, operation)| match operation {
             KeyOperation::Read(query) => {
                 source.check()?;
+                if self.0.len() > MAX_UNTIMED_OPERATIONS {
+                    source.check_step()?;
+                }
                 let entities = KeyEntities::find(id, &mut source, LookupScope::Visible)?;
                 query.evaluate(id, &entities.visible(&mut source)?, &mut source)
             }
@@ -208,6 +215,9 @@ fn run_once(
             && !matches!(operation, KeyOperation::Read(_))
         {
             return Ok(reply.clone());
+        }
+        if operations.len() > MAX_UNTIMED_OPERATIONS {
+            writer.check_time()?;
         }
         let reply = operation.run(id, writer)?;
         if operation.stops_command(&reply) {
