@@ -17,6 +17,7 @@ pub(super) mod metered_body;
 pub(super) mod metered_response;
 mod progress;
 pub(super) mod request_id;
+mod tracked_body;
 
 use std::{
     convert::Infallible,
@@ -33,7 +34,7 @@ use axum::{
     Router,
     body::{Body, HttpBody},
     extract::ConnectInfo,
-    http::{HeaderValue, Request, Response, StatusCode, header},
+    http::{HeaderValue, Request, Response, StatusCode, Version, header},
     response::IntoResponse,
 };
 use grapevine_server::{ConnectionPermit, IncomingConnection, NegotiatedStream, Server};
@@ -53,7 +54,10 @@ use crate::{
     problem::{Problem, ProblemKind},
     router::assemble,
     routes::FeatureRoutes,
-    server::{departure::WatchedStream, headers::MAX_HEADER_BYTES, metered_response::is_small},
+    server::{
+        departure::WatchedStream, headers::MAX_HEADER_BYTES, metered_response::is_small,
+        tracked_body::TrackedBody,
+    },
     state::HttpState,
 };
 
@@ -197,7 +201,7 @@ async fn serve_connection<S, A, F>(
 /// so the client's next request goes to another node.
 async fn handle_request(
     context: Arc<ConnectionContext>,
-    mut request: Request<Incoming>,
+    request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let ConnectionContext {
         state,
@@ -205,9 +209,12 @@ async fn handle_request(
         client,
         permit,
     } = &*context;
-    if let Err(problem) = host::normalize(&mut request) {
-        return Ok(problem.into_response());
-    }
+    let is_tracked = request.version() < Version::HTTP_2 && !request.body().is_end_stream();
+    let has_ended = is_tracked.then(|| Arc::new(AtomicBool::new(false)));
+    let mut request = request.map(|inner| TrackedBody {
+        inner,
+        has_ended: has_ended.clone(),
+    });
     if request.body().is_end_stream() {
         permit.mark_busy();
     } else {
@@ -218,8 +225,12 @@ async fn handle_request(
     extensions.insert(ConnectInfo(*client));
     extensions.insert(Admission::OpenUntilFirstToken);
     extensions.insert(Arc::clone(permit));
-    let mut response = router.clone().oneshot(request).await?;
-    if state.draining.is_cancelled() {
+    let mut response = match host::normalize(&mut request) {
+        Ok(()) => router.clone().oneshot(request).await?,
+        Err(problem) => problem.into_response(),
+    };
+    let has_unread_body = has_ended.is_some_and(|has_ended| !has_ended.load(Ordering::Relaxed));
+    if has_unread_body || state.draining.is_cancelled() {
         let headers = response.headers_mut();
         headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

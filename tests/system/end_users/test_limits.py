@@ -27,3 +27,11 @@ def test_forged_tokens_lock_out_no_user_with_the_same_address(node, issuer):
         assert {connection.fetch("GET", "/v1/changes").status for _ in range(200)} == {401, 429}
     node.token = issuer.token("ann")
     node.call("GET", "/v1/changes")
+
+
+def test_a_response_before_the_end_of_the_body_announces_the_close(node, issuer):
+    node.token = issuer.token("eve")
+    refusal = node.send("PUT", "/v1/kv/secret", "", {"Content-Length": "1"})
+    assert (refusal.status, refusal.headers["Connection"]) == (403, "close")
+    for body in ["", "1", iter([b"chunked"])]:
+        assert "Connection" not in node.call("PUT", "/v1/kv/users/eve/a", body).headers
