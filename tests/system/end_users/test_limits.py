@@ -1,11 +1,11 @@
-"""Refused clients cannot use up the log or the CPU of a node."""
+"""Hostile clients cannot use up the log, the CPU, the memory or the connections of a node."""
 
 import contextlib
 import time
 
 import pytest
 
-from support.nodes import eventually
+from support.nodes import eventually, proc
 
 
 @pytest.mark.parametrize(("lifetime_s", "status"), [(600, 403), (-1, 401)])
@@ -35,3 +35,19 @@ def test_a_response_before_the_end_of_the_body_announces_the_close(node, issuer)
     assert (refusal.status, refusal.headers["Connection"]) == (403, "close")
     for body in ["", "1", iter([b"chunked"])]:
         assert "Connection" not in node.call("PUT", "/v1/kv/users/eve/a", body).headers
+
+
+def test_a_patch_does_not_copy_a_value_for_each_level_above_it(node, issuer):
+    def nested(value):
+        for _ in range(60):
+            value = {"a": value}
+        return value
+
+    node.token = issuer.token("eve")
+    path = "/v1/maps/users%2Feve%2Fdeep"
+    items = [{"": 0}] * 10_000
+    node.call("PUT", path, nested({"items": items}))
+    before_kib = proc(node.process, "status", "VmHWM")
+    assert node.call("PATCH", path, nested({"b": 1})).json() == nested({"items": items, "b": 1})
+    # One copy of the items takes about 7 MB.
+    assert proc(node.process, "status", "VmHWM") - before_kib < 200_000

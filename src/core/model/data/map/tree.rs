@@ -60,6 +60,19 @@ impl Write<'_, '_> {
         })
     }
 
+    /// Returns the value, with `members` in place of its own if it is an object. The replaced ones
+    /// are not copied, or each level of nesting would have a copy of all levels below it.
+    fn with_members(self, members: impl Iterator<Item = (String, Value)>) -> Value {
+        let Some(own) = self.json.as_object().filter(|_| self.is_object) else {
+            return self.json.clone();
+        };
+        let mut object: Object<String, Value> = members.collect();
+        for (name, value) in own {
+            object.entry(name.as_str()).or_insert_with(|| value.clone());
+        }
+        Value::Object(object)
+    }
+
     fn is_replacement(&self) -> bool {
         self.is_object && !self.entry.is_creation()
     }
@@ -162,29 +175,23 @@ impl<'a> Tree<'a> {
 
     /// Returns the value of `winner` after the patches inside it.
     fn merge(&self, winner: Write<'_, 'a>) -> Value {
-        let mut json = winner.json.clone();
-        for (name, tree) in self.members.iter().filter(|_| winner.is_object) {
-            if let Some(member) = tree.winner(winner.member(name)) {
-                json[name] = tree.merge(member);
-            }
-        }
-        json
+        winner.with_members(self.members.iter().filter_map(|(name, tree)| {
+            let member = tree.winner(winner.member(name))?;
+            Some((name.clone(), tree.merge(member)))
+        }))
     }
 
     /// Returns the value of a hidden write. Patches fill in the members that they have cancelled in
     /// it, so that a person who chooses it gets no fragment.
     fn complete(&self, hidden: Write<'_, 'a>) -> Value {
-        let mut json = hidden.json.clone();
-        for (name, tree) in self.members.iter().filter(|_| hidden.is_object) {
-            if let Some(member) = hidden.member(name) {
-                json[name] = tree.complete(member);
-            } else if hidden.original.get(name).is_some()
-                && let Some(member) = tree.winner(None)
-            {
-                json[name] = tree.merge(member);
-            }
-        }
-        json
+        hidden.with_members(self.members.iter().filter_map(|(name, tree)| {
+            let value = match hidden.member(name) {
+                Some(member) => tree.complete(member),
+                None if hidden.original.get(name).is_some() => tree.merge(tree.winner(None)?),
+                None => return None,
+            };
+            Some((name.clone(), value))
+        }))
     }
 
     fn find_hidden(
