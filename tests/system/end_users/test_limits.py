@@ -51,3 +51,10 @@ def test_a_patch_does_not_copy_a_value_for_each_level_above_it(node, issuer):
     assert node.call("PATCH", path, nested({"b": 1})).json() == nested({"items": items, "b": 1})
     # One copy of the items takes about 7 MB.
     assert proc(node.process, "status", "VmHWM") - before_kib < 200_000
+
+
+@pytest.mark.parametrize("method", ["PUT", "PATCH"])
+def test_a_write_with_too_many_fields_is_refused(node, issuer, method):
+    node.token = issuer.token("eve")
+    refusal = node.send(method, "/v1/maps/users%2Feve%2Fwide", dict.fromkeys(range(100_001), 0))
+    assert (refusal.status, b"at most 100000 fields" in refusal.body) == (422, True)

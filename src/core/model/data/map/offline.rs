@@ -42,6 +42,9 @@ pub(crate) fn read_operation(
         "put" => {
             let fields =
                 Patch::from_fields(object("fields")?).map_err(|error| error.to_string())?;
+            fields
+                .check_path_count()
+                .map_err(|error| error.to_string())?;
             if !fields.has_values() {
                 return Err("a map has at least one field; to remove it, send remove".to_owned());
             }

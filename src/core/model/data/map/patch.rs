@@ -8,7 +8,7 @@ use serde_json::{Map as Object, Value};
 use super::{
     FieldValue, InvalidMap, check_field,
     tree::Tree,
-    value::{BASE64, MAX_DEPTH, MAX_PATHS_BYTES, REPLACE, only_member},
+    value::{BASE64, MAX_DEPTH, MAX_PATHS, MAX_PATHS_BYTES, REPLACE, only_member},
 };
 use crate::data::exact_json::RESERVED_NAME;
 
@@ -55,7 +55,16 @@ impl Patch {
         if patch.paths_bytes(0) > MAX_PATHS_BYTES {
             return Err(InvalidMap::LongPaths);
         }
+        patch.check_path_count()?;
         Ok(patch)
+    }
+
+    /// Refuses a patch that would keep the writer for too long.
+    pub fn check_path_count(&self) -> Result<(), InvalidMap> {
+        if self.path_count() > MAX_PATHS {
+            return Err(InvalidMap::ManyPaths);
+        }
+        Ok(())
     }
 
     /// Reads fields that each replace the stored one as a whole. A null removes its field.
@@ -112,6 +121,14 @@ impl Patch {
             .into_iter()
             .map(|(name, json)| Ok((name, Change::from_json(json, depth)?)));
         changes.collect::<Result<_, _>>().map(Self)
+    }
+
+    fn path_count(&self) -> usize {
+        let counts = self.0.values().map(|change| match change {
+            Change::Merge(members) => 1 + members.path_count(),
+            Change::Remove | Change::Replace(_) => 1,
+        });
+        counts.sum()
     }
 
     /// Returns the size of all its paths, if each begins with `parent_bytes`.

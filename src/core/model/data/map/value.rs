@@ -16,6 +16,9 @@ pub(crate) const MAX_FIELD_BYTES: usize = 1_024;
 pub(super) const MAX_DEPTH: usize = 64;
 /// The maximum size of all paths of one patch together, in bytes. Each is stored in full.
 pub(super) const MAX_PATHS_BYTES: usize = 8 * 1_024 * 1_024;
+/// The maximum number of paths of one patch. Each costs the writer some microseconds, also if the
+/// map then turns out to be too large.
+pub(super) const MAX_PATHS: usize = 100_000;
 
 /// The member of the JSON object that stands for bytes.
 pub(super) const BASE64: &str = "$base64";
@@ -49,6 +52,9 @@ pub enum InvalidMap {
         "the paths of a patch must have at most {MAX_PATHS_BYTES} bytes together; store large objects with {REPLACE}"
     )]
     LongPaths,
+    /// A patch has too many paths.
+    #[error("one write can name at most {MAX_PATHS} fields and members; send it in parts")]
+    ManyPaths,
 }
 
 /// Checks a value that is inside of `depth` arrays and objects.

@@ -70,6 +70,7 @@ impl MapCommand {
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
+        let is_limited = writer.context.scope().is_limited();
         writer.write(id, |edit| {
             let write = map_edit(edit, now_ms);
             preconditions.check_write(|| match &self {
@@ -100,7 +101,7 @@ impl MapCommand {
             };
             match self {
                 Self::Put { fields, lifetime } => {
-                    let fields = Patch::from_fields(fields)?;
+                    let fields = read_fields(fields, is_limited)?;
                     if !fields.has_values() {
                         let detail = "a map has at least one field; to remove it, delete it";
                         return Err(ServiceError::invalid("body", detail));
@@ -115,7 +116,7 @@ impl MapCommand {
                     written(with_lifetime(cells, lifetime))
                 }
                 Self::PutFields(fields, lifetime) => {
-                    let cells = write.patch(&Patch::from_fields(fields)?);
+                    let cells = write.patch(&read_fields(fields, is_limited)?);
                     written(with_lifetime(cells, lifetime))
                 }
                 Self::PutField(name, value, lifetime) => {
@@ -156,6 +157,15 @@ impl MapCommand {
             }
         })
     }
+}
+
+/// A token without a limit can put any map that fits, so that each dump can be loaded.
+fn read_fields(fields: Object<String, Value>, is_limited: bool) -> Result<Patch, ServiceError> {
+    let patch = Patch::from_fields(fields)?;
+    if is_limited {
+        patch.check_path_count()?;
+    }
+    Ok(patch)
 }
 
 fn no_conflict() -> ServiceError {
