@@ -58,3 +58,13 @@ def test_a_write_with_too_many_fields_is_refused(node, issuer, method):
     node.token = issuer.token("eve")
     refusal = node.send(method, "/v1/maps/users%2Feve%2Fwide", dict.fromkeys(range(100_001), 0))
     assert (refusal.status, b"at most 100000 fields" in refusal.body) == (422, True)
+
+
+def test_a_map_has_no_more_small_values_than_one_body(node, issuer):
+    node.token = issuer.token("eve")
+    path = "/v1/maps/users%2Feve%2Fdense/fields/"
+    half = {"items": [{}] * 50_000}
+    node.call("PUT", path + "a", half)
+    assert node.send("PUT", path + "b", half).status == 413
+    node.call("PUT", path + "a", half)
+    node.call("PUT", path + "b", {"text": "{" * 50_000})

@@ -6,7 +6,10 @@
 
 use std::{cell::Cell, fmt};
 
-use grapevine_model::check_exact_json;
+use grapevine_model::{
+    check_exact_json,
+    map::{MAX_VALUES, VALUES_PER_OBJECT, count_values},
+};
 use serde::{
     Deserializer,
     de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor},
@@ -15,27 +18,9 @@ use serde_json::{Map, Number, Value};
 
 use crate::problem::Problem;
 
-/// The maximum number of values in a body. Parsed, each takes about 64 bytes, however short its
-/// text is.
-const MAX_VALUES: usize = 1_000_000;
-/// An object takes as much memory as this many values.
-const VALUES_PER_OBJECT: usize = 10;
-
 /// Refuses JSON that would take too much memory when it is parsed.
 pub(super) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
-    let mut values = 0;
-    let mut is_text = false;
-    let mut bytes = bytes.iter();
-    while let Some(byte) = bytes.next() {
-        match (byte, is_text) {
-            (b'"', _) => is_text = !is_text,
-            (b'\\', true) => _ = bytes.next(),
-            (b',' | b'[', false) => values += 1,
-            (b'{', false) => values += VALUES_PER_OBJECT,
-            _ => {}
-        }
-    }
-    if values > MAX_VALUES {
+    if count_values(bytes) > MAX_VALUES {
         let detail = format!(
             "the body has more than {MAX_VALUES} JSON values (an object counts as {VALUES_PER_OBJECT}); send it in parts"
         );

@@ -14,6 +14,7 @@ mod patch;
 mod tests;
 mod tree;
 mod value;
+mod value_count;
 mod view;
 
 pub use conflicts::{LostValue, MapConflicts, has_conflicts, has_conflicts_after};
@@ -21,4 +22,5 @@ pub use edit::{FieldChanges, MapEdit};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;
 pub use value::{FieldValue, InvalidMap, check_field};
+pub use value_count::{MAX_VALUES, VALUES_PER_OBJECT, adds_too_many_values, count_values};
 pub use view::Map;

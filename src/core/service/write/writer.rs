@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
     Collection, EntityId, FeatureName, Grant, Role, Scope, kv,
-    map::MapEdit,
+    map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
 };
@@ -156,6 +156,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             let cells = edit(&Edit { rows, ..*context })?;
             if request.scope().is_limited() {
                 shared_names::check(id, context, &cells, request.scope(), request.now_ms)?;
+                check_value_count(id, context.entity, &cells)?;
             }
             if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
                 return Ok(map_edit(context, request.now_ms).whole(&cells));
@@ -301,6 +302,22 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         }
         Ok(())
     }
+}
+
+/// Refuses a write after which each read of its map would take too much memory.
+fn check_value_count(
+    id: &EntityId,
+    entity: &Entity,
+    cells: &[FieldCell],
+) -> Result<(), ServiceError> {
+    if id.collection() == Collection::Maps && adds_too_many_values(entity, cells) {
+        let detail = format!(
+            "the map would have more than {MAX_VALUES} JSON values (an object counts as \
+             {VALUES_PER_OBJECT}); use several maps"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
 }
 
 /// Returns true if a write stores data of a user. The removal of a contact only stores its author.
