@@ -7,7 +7,7 @@
 //! - removals and clearings;
 //! - tombstones, except one that hides a value.
 
-use crate::raw::{Cell, Entity, Field, FieldKey, Value};
+use crate::raw::{Cell, Entity, Field, FieldKey};
 
 impl Entity {
     /// Returns the cells that the digest covers. Garbage collection does not change them.
@@ -23,15 +23,6 @@ impl Entity {
     /// that depends only on its field.
     pub fn digest_filter(&self) -> impl Fn(&FieldKey, &Field, &Cell) -> bool {
         let is_visible = self.is_visible();
-        move |key, field, cell| is_visible && is_digested(key, field, cell)
-    }
-}
-
-/// Returns true if the digest of a visible entity covers `cell`.
-pub(crate) fn is_digested(key: &FieldKey, field: &Field, cell: &Cell) -> bool {
-    match (key, &cell.value) {
-        (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
-        (_, Value::Tombstone) => core::ptr::eq(cell, field.winner()) && field.hides_a_value(),
-        _ => true,
+        move |key, field, cell| is_visible && field.is_digested(key, cell)
     }
 }

@@ -170,6 +170,15 @@ impl Field {
         self.0.iter()
     }
 
+    /// Returns true if the digest of a visible entity covers `cell`, which is in this field.
+    pub(crate) fn is_digested(&self, key: &FieldKey, cell: &Cell) -> bool {
+        match (key, &cell.value) {
+            (FieldKey::Removal(_) | FieldKey::Clearing(_), _) => false,
+            (_, Value::Tombstone) => core::ptr::eq(cell, self.winner()) && self.hides_a_value(),
+            _ => true,
+        }
+    }
+
     /// Returns true if the field shows a tombstone, but has a value among its conflicts.
     pub(crate) fn hides_a_value(&self) -> bool {
         let is_value = |cell: &Cell| cell.value != Value::Tombstone;

@@ -1,5 +1,21 @@
 //! Patterns for names, as in `KEYS news.*`.
 
+use bytes::Bytes;
+use grapevine_model::MAX_KEY_BYTES;
+
+use crate::protocol::reply::RedisError;
+
+/// The maximum length of a pattern in bytes. No key is longer.
+const MAX_PATTERN_BYTES: usize = MAX_KEY_BYTES;
+
+/// Refuses a pattern that would make a search slow.
+pub(crate) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
+    let fits = pattern.len() <= MAX_PATTERN_BYTES;
+    fits.then_some(pattern)
+        .ok_or_else(|| format!("ERR a pattern must have at most {MAX_PATTERN_BYTES} bytes").into())
+        .map_err(RedisError::into_refusal)
+}
+
 /// A pattern: `*` stands for any characters, `?` for one, `[ab]`, `[a-c]` and `[^a]` for one of a
 /// set. A backslash takes away the meaning of the next character.
 ///

@@ -4,10 +4,9 @@
 use core::{cmp::Reverse, iter};
 use std::collections::BTreeMap;
 
-use super::{Generation, OrMapView};
+use super::{Content, Entry, Generation, Slot, keys::content};
 use crate::raw::{
-    Dot, Entity, Field, FieldKey, Origin, ReplicaId, Seq, Timestamp, cell_totals::Sign,
-    entity_digest::is_digested, tree::Tree,
+    Dot, Field, FieldKey, Origin, ReplicaId, Seq, Timestamp, cell_totals::Sign, tree::Tree,
 };
 
 /// The way in which a write occurs in an entity.
@@ -26,7 +25,7 @@ enum Fact {
     Dot(DotKind, Dot),
     /// A write has a value or a creation in this generation. `None` begins a search.
     Generation(Origin, Seq, Reverse<Option<Generation>>),
-    /// The time of the latest value or increment of a field.
+    /// The time of a value, or of the latest increment in a slot.
     Time(Timestamp),
 }
 
@@ -90,7 +89,7 @@ impl VersionIndex {
             })
     }
 
-    /// Returns [`OrMapView::latest_time`] of a map without cancellations.
+    /// Returns the time of the latest value or increment, whatever cancellations hide.
     pub(super) fn latest_time(&self) -> Timestamp {
         match self.0.iter().next() {
             Some((Reverse(Fact::Time(time)), _)) => *time,
@@ -117,22 +116,36 @@ fn for_each_fact(key: &FieldKey, field: &Field, mut add: impl FnMut(Fact)) {
         if !cell.is_marker() {
             add(Fact::Dot(DotKind::Replaceable, cell.dot));
         }
-        if is_digested(key, field, cell) {
+        if field.is_digested(key, cell) {
             add(Fact::Dot(DotKind::Digested, cell.dot));
             for dot in cell.seen.iter().chain([cell.dot]) {
                 add(Fact::Dot(DotKind::Named, dot));
             }
         }
+        if let Some(entry) = Entry::new(key, cell) {
+            let Dot { replica, seq } = cell.dot;
+            let generation = Reverse(Some(entry.generation));
+            add(Fact::Generation(replica.into(), seq, generation));
+            add(Fact::Time(cell.rank.time()));
+        }
     }
-    let empty = Entity::default();
-    let map = OrMapView::from_fields(&empty, iter::once((key, field)));
-    for entry in map.all_entries() {
-        let Dot { replica, seq } = entry.cell.dot;
-        add(Fact::Generation(
-            replica.into(),
-            seq,
-            Reverse(Some(entry.generation)),
-        ));
+    if let Some(time) = latest_increment(field) {
+        add(Fact::Time(time));
     }
-    add(Fact::Time(map.latest_time()));
+}
+
+/// Returns the time of the latest increment, if `field` is a slot that has one.
+fn latest_increment(field: &Field) -> Option<Timestamp> {
+    let mut slots = field.cells().filter_map(|cell| match content(cell)? {
+        Content::Slot(slot) | Content::EditSlot(slot) => Some((cell, slot)),
+        _ => None,
+    });
+    let (cell, first) = slots.next()?;
+    let mut slot = Slot::clone(first);
+    for (_, concurrent) in slots {
+        slot.merge(concurrent);
+    }
+    let latest = slot.runs.iter().map(|run| run.time).max()?;
+    // A repair of the clock corrects only the time of the cell.
+    Some(latest.min(cell.rank.time()))
 }

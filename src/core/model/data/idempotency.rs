@@ -353,6 +353,8 @@ pub struct PrefixRow<'a> {
 impl<'a> PrefixRow<'a> {
     /// The first byte of the rows. The prefix, a zero, the size and the key follow.
     pub const TAG: u8 = 32;
+    /// The collection of the records.
+    pub const COLLECTION: Collection = Collection::IdempotencyKeys;
 
     /// Reads a row. Returns `None` if it is not a row of this index.
     #[must_use]

@@ -21,6 +21,7 @@ mod cut_worker;
 mod events;
 mod follower;
 mod forward;
+mod forwarded_caller;
 mod health;
 pub(crate) mod hints;
 mod messages;

@@ -1,57 +1,23 @@
 //! The client of a forwarded request. Its rights and limits also apply on the replica.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
-use grapevine_config::AuditLog;
-use grapevine_model::{Grant, GrantDraft, GrantId};
+use grapevine_model::{GrantDraft, GrantId};
 use serde::{Deserialize, Serialize};
-
-use crate::{Caller, ClientAddress, Service, access::Principal};
 
 /// The client of a forwarded request, and the settings of its coordinator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Origin {
     /// The access token with its id.
-    grant: Option<(GrantId, GrantDraft)>,
+    pub(super) grant: Option<(GrantId, GrantDraft)>,
     pub(super) now_ms: u64,
     pub(super) region: Option<String>,
     /// The address of a client with no token or a public one. Its limits apply to this address.
-    address: Option<IpAddr>,
+    pub(super) address: Option<IpAddr>,
 }
 
 impl Origin {
     pub(crate) fn token_id(&self) -> Option<GrantId> {
         self.grant.as_ref().map(|(id, _)| *id)
-    }
-}
-
-impl Service {
-    pub(crate) fn origin(&self, caller: &Caller) -> Origin {
-        let grant = caller.grant();
-        // The coordinator has checked the expiry.
-        let draft = |grant: &Grant| GrantDraft {
-            expires_ms: None,
-            ..grant.to_draft()
-        };
-        Origin {
-            grant: grant.map(|grant| (grant.id(), draft(grant))),
-            now_ms: self.clock.unix_ms(),
-            region: self.settings.region.as_deref().map(str::to_owned),
-            address: (grant.is_none() || caller.is_public()).then(|| caller.source.client.ip()),
-        }
-    }
-
-    /// Returns the client of a forwarded request. Its coordinator writes the audit log.
-    pub(crate) fn forwarded_caller(&self, origin: &Origin) -> Caller {
-        let mut caller = self.admit_owner();
-        caller.audit = AuditLog::Off;
-        if let Some(address) = origin.address {
-            caller.source.client = ClientAddress::new((address, 0).into(), None);
-        }
-        if let Some((id, draft)) = origin.grant.clone() {
-            caller.principal = Principal::By(Arc::new(Grant::transient(id, draft, 0)));
-        }
-        caller.account = self.users().account(&caller.principal, &caller.source);
-        caller
     }
 }

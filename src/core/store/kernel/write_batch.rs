@@ -382,7 +382,7 @@ impl<'a> WriteBatch<'a> {
             } else {
                 Usage::default() - usage
             };
-            self.add_usage(Collection::IdempotencyKeys, prefix, difference);
+            self.add_usage(PrefixRow::COLLECTION, prefix, difference);
         }
         self.put(Table::Search, row.to_vec(), value);
     }

@@ -36,7 +36,7 @@ pub fn visit_usage(
             && row.prefix.starts_with(prefix)
             && partitions.contains(row.partition)
         {
-            visit(Collection::IdempotencyKeys, row.prefix, row.usage);
+            visit(PrefixRow::COLLECTION, row.prefix, row.usage);
         }
         ControlFlow::Continue(())
     })

@@ -6,13 +6,13 @@
 //! one of the same user, but not on another node.
 
 use bytes::Bytes;
-use grapevine_model::{Collection, GrantId, KEY_COLLECTIONS, MAX_KEY_BYTES};
+use grapevine_model::{Collection, GrantId, KEY_COLLECTIONS};
 use grapevine_service::{MAX_PAGE_LIMIT, Page, PageRequest, Session};
 
 use super::{cursors::ScanPosition, hashes, keys::WRONG_TYPE, sets::set_key};
 use crate::{
     connection::{client::Client, pipeline::Pipeline},
-    glob::{Glob, literal_prefix},
+    glob::{Glob, checked_pattern, literal_prefix},
     keyspace::{can_be_set, count_keys, key_names},
     protocol::{
         decoder::integer,
@@ -26,8 +26,6 @@ const DEFAULT_COUNT: usize = 10;
 const MAX_LIST_BYTES: usize = 16 * 1_024 * 1_024;
 /// The memory that an item takes on the node beside its bytes.
 const ITEM_BYTES: usize = 16;
-/// The maximum length of a pattern in bytes. No key is longer.
-const MAX_PATTERN_BYTES: usize = MAX_KEY_BYTES;
 
 /// The arguments of a scan.
 struct ScanOptions {
@@ -256,14 +254,6 @@ impl Client {
 fn next_collection(collection: usize) -> Option<ScanPosition> {
     let next = collection + 1;
     (next < KEY_COLLECTIONS.len()).then_some((next, None))
-}
-
-/// Refuses a pattern that would make a search slow.
-pub(crate) fn checked_pattern(pattern: &Bytes) -> Result<&Bytes, RedisError> {
-    let fits = pattern.len() <= MAX_PATTERN_BYTES;
-    fits.then_some(pattern)
-        .ok_or_else(|| format!("ERR a pattern must have at most {MAX_PATTERN_BYTES} bytes").into())
-        .map_err(RedisError::into_refusal)
 }
 
 fn bytes_of(items: &[Vec<u8>]) -> usize {

@@ -5,9 +5,8 @@ use grapevine_service::Caller;
 use grapevine_telemetry::metrics::resident_bytes;
 
 use crate::{
-    commands::scan::checked_pattern,
     connection::client::{Client, VERSION, unknown_subcommand, wrong_arguments},
-    glob::Glob,
+    glob::{Glob, checked_pattern},
     keyspace::count_keys,
     protocol::{
         decoder::integer,

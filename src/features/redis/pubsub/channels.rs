@@ -12,12 +12,11 @@ use grapevine_service::{Filter, ServiceError};
 
 use super::subscribers::Subject;
 use crate::{
-    commands::scan::checked_pattern,
     connection::{
         client::{Client, unknown_subcommand, wrong_arguments},
         pipeline::Plan,
     },
-    glob::{Glob, literal_prefix},
+    glob::{Glob, checked_pattern, literal_prefix},
     protocol::reply::{RedisError, Reply},
 };
 

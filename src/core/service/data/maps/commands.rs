@@ -14,7 +14,6 @@ use serde_json::{Map as Object, Value};
 
 use crate::{
     Lifetime, MapFields, Preconditions, ServiceError, Tag,
-    data::maps::reads::no_map,
     write::{CommandWriter, Reply, map_edit},
 };
 
@@ -166,6 +165,10 @@ fn read_fields(fields: Object<String, Value>, is_limited: bool) -> Result<Patch,
         patch.check_path_count()?;
     }
     Ok(patch)
+}
+
+pub(super) fn no_map() -> ServiceError {
+    ServiceError::NotFound("there is no map with this key".to_owned())
 }
 
 fn no_conflict() -> ServiceError {

@@ -9,6 +9,7 @@ use grapevine_model::{
 };
 use serde_json::json;
 
+use super::commands::no_map;
 use crate::{
     Page, PageRequest, Reader, Service, ServiceError, data::to_api, offline::signer::VersionSigner,
 };
@@ -78,10 +79,6 @@ pub(crate) fn map_change(
             entry.map(|entry| json!(entry)),
         )
     }
-}
-
-pub(crate) fn no_map() -> ServiceError {
-    ServiceError::NotFound("there is no map with this key".to_owned())
 }
 
 /// The error for a field that a map does not have.
