@@ -15,8 +15,8 @@ const isText = (value) => typeof value === "string";
 const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
 /** True if a patch merges it by members. @param {unknown} value @returns {value is Fields} */
 export const hasMembers = (value) => isObject(value) && !isReplacement(value);
-/** @param {any} value */
-export const literal = (value) => (isReplacement(value) ? value.$replace : value);
+/** @param {unknown} value @returns {unknown} */
+export const literal = (value) => (isReplacement(value) ? memberOf(value, "$replace") : value);
 /** @param {unknown} object @param {string} name */
 export const memberOf = (object, name) =>
   isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
@@ -172,7 +172,9 @@ export async function lostFields(client, { collection, key, fields, patch = fiel
   const isMap = collection === "maps";
   const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
     if (element) return memberOf(patch[field], element) !== undefined;
-    const written = path.reduce((object, name) => literal(memberOf(object, name)), patch);
+    /** @type {unknown} */
+    let written = patch;
+    for (const name of path) written = literal(memberOf(written, name));
     return isSame(written, value);
   };
   try {
@@ -239,7 +241,9 @@ function editedValue(value, edit) {
       };
     case "maps patch":
     case "maps put": {
-      const fields = op === "put" ? putFields(edit.fields) : mergePatch(value?.fields, edit.patch);
+      const fields = /** @type {Fields} */ (
+        op === "put" ? putFields(edit.fields) : mergePatch(value?.fields, edit.patch)
+      );
       const isGone = Object.keys(fields).length === 0;
       return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
     }
@@ -250,7 +254,7 @@ function editedValue(value, edit) {
   }
 }
 
-/** Returns the fields of a map after a put. @param {Record<string, any>} [fields] */
+/** Returns the fields of a map after a put. @param {Record<string, unknown>} [fields] */
 export function putFields(fields = {}) {
   const given = Object.entries(fields).filter(([, value]) => value !== null);
   return Object.fromEntries(given.map(([name, value]) => [name, literal(value)]));
@@ -258,9 +262,9 @@ export function putFields(fields = {}) {
 
 /**
  * Returns `value` after a merge patch (RFC 7396).
- * @param {any} value
- * @param {any} patch
- * @returns {any}
+ * @param {unknown} value
+ * @param {unknown} patch
+ * @returns {unknown}
  */
 export function mergePatch(value, patch) {
   if (!hasMembers(patch)) return literal(patch);

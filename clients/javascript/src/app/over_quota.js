@@ -79,7 +79,8 @@ function join(first, second) {
     const paths = first.creates && creates && [...first.creates, ...creates];
     return { ...edit, patch: joinPatches(first.patch, patch), creates: paths };
   }
-  const fields = Object.entries(mergePatch(putFields(first.fields), patch)).map(([name, value]) => [
+  const patched = /** @type {object} */ (mergePatch(putFields(first.fields), patch));
+  const fields = Object.entries(patched).map(([name, value]) => [
     name,
     value === null || literal(value) !== value ? { $replace: value } : value,
   ]);
