@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The request of a node to a neighbour.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum NeighbourQuery {
-    /// Which of your version vectors do not have these hashes? The response is [`Vectors`].
+    /// Requests the version vectors that do not have these hashes. The response is [`Vectors`].
     Vectors(Vec<(PartitionId, u64)>),
     /// Requests a session token that covers all writes of the neighbour. The response is its text.
     Everything,

@@ -19,7 +19,7 @@ use crate::{
     neighbour_query::{NeighbourQuery, Vectors, hash},
 };
 
-/// How long a proposal of voters waits for the members without leases.
+/// A proposal of voters waits this long for the members without leases.
 const CONVERGENCE_WAIT: Duration = Duration::from_secs(5);
 
 /// The data of this node, for the leases.
