@@ -20,7 +20,7 @@ use super::world::World;
 use crate::support::{
     redis::RedisClient,
     responses::{expect, send},
-    wait::DEADLINE,
+    wait::{DEADLINE, eventually},
 };
 
 /// Returns the tokens of an admin, and of the users Ann and Bob.
@@ -231,9 +231,10 @@ async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
     let merge = world.request(0, &ann, "POST", "/v1/merge");
     let merge = send(merge.json(&json!({"now": now, "edits": [edit]})));
     let (merge, _) = tokio::join!(merge, async {
-        while service.users().requests().is_empty() {
-            tokio::task::yield_now().await;
-        }
+        eventually("the arrival of the merge", async || {
+            service.users().requests().pop()
+        })
+        .await;
         send(world.request(0, &admin, "PUT", "/v1/kv/a").body("new")).await
     });
     assert_ne!(expect(merge, 200).await["results"][0]["status"], "rejected");
