@@ -26,7 +26,7 @@ pub(crate) struct UsersArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// List the largest prefixes and the busiest users of one node, and all quotas and blocks
+    /// List the cluster's largest prefixes, one node's busiest users, and all quotas and blocks
     #[command(after_help = "Example:\n  grapevine users list --limit 100")]
     List {
         /// Number of largest prefixes, and of busiest users; at most 1000

@@ -22,8 +22,8 @@ impl Client {
 }
 
 impl Users<'_> {
-    /// Returns the `limit` largest prefixes and busiest users of one node, and all that have a
-    /// quota of their own or a block.
+    /// Returns the `limit` largest prefixes of the cluster and busiest users of one node, and all
+    /// that have a quota of their own or a block.
     ///
     /// Cancel safe.
     ///
