@@ -33,7 +33,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Member, MemberList, MemberListError, driver::Driver, founding::mark_founded};
+use super::{
+    Member, MemberList, MemberListError, driver::Driver, founding::mark_founded,
+    lost_time::undate_records,
+};
 
 /// How long an export waits for a settled report, and how often it asks.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
@@ -58,6 +61,10 @@ impl BundleLink {
     pub fn membership(&self) -> Result<Vec<u8>, BundleError> {
         let mut membership = BundleMembership::default();
         if let Some(driver) = &self.driver {
+            // No peer is there to show whether this node has lost time.
+            if let Some(contact_ms) = self.store.confirmed_clock().last_contact_ms() {
+                Handle::current().block_on(undate_records(&self.store, contact_ms));
+            }
             membership.reports = Handle::current().block_on(self.settled_reports(driver));
             membership.cut = self.store.snapshot().state().cut();
             membership.digests = driver.export_digests();

@@ -27,6 +27,7 @@ mod entries;
 mod founding;
 mod gossip;
 mod losses;
+mod lost_time;
 mod member_list;
 mod shard_map;
 pub mod transport;

@@ -72,7 +72,7 @@ impl Timekeeper {
 
     pub(crate) async fn save(&mut self) {
         let clock = self.store.confirmed_clock().clone();
-        if clock.is_self_confirming() || !self.store.snapshot().state().has_met_cluster() {
+        if clock.last_contact_ms().is_none() || !self.store.snapshot().state().has_met_cluster() {
             return;
         }
         self.saved_ms = clock.unix_ms();

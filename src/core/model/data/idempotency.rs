@@ -86,7 +86,9 @@ impl RecordPool {
         matches!(self.0, 2..FIRST_LIMITED_POOL)
     }
 
-    const fn is_offline(self) -> bool {
+    /// Returns true for the pools of offline edits, whose keys never expire.
+    #[must_use]
+    pub const fn is_offline(self) -> bool {
         matches!(self, Self::OFFLINE | Self::USER_OFFLINE)
     }
 
@@ -114,9 +116,9 @@ pub struct IdempotencyRecord {
     pub requested_ms: u64,
     /// The time from which a request with the same key is a new one (milliseconds since 1970).
     pub expires_ms: u64,
-    /// Set if the record is *undated*: its node had restarted, and no peer had agreed with its
-    /// clock yet. Both times may then be too early by any amount. Records with the same number have
-    /// the same error.
+    /// Set if the record is *undated*: its node may have been off or paused since a peer last
+    /// agreed with its clock. Both times may then be too early by any amount. Records with the same
+    /// number have the same error.
     pub timeline: Option<u64>,
     /// See [`IdempotencyKey::fingerprint`].
     pub fingerprint: Option<u64>,
@@ -178,6 +180,15 @@ impl IdempotencyRecord {
             }
         }
         requests
+    }
+
+    /// Returns the record of the last request in `entity`, if it is the only one of that request,
+    /// is dated, and has a count from `since_ms` on.
+    #[must_use]
+    pub fn last_dated(entity: &Entity, since_ms: u64) -> Option<Self> {
+        let [record] = <[Self; 1]>::try_from(Self::requests(entity).pop()?).ok()?;
+        let is_recent = record.acceptance()?.time.unix_ms() >= since_ms;
+        (is_recent && record.timeline.is_none()).then_some(record)
     }
 
     /// Returns true if `later`, which has the same key, is the record of a retry.

@@ -39,6 +39,8 @@ struct ClockState {
     peers: ClockPeers,
     /// The last time with which one of `peers` has agreed.
     time: ConfirmedTime,
+    /// The time of the last message from one of `peers`. No link outlasts a long pause.
+    last_contact: ConfirmedTime,
 }
 
 /// A clock that shows confirmed time. A new one confirms itself: it shows the wall clock.
@@ -60,6 +62,7 @@ impl ConfirmedClock {
             state: Mutex::new(ClockState {
                 peers: ClockPeers::None,
                 time: ConfirmedTime::at_least(0, 0),
+                last_contact: ConfirmedTime::at_least(0, 0),
             }),
             hasher: RandomState::new(),
         }
@@ -68,17 +71,21 @@ impl ConfirmedClock {
     /// Continues from the saved time, or without one from `last_write`. Blocks while it reads.
     pub fn resume(&self, last_write: Timestamp) {
         let last_write_ms = last_write.unix_ms().max(EARLIEST_UNIX_MS);
-        let unix_ms = small_file::read(&self.path, FORMAT)
-            .unwrap_or_else(|| last_write_ms.min(self.wall.unix_ms()));
+        let (unix_ms, contact_ms): (Option<u64>, u64) =
+            small_file::read(&self.path, FORMAT).unwrap_or_default();
+        let unix_ms = unix_ms.unwrap_or_else(|| last_write_ms.min(self.wall.unix_ms()));
         *lock(&self.state) = ClockState {
             peers: ClockPeers::Hubs,
             time: ConfirmedTime::at_least(unix_ms, self.monotonic_ms()),
+            last_contact: ConfirmedTime::at_least(contact_ms, self.monotonic_ms()),
         };
     }
 
     /// Saves the time for the next run. Blocks while it writes.
     pub fn save(&self) -> io::Result<()> {
-        small_file::write(&self.path, FORMAT, &self.unix_ms())
+        let unix_ms = self.time().map(|time| time.unix_ms(self.monotonic_ms()));
+        let contact_ms = lock(&self.state).last_contact.start_ms();
+        small_file::write(&self.path, FORMAT, &(unix_ms, contact_ms))
     }
 
     /// Follows a change of the members. A clock that has confirmed itself until now stays right.
@@ -86,6 +93,9 @@ impl ConfirmedClock {
         let mut state = lock(&self.state);
         if state.peers != peers && state.peers != ClockPeers::Hubs {
             state.time = ConfirmedTime::exactly(self.wall.unix_ms(), self.monotonic_ms());
+        }
+        if state.peers == ClockPeers::None {
+            state.last_contact = state.time;
         }
         state.peers = peers;
     }
@@ -111,10 +121,33 @@ impl ConfirmedClock {
         }
     }
 
+    /// Records that a message from a peer has arrived. Only the [`ClockPeers`] count.
+    pub fn record_contact(&self, is_hub: bool) {
+        let now = ConfirmedTime::exactly(self.wall.unix_ms(), self.monotonic_ms());
+        let mut state = lock(&self.state);
+        if is_hub || state.peers != ClockPeers::Hubs {
+            state.last_contact = now;
+        }
+    }
+
+    /// Returns the time of the last message from a peer; `None` if there is no other member.
+    #[must_use]
+    pub fn last_contact_ms(&self) -> Option<u64> {
+        let state = lock(&self.state);
+        (state.peers != ClockPeers::None).then(|| state.last_contact.start_ms())
+    }
+
+    /// Returns true if the node was off or paused between the last contact and `unix_ms`.
+    #[must_use]
+    pub fn has_lost_time(&self, unix_ms: u64) -> bool {
+        let last_contact = lock(&self.state).last_contact;
+        last_contact.lags_behind(unix_ms, self.monotonic_ms())
+    }
+
     /// Returns how far the true time may be from `request_ms`, the time of a [`RequestClock`].
     #[must_use]
     pub fn uncertainty(&self, request_ms: u64) -> TimeUncertainty {
-        let ClockState { peers, time } = *lock(&self.state);
+        let ClockState { peers, time, .. } = *lock(&self.state);
         if peers == ClockPeers::None {
             return TimeUncertainty::default();
         }

@@ -64,6 +64,18 @@ impl ConfirmedTime {
             .saturating_add(running_ms - running_ms / DRIFT_DIVISOR)
     }
 
+    /// Returns the time at which this one was confirmed.
+    pub(crate) const fn start_ms(self) -> u64 {
+        self.unix_ms
+    }
+
+    /// Returns true if more time has passed until `unix_ms` than a slow quartz can explain.
+    pub(crate) const fn lags_behind(self, unix_ms: u64, monotonic_ms: u64) -> bool {
+        let running_ms = monotonic_ms.saturating_sub(self.monotonic_ms);
+        let elapsed_ms = unix_ms.saturating_sub(self.unix_ms);
+        elapsed_ms > running_ms + running_ms / DRIFT_DIVISOR + TOLERANCE_MS
+    }
+
     /// Returns the time for a request of a client. A wall clock behind confirmed time is wrong, and
     /// would make new data look old. One that is ahead may be right, because the node was off.
     #[must_use]

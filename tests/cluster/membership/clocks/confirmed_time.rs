@@ -235,6 +235,70 @@ async fn a_retry_counts_once_after_the_only_hub_has_lost_time() {
     Box::pin(retries_after_lost_time(LinkKind::Metered, "hub", "shop")).await;
 }
 
+/// The way in which a node returns after a pause.
+enum Return {
+    Link,
+    Restart,
+    Bundle,
+}
+
+/// The shop is cut off, and a pause stops both its clocks for ten hours. Then it takes two counts.
+/// The client repeats one before the nodes meet, and the other afterwards.
+async fn retries_after_a_pause(way: Return) {
+    let site = TestCluster::new();
+    let hub = site.start("hub", &[]).await;
+    let clock = MovedClock::moved_by(0);
+    let mut shop = site.start("shop", &[&hub]).clock(clock.clone()).await;
+    sees_alive(&hub, &["hub", "shop"]).await;
+    all_equal(&[&hub, &shop]).await;
+    hub.shutdown().await;
+    eventually("the shop misses the hub", async || {
+        let members = shop.cluster().members().await;
+        members.iter().any(|member| !member.alive).then_some(())
+    })
+    .await;
+    count(&shop, "before").await;
+    count(&shop, "after").await;
+
+    let true_clock = MovedClock::moved_by(10 * HOUR_MS);
+    let hub = site.start("hub", &[&shop]).clock(true_clock.clone()).await;
+    count(&hub, "before").await;
+    match way {
+        Return::Link => {
+            clock.move_to(10 * HOUR_MS);
+            all_equal(&[&hub, &shop]).await;
+        }
+        Return::Restart => {
+            shop.shutdown().await;
+            shop = site.start("shop", &[&hub]).clock(true_clock).await;
+            all_equal(&[&hub, &shop]).await;
+        }
+        Return::Bundle => {
+            carry(&shop, &hub).await.expect("the bundle is accepted");
+        }
+    }
+    delete_old_records(&hub).await;
+    count(&hub, "after").await;
+    let value = NodeClient::new(url(&hub)).counter("sold").await;
+    assert_eq!(value.expect("the node responds"), 2);
+    close(vec![shop, hub]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_a_pause() {
+    Box::pin(retries_after_a_pause(Return::Link)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_a_pause_and_a_restart() {
+    Box::pin(retries_after_a_pause(Return::Restart)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_counts_once_after_a_pause_and_a_bundle() {
+    Box::pin(retries_after_a_pause(Return::Bundle)).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_of_another_hub_confirms_the_earlier_of_both_clocks() {
     let site = TestCluster::new();

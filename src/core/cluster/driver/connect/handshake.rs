@@ -15,6 +15,7 @@ use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use super::refusals::host;
 use crate::{
     driver::shared::Shared,
+    lost_time::undate_records,
     transport::{
         AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
     },
@@ -136,6 +137,13 @@ pub(crate) async fn establish(
             return Err(refusal.into());
         }
     };
+    let clock = shared.store.confirmed_clock();
+    if purpose == Purpose::Data
+        && clock.has_lost_time(theirs.unix_ms.max(now.unix_ms))
+        && let Some(contact_ms) = clock.last_contact_ms()
+    {
+        undate_records(&shared.store, contact_ms).await;
+    }
     shared.accounts.name(&traffic, &theirs.name);
     Ok(Handshake {
         ours,

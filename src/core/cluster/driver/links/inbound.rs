@@ -20,7 +20,14 @@ impl EventLoop {
             Inbound::Up(link, info) => self.link_up(link, info),
             Inbound::Message(link, message, memory) => match (self.peers.get(link), message) {
                 (Some(open), Message::Call { message }) => call_links::deliver(open, message),
-                (Some(_), message) => self.receive(link.peer, message, &memory),
+                (Some(_), message) => {
+                    let is_hub = self
+                        .peers
+                        .info(link.peer)
+                        .is_some_and(grapevine_sync::PeerInfo::is_voting_hub);
+                    self.shared.store.confirmed_clock().record_contact(is_hub);
+                    self.receive(link.peer, message, &memory);
+                }
                 (None, _) => {}
             },
             Inbound::Down(link) => match self.peers.close(link) {
