@@ -7,6 +7,7 @@ pub mod conflict;
 pub mod counter;
 pub(crate) mod exact_json;
 pub(crate) mod fencing;
+pub mod file;
 pub(crate) mod idempotency;
 pub(crate) mod instant;
 pub mod kv;
