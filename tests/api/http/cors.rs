@@ -25,6 +25,8 @@ async fn a_page_of_an_allowed_origin_counts_a_visit_with_one_request() {
         .to_str()
         .expect("ASCII");
     assert!(exposed.contains("Grapevine-Token"), "{exposed}");
+    assert!(exposed.contains("Grapevine-Api"), "{exposed}");
+    assert_eq!(counted.headers()["grapevine-api"], "1");
     assert_eq!(expect(counted, 200).await["value"], 1);
     let other = count(OTHER).await;
     assert!(!other.headers().contains_key("access-control-allow-origin"));

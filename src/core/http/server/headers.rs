@@ -18,6 +18,9 @@ use crate::request::header_lookup;
 /// 100 headers.
 pub(super) const MAX_HEADER_BYTES: usize = 32 * 1_024;
 
+/// With this header, a client can tell a node's response from the page of a firewall.
+const API: HeaderName = HeaderName::from_static("grapevine-api");
+const API_VERSION: HeaderValue = HeaderValue::from_static("1");
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 /// Nothing is loaded, framed or run.
 const NOTHING: HeaderValue =
@@ -34,6 +37,7 @@ const TLS_ONLY: HeaderValue = HeaderValue::from_static("max-age=63072000");
 /// Adds the headers to a response. Values that the handler set stay. `tls` says whether the
 /// response is sent over TLS.
 pub(crate) fn add_security_headers(headers: &mut HeaderMap, tls: bool) {
+    headers.insert(API, API_VERSION);
     headers.insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
     headers.insert(RESOURCE_POLICY, SAME_ORIGIN);
     headers.entry(CONTENT_SECURITY_POLICY).or_insert(NOTHING);
