@@ -7,7 +7,7 @@ use grapevine_access::LimitExceeded;
 use grapevine_api::{InvalidField, Lease};
 use grapevine_crdt::raw::CounterError;
 use grapevine_model::{
-    InvalidChannel, InvalidKey, InvalidMessage, InvalidTopic,
+    EditOutcome, InvalidChannel, InvalidKey, InvalidMessage, InvalidTopic,
     kv::{AddError, InvalidValue},
     map::InvalidMap,
     set::InvalidSet,
@@ -183,6 +183,9 @@ pub enum ServiceError {
     /// The node had an internal error. Its log has the details.
     #[error("the node had an internal error: {0}")]
     Internal(String),
+    /// A group of offline edits is not stored. Each of its edits gets this outcome.
+    #[error("an edit of the group was refused")]
+    GroupRefused(Box<EditOutcome>),
 }
 
 impl From<LimitExceeded> for ServiceError {

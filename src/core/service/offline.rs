@@ -5,6 +5,8 @@
 
 pub(crate) mod command;
 mod edit_ids;
+pub(crate) mod group;
+mod queue;
 pub(crate) mod signer;
 
 use std::{
@@ -14,14 +16,17 @@ use std::{
 
 use grapevine_api::{MergeResult, MergeResults};
 use grapevine_crdt::raw::{Dot, Rank, Timestamp};
-use grapevine_model::{
-    Collection, EditOutcome, EntityId, EntityVersion, OfflineEdit, PartitionSet, Role,
-};
+use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
 use grapevine_store::Snapshot;
 use serde_json::Value;
 use uuid::Uuid;
 
-use self::{edit_ids::with_user_ids, signer::VersionSigner};
+use self::{
+    edit_ids::with_user_ids,
+    group::{MAX_LATER_BYTES, refuse_invalid_groups, unit_ranges},
+    queue::{EditTarget, UnitQueue},
+    signer::VersionSigner,
+};
 use super::{
     Caller, Command, EditSource, Features, OfflineCommand, PendingWrites, Reply, Service,
     ServiceError, Session, Write, Writes,
@@ -31,9 +36,6 @@ use crate::{data::to_api, write::Destination};
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
 /// milliseconds.
 const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
-/// The maximum size in bytes of later edits in the results of one call. Further ones are left out,
-/// because even a small edit may lose to a large value.
-const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// The range of times in which this node accepts offline edits.
 pub(crate) struct OfflineWindow {
@@ -67,24 +69,19 @@ impl OfflineWindow {
     }
 }
 
-/// The entity of one edit, and the index of its result.
-struct EditTarget {
-    index: usize,
-    id: EntityId,
-    is_version_trusted: bool,
-}
-
-impl EditTarget {
-    fn sign_versions(&self, result: &mut MergeResult, signer: &VersionSigner) {
-        // The version of the result can repeat the numbers that the client has sent.
-        if let Some(version) = result.version.as_mut().filter(|_| self.is_version_trusted) {
-            signer.sign(&self.id, version);
-        }
-        // In a map, the value of a later edit is JSON that a client has written.
-        if self.id.collection() == Collection::Kv {
-            for winner in result.later.iter_mut().flatten() {
-                signer.sign_json(&self.id, &mut winner.value);
-            }
+fn sign_versions(target: &EditTarget, result: &mut MergeResult, signer: &VersionSigner) {
+    // The version of the result can repeat the numbers that the client has sent.
+    if let Some(version) = result
+        .version
+        .as_mut()
+        .filter(|_| target.is_version_trusted)
+    {
+        signer.sign(&target.id, version);
+    }
+    // In a map, the value of a later edit is JSON that a client has written.
+    if target.id.collection() == Collection::Kv {
+        for winner in result.later.iter_mut().flatten() {
+            signer.sign_json(&target.id, &mut winner.value);
         }
     }
 }
@@ -128,64 +125,104 @@ impl Service {
             let _not_here = self.wait_until(caller, missing).await;
         }
         let window = self.offline_window()?;
-        let mut targets = Vec::new();
-        let mut writes = Vec::new();
+        let mut queue = UnitQueue::default();
         let mut own = BTreeMap::new();
-        for (index, mut edit) in edits {
-            let id = edit.target.clone();
-            edit.is_version_trusted = given[index]["version"]
-                .as_str()
-                .is_none_or(|version| self.signer.verify(&id, version));
-            let target = EditTarget {
-                index,
-                id: id.clone(),
-                is_version_trusted: edit.is_version_trusted,
-            };
-            let time = edit.adjusted_time(ahead_ms, now_ms);
-            let source = EditSource::Client(with_user_ids(caller, &given[index]).into_owned());
-            let own = Arc::clone(own.entry(id.clone()).or_default());
-            if let Some(write) = window.write(edit, source, time, own) {
-                targets.push(target);
-                writes.push(Ok(write));
-            } else {
-                caller
-                    .begin(Role::Write, "merge")
-                    .with_entity(&id)
-                    .end_with(false);
-                set_status(&mut results[index], EditOutcome::TooOld);
+        let mut edits = edits.into_iter().peekable();
+        for range in unit_ranges(given) {
+            let mut targets = Vec::new();
+            let mut parts = Vec::new();
+            while let Some((index, mut edit)) = edits.next_if(|(index, _)| range.contains(index)) {
+                let id = edit.target.clone();
+                edit.is_version_trusted = given[index]["version"]
+                    .as_str()
+                    .is_none_or(|version| self.signer.verify(&id, version));
+                let time = edit.adjusted_time(ahead_ms, now_ms);
+                let source = EditSource::Client(with_user_ids(caller, &given[index]).into_owned());
+                let own = Arc::clone(own.entry(id.clone()).or_default());
+                targets.push(EditTarget {
+                    index,
+                    id,
+                    is_version_trusted: edit.is_version_trusted,
+                });
+                parts.extend(window.write(edit, source, time, own));
+            }
+            if parts.len() < targets.len() {
+                for target in targets {
+                    let entry = caller.begin(Role::Write, "merge");
+                    entry.with_entity(&target.id).end_with(false);
+                    set_status(&mut results[target.index], EditOutcome::TooOld);
+                }
+            } else if parts.len() > 1 {
+                let id = parts[0].id.clone();
+                queue.push(targets, Write::new(id, Command::Transaction(parts)));
+            } else if let Some(write) = parts.pop() {
+                queue.push(targets, write);
             }
         }
 
-        let mut targets = targets.into_iter();
-        let mut written = Writes::default();
-        let mut later_bytes = 0;
-        let mut pending = PendingWrites::authorized(self, caller, destination, writes);
-        while !pending.is_empty() {
-            for reply in pending.commit().await?.take_replies(&mut written) {
-                let target = targets.next().expect("each write has a target");
-                let result = &mut results[target.index];
-                match reply {
-                    Ok(reply) => {
-                        set_reply(result, reply, &mut later_bytes);
-                        target.sign_versions(result, &self.signer);
-                    }
-                    Err(
-                        error @ (ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. }),
-                    ) => {
-                        set_status(result, EditOutcome::Rejected(error.to_string()));
-                    }
-                    Err(ServiceError::QuotaExceeded { detail, .. }) => {
-                        "over_quota".clone_into(&mut result.status);
-                        result.why = Some(detail);
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-        }
+        let pending = PendingWrites::authorized(self, caller, destination, Vec::new());
+        let written = self.commit_units(queue, pending, &mut results).await?;
         let now = to_api::time(now_ms);
         let token = self.token_after(caller, session, written).await?;
         Ok((MergeResults { now, results }, token))
     }
+
+    /// Runs all units of `queue`, and completes their `results`.
+    async fn commit_units(
+        &self,
+        mut queue: UnitQueue,
+        mut pending: PendingWrites<'_>,
+        results: &mut [MergeResult],
+    ) -> Result<Writes, ServiceError> {
+        let mut written = Writes::default();
+        let mut later_bytes = 0;
+        while let Some((units, writes)) = queue.next_round() {
+            let mut units = units.into_iter();
+            pending.refill(writes);
+            while !pending.is_empty() {
+                for reply in pending.commit().await?.take_replies(&mut written) {
+                    let targets = units.next().expect("each write has its targets");
+                    queue.note_reply(&targets, &reply);
+                    let replies = match reply {
+                        Ok(Reply::Transaction(replies)) => replies,
+                        Ok(reply) => vec![reply],
+                        Err(error) => {
+                            for target in targets {
+                                set_refusal(&mut results[target.index], error.clone())?;
+                            }
+                            continue;
+                        }
+                    };
+                    for (target, reply) in targets.iter().zip(replies) {
+                        set_reply(&mut results[target.index], reply, &mut later_bytes);
+                        sign_versions(target, &mut results[target.index], &self.signer);
+                    }
+                }
+            }
+        }
+        Ok(written)
+    }
+}
+
+/// Completes the result of an edit that is not stored. Returns `error` if it ends the request.
+fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), ServiceError> {
+    match error {
+        ServiceError::GroupRefused(outcome) => set_status(result, *outcome),
+        ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. } => {
+            set_status(result, EditOutcome::Rejected(error.to_string()));
+        }
+        ServiceError::CrossPartition => {
+            let why = "in a sharded cluster, the keys of a group need one hash tag, as in \
+                       teams/{red}/orders/1";
+            set_status(result, EditOutcome::Rejected(why.to_owned()));
+        }
+        ServiceError::QuotaExceeded { detail, .. } => {
+            "over_quota".clone_into(&mut result.status);
+            result.why = Some(detail);
+        }
+        error => return Err(error),
+    }
+    Ok(())
 }
 
 /// Returns a result for each edit, and the edits that `caller` may make, with their indices. The
@@ -195,26 +232,35 @@ fn read_edits(
     caller: &Caller,
     given: &[Value],
 ) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
+    let mut ids = BTreeSet::new();
+    let read = |json: &Value| {
+        let edit = features.read_client_edit(&with_user_ids(caller, json))?;
+        if caller.check_for(Role::Write, &edit.target).is_err() {
+            return Err("the token does not allow this edit".to_owned());
+        }
+        if !ids.insert(edit.id) {
+            return Err("another edit of this request has the same id".to_owned());
+        }
+        Ok(edit)
+    };
+    let mut candidates: Vec<Result<OfflineEdit, String>> = given.iter().map(read).collect();
+    refuse_invalid_groups(given, &mut candidates);
     let mut results = vec![MergeResult::default(); given.len()];
     let mut edits = Vec::new();
-    let mut ids = BTreeSet::new();
-    for (index, (json, result)) in given.iter().zip(&mut results).enumerate() {
-        let refused = match features.read_client_edit(&with_user_ids(caller, json)) {
-            Ok(edit) if caller.check_for(Role::Write, &edit.target).is_err() => {
-                "the token does not allow this edit".to_owned()
-            }
-            Ok(edit) if ids.insert(edit.id) => {
-                let id = json["id"].as_str().and_then(|id| Uuid::try_parse(id).ok());
+    for (index, (candidate, result)) in candidates.into_iter().zip(&mut results).enumerate() {
+        let given_id = &given[index]["id"];
+        match candidate {
+            Ok(edit) => {
+                let id = given_id.as_str().and_then(|id| Uuid::try_parse(id).ok());
                 result.id = id.unwrap_or(edit.id).to_string().into();
                 result.key = Some(edit.target.display_key().to_owned());
                 edits.push((index, edit));
-                continue;
             }
-            Ok(_) => "another edit of this request has the same id".to_owned(),
-            Err(why) => why,
-        };
-        result.id = json.get("id").cloned().unwrap_or_default();
-        set_status(result, EditOutcome::Rejected(refused));
+            Err(why) => {
+                result.id = given_id.clone();
+                set_status(result, EditOutcome::Rejected(why));
+            }
+        }
     }
     (results, edits)
 }

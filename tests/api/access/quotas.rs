@@ -1,5 +1,7 @@
 //! A user cannot store more than the quota of a prefix, and cannot use up the space for deletions.
 
+mod groups;
+
 use std::collections::BTreeMap;
 
 use grapevine_config::NodeConfig;

@@ -12,7 +12,8 @@ pub struct MergeBody {
     #[schema(example = "2025-06-01T12:00:00Z")]
     pub now: Value,
     /// At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that
-    /// operation. `version` is the version that the client had read.
+    /// operation. `version` is the version that the client had read. Edits that follow each other
+    /// and have the same string as `group` are stored together, or not at all.
     #[schema(max_items = 1000)]
     pub edits: Vec<Value>,
 }

@@ -18,6 +18,11 @@ pub struct CommandTimer {
 }
 
 impl CommandTimer {
+    /// Gives a command that has begun more time.
+    pub fn extend(&mut self, time: Duration) {
+        self.start = self.start.map(|start| start + time);
+    }
+
     /// Returns true if a client with `scope` may not begin another step. The first call starts the
     /// timer, so one step always runs.
     pub fn is_over(&mut self, scope: &Scope) -> bool {

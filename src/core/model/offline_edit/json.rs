@@ -32,6 +32,7 @@ impl OfflineEdit {
             "key",
             "op",
             "follows",
+            "group",
             "not_after",
         ];
         let unknown = |name: &&String| {

@@ -103,7 +103,7 @@ impl EditDots {
 }
 
 impl OfflineCommand {
-    /// Returns what must be restored if this command runs again.
+    /// Returns what must be restored if this command is undone.
     pub(crate) fn edit_dots(&self) -> EditDots {
         EditDots(Arc::clone(&self.own), lock(&self.own).clone())
     }

@@ -312,7 +312,7 @@ impl Forwarding<'_> {
                     if let Ok((reply, receipts)) = &outcome {
                         self.reply_bytes += reply.bytes();
                         // Later edits of the same request must know what the replica has written.
-                        if let Command::Offline(command) = &part.write.command {
+                        for (command, reply) in part.write.offline_edits().zip(reply.parts()) {
                             command.note_written(reply);
                         }
                         // Later requests go to this replica until a preferred one has the write.

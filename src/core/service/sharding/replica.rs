@@ -131,8 +131,9 @@ impl OtherPartitions for RemoteAccess {
 }
 
 /// Returns true if `write` may read and change entities in other partitions.
-pub(super) const fn has_references(write: &Write) -> bool {
-    write.id.collection().rules().has_references
+pub(super) fn has_references(write: &Write) -> bool {
+    let mut parts = write.parts().iter();
+    parts.any(|part| part.id.collection().rules().has_references)
 }
 
 impl Call for WriteCall {
@@ -275,6 +276,8 @@ impl Service {
         let mut own_by_entity = BTreeMap::new();
         for write in &mut writes {
             self.renew_message_id(write)?;
+        }
+        for write in writes.iter_mut().flat_map(Write::parts_mut) {
             if let Command::Offline(command) = &mut write.command {
                 // The edits of one entity share the list of their writes. A hint has seen no other.
                 if let EditSource::Client(_) = command.source {

@@ -28,9 +28,10 @@ pub(super) fn end_audit(audited: Vec<Vec<AuditEntry>>, result: &CommitResult) {
         // A repeated post returns the first message, which has another id.
         let posted = reply.as_ref().ok();
         let posted = posted.and_then(|(reply, _)| reply.message_id());
+        let mut parts = reply.iter().flat_map(|(reply, _)| reply.parts());
         for one in begun {
-            match (&posted, reply) {
-                (_, Ok((Reply::Merged { outcome, .. }, _))) => {
+            match (&posted, parts.next()) {
+                (_, Some(Reply::Merged { outcome, .. })) => {
                     one.end_with(matches!(
                         outcome,
                         EditOutcome::Applied(_) | EditOutcome::AlreadyThere

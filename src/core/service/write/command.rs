@@ -108,13 +108,38 @@ impl Write {
         }
     }
 
+    /// Returns the writes of a transaction, or else this write.
+    pub(crate) fn parts(&self) -> &[Self] {
+        match &self.command {
+            Command::Transaction(writes) => writes,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    /// Like [`Self::parts`].
+    pub(crate) fn parts_mut(&mut self) -> &mut [Self] {
+        match self.command {
+            Command::Transaction(ref mut writes) => writes,
+            _ => std::slice::from_mut(self),
+        }
+    }
+
+    /// Returns this offline edit, or those of this group.
+    pub(crate) fn offline_edits(&self) -> impl Iterator<Item = &OfflineCommand> {
+        self.parts().iter().filter_map(|part| match &part.command {
+            Command::Offline(command) => Some(&**command),
+            _ => None,
+        })
+    }
+
+    /// Returns true for a transaction of offline edits.
+    pub(crate) fn is_group(&self) -> bool {
+        matches!(self.command, Command::Transaction(_)) && self.offline_edits().next().is_some()
+    }
+
     /// Returns the partitions of the entities that the client names.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
-        let writes = match &self.command {
-            Command::Transaction(writes) => writes.as_slice(),
-            _ => std::slice::from_ref(self),
-        };
-        writes.iter().flat_map(|write| {
+        self.parts().iter().flat_map(|write| {
             let others = write
                 .command
                 .feature()
@@ -139,6 +164,9 @@ impl Write {
         match &self.command {
             Command::Offline(command) => command.edit.version.lacking(vector),
             Command::Feature(command) => command.lacking(vector),
+            Command::Transaction(writes) => {
+                writes.iter().map(|write| write.lacking(snapshot)).sum()
+            }
             _ => 0,
         }
     }

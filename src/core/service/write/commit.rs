@@ -212,6 +212,12 @@ impl<'a> PendingWrites<'a> {
         Ok(result)
     }
 
+    /// Continues with further authorized writes of the request, after all others have run.
+    pub(crate) fn refill(&mut self, writes: WriteList) {
+        self.writes = writes;
+        self.quotas = None;
+    }
+
     /// Returns true if all writes have run.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

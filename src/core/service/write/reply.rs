@@ -161,6 +161,14 @@ impl Reply {
         }
     }
 
+    /// Returns the replies to the writes of a transaction, or else this reply.
+    pub(crate) fn parts(&self) -> &[Self] {
+        match self {
+            Self::Transaction(replies) => replies,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
     /// Returns the entity of the message that was posted.
     pub(super) fn message_id(&self) -> Option<EntityId> {
         let Self::Message(Message { topic, id, .. }) = self.original() else {

@@ -16,7 +16,10 @@ use crate::{
     admin::{metadata::command, purge::command::purge_entity},
     data::sets::commands::refuse_large_sets,
     fencing::checks::check_holder,
-    offline::command::EditDots,
+    offline::{
+        command::{EditDots, OfflineCommand},
+        group::run_group,
+    },
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
@@ -130,12 +133,12 @@ impl Write {
         }
         let missed = || request.others.as_ref().map(|others| others.missed());
         let missed_before = missed();
-        let undo = match &self.command {
-            Command::Offline(command) if request.others.is_some() => Some(command.edit_dots()),
-            _ => None,
-        };
+        let undo: Vec<_> = self
+            .offline_edits()
+            .map(OfflineCommand::edit_dots)
+            .collect();
         let edit_target = self.is_client_edit().then_some(&self.id);
-        batch.atomically(|batch| {
+        let outcome: Outcome = batch.atomically(|batch| {
             let mut writer = CommandWriter::new(batch.reborrow(), request, fence);
             let reply = run(
                 self.command,
@@ -147,7 +150,6 @@ impl Write {
             *read_bytes += writer.read_bytes;
             if missed() != missed_before {
                 // The replica fetches the rows, and runs the write again.
-                undo.into_iter().for_each(EditDots::restore);
                 return Err(StoreError::Overloaded.into());
             }
             let mut reply = reply?;
@@ -156,7 +158,11 @@ impl Write {
                 reply = Reply::Replayed(Box::new(reply));
             }
             Ok((reply, writer.written))
-        })
+        });
+        if outcome.is_err() {
+            undo.into_iter().for_each(EditDots::restore);
+        }
+        outcome
     }
 }
 
@@ -192,6 +198,17 @@ fn run(
         Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
         Command::Purge => purge_entity(id, writer),
         Command::ReserveKey(key) => reserve_key(id, key, writer),
+        Command::Transaction(parts) if parts.iter().any(Write::is_client_edit) => {
+            run_group(parts, writer, &|part, writer| {
+                run(
+                    part.command,
+                    &part.id,
+                    &part.preconditions,
+                    features,
+                    writer,
+                )
+            })
+        }
         Command::Transaction(parts) => run_transaction(parts, features, writer),
     }
 }

@@ -96,7 +96,7 @@ pub struct CommandWriter<'a, 'w> {
     /// The sets that had too many members to be deleted, each with the number of those that have
     /// not expired.
     pub(crate) large_sets: BTreeMap<SetKey, u64>,
-    timer: CommandTimer,
+    pub(crate) timer: CommandTimer,
 }
 
 impl<'a, 'w> CommandWriter<'a, 'w> {

@@ -1,0 +1,128 @@
+//! Groups of offline edits. A node stores a group whole, in one commit, or not at all.
+//!
+//! A group is a transaction of offline edits. Each part merges by its own rules, and has its own
+//! protection against repeats. So a group leaves no record, and replication knows nothing of it.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use grapevine_model::{Collection, EditOutcome, OfflineEdit, is_file_part};
+use serde_json::Value;
+
+use crate::{
+    ServiceError,
+    write::{CommandWriter, Reply, Write},
+};
+
+/// The maximum size in bytes of later edits in the results of one call. Further ones are left out,
+/// because even a small edit may lose to a large value.
+pub(super) const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
+/// The approximate size limit for the changes of a group. A row counts each time that it changes.
+const MAX_GROUP_BYTES: usize = 64 * 1_024 * 1_024;
+/// Each edit adds this to the CPU time of a user's command, so a full group fits on a slow node.
+const TIME_PER_EDIT: Duration = Duration::from_micros(500);
+/// The result of each edit repeats the reason, which can quote the request.
+const MAX_REASON_CHARS: usize = 300;
+
+/// Returns true if the JSON of an edit names a group.
+fn is_in_group(edit: &Value) -> bool {
+    !edit["group"].is_null()
+}
+
+/// Returns the indexes of each group, and of each edit without a group.
+pub(super) fn unit_ranges(given: &[Value]) -> Vec<Range<usize>> {
+    let mut end = 0;
+    given
+        .chunk_by(|one, next| is_in_group(one) && one["group"] == next["group"])
+        .map(|unit| {
+            end += unit.len();
+            end - unit.len()..end
+        })
+        .collect()
+}
+
+/// Refuses all edits of each group that has a refused edit, or that breaks a rule for groups.
+pub(super) fn refuse_invalid_groups(given: &[Value], edits: &mut [Result<OfflineEdit, String>]) {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for range in unit_ranges(given) {
+        let first = &given[range.start];
+        if is_in_group(first) {
+            let name = first["group"].as_str();
+            groups.entry(name).or_default().push(range);
+        }
+    }
+    for (name, ranges) in groups {
+        let reason = match (name, &ranges[..]) {
+            (None, _) => Some("group must be a string".to_owned()),
+            (_, [range]) => first_refusal(&edits[range.clone()]),
+            _ => Some("the edits of a group must follow each other".to_owned()),
+        };
+        if let Some(reason) = reason {
+            for index in ranges.into_iter().flatten() {
+                edits[index] = Err(reason.clone());
+            }
+        }
+    }
+}
+
+fn first_refusal(group: &[Result<OfflineEdit, String>]) -> Option<String> {
+    group
+        .iter()
+        .enumerate()
+        .find_map(|(index, edit)| match edit {
+            Ok(OfflineEdit { target, .. }) => {
+                let is_file = target.collection() == Collection::Kv && is_file_part(target.key());
+                is_file.then(|| group_reason(index, "a group cannot have parts of files"))
+            }
+            Err(reason) => Some(group_reason(index, reason)),
+        })
+}
+
+fn group_reason(index: usize, reason: &str) -> String {
+    format!(
+        "edit {} of the group: {reason:.MAX_REASON_CHARS$}",
+        index + 1
+    )
+}
+
+/// Passes each edit of a group to `run`. After an error, the caller must undo all of them.
+pub(crate) fn run_group(
+    parts: Vec<Write>,
+    writer: &mut CommandWriter<'_, '_>,
+    run: &dyn Fn(Write, &mut CommandWriter<'_, '_>) -> Result<Reply, ServiceError>,
+) -> Result<Reply, ServiceError> {
+    let refuse = |outcome| Err(ServiceError::GroupRefused(Box::new(outcome)));
+    let max_commit_bytes = writer.batch.commit_bytes() + MAX_GROUP_BYTES;
+    let mut replies = Vec::with_capacity(parts.len());
+    let mut later_bytes = 0;
+    writer.is_in_transaction = true;
+    for (index, part) in parts.into_iter().enumerate() {
+        if writer.batch.commit_bytes() > max_commit_bytes {
+            let detail = "the group changes too much data for one commit; split it";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        writer.check_time()?;
+        writer.timer.extend(TIME_PER_EDIT);
+        let mut reply = run(part, writer)?;
+        if let Reply::Merged { outcome, .. } = &mut reply {
+            let later: &mut [_] = match outcome {
+                EditOutcome::Rejected(reason) => {
+                    return refuse(EditOutcome::Rejected(group_reason(index, reason)));
+                }
+                EditOutcome::TooOld => return refuse(EditOutcome::TooOld),
+                EditOutcome::Behind => return refuse(EditOutcome::Behind),
+                EditOutcome::Applied(later) | EditOutcome::Hidden(later) => later,
+                EditOutcome::Lost(later) => std::slice::from_mut(later),
+                EditOutcome::AlreadyThere | EditOutcome::Gone => &mut [],
+            };
+            // The response will leave these values out.
+            if later_bytes >= MAX_LATER_BYTES {
+                for winner in later {
+                    winner.value = Value::Null;
+                }
+            }
+        }
+        later_bytes += reply.bytes();
+        replies.push(reply);
+    }
+    Ok(Reply::Transaction(replies))
+}
