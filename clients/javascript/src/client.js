@@ -16,11 +16,11 @@
  * @module
  */
 
-export * from "./app/collection.js";
-export { Live, LiveCounter } from "./app/live.js";
-export { LocalCopy } from "./app/local_copy.js";
 export { Leadership } from "./cluster.js";
-export { applyEdit, isMerged } from "./edits.js";
+export * from "./copy/app/collection.js";
+export { Live, LiveCounter } from "./copy/app/live.js";
+export { LocalCopy } from "./copy/app/local_copy.js";
+export { applyEdit, isMerged } from "./copy/edits.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
 export { Subscription } from "./subscription.js";

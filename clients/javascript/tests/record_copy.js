@@ -2,7 +2,7 @@
 // Usage: node record_copy.js URL TOKEN
 import "fake-indexeddb/auto";
 import { Grapevine, LocalCopy } from "../src/client.js";
-import { begin, resultOf } from "../src/database.js";
+import { begin, resultOf } from "../src/copy/database.js";
 
 const [nodes, token] = process.argv.slice(2);
 const copy = await LocalCopy.open(new Grapevine({ nodes, token, rounds: 1 }), { prefix: "logged" });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Grapevine, LocalCopy } from "../src/client.js";
-import { begin, resultOf } from "../src/database.js";
+import { begin, resultOf } from "../src/copy/database.js";
 
 const RELEASES = new URL("../../../tests/data/releases/", import.meta.url);
 

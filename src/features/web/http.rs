@@ -59,7 +59,7 @@ const NOT_PRELOADED: [&str; 7] = [
     "page/vendor/qr.js",
     SERVICE_WORKER,
     CLIENT,
-    "client/app/",
+    "client/copy/app/",
     "client/types.js",
 ];
 

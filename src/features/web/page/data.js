@@ -1,10 +1,10 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
-import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/app/accounts.js";
-import { openDatabase } from "../../../../clients/javascript/src/database.js";
-import { applyEdit, isMerged } from "../../../../clients/javascript/src/edits.js";
+import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/copy/app/accounts.js";
+import { openDatabase } from "../../../../clients/javascript/src/copy/database.js";
+import { applyEdit, isMerged } from "../../../../clients/javascript/src/copy/edits.js";
+import { SyncedStore } from "../../../../clients/javascript/src/copy/synced_store.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
-import { SyncedStore } from "../../../../clients/javascript/src/synced_store.js";
 import { sleep } from "../../../../clients/javascript/src/util.js";
 import { language, t } from "./texts.js";
 

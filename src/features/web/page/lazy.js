@@ -28,9 +28,9 @@ const NESTED = [
   "texts/transfer",
   "texts/users",
   "vendor/qr",
-  "../client/app/patches",
-  "../client/app/over_quota",
-  "../client/app/set_aside",
+  "../client/copy/app/patches",
+  "../client/copy/app/over_quota",
+  "../client/copy/app/set_aside",
 ];
 /** The paths of the modules that are loaded on demand. */
 export const lazyModules = NESTED.map((name) => new URL(`${name}.js`, import.meta.url).pathname);

@@ -1,5 +1,5 @@
 // Work without a network: whether it is possible here, what waits, and what became of edits.
-import { isMerged } from "../../../../../clients/javascript/src/edits.js";
+import { isMerged } from "../../../../../clients/javascript/src/copy/edits.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { copy, mayWrite, readContact } from "../data.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";

@@ -169,6 +169,6 @@ test("the module that sets records aside is cached with its imports", async () =
   await signIn(page, admin.token);
   await context.setOffline(true);
   const main = await page.locator("script[src$='main.js']").getAttribute("src");
-  await page.evaluate(`import("${new URL("../client/app/set_aside.js", `${url}/${main}`)}").then(() => {})`);
+  await page.evaluate(`import("${new URL("../client/copy/app/set_aside.js", `${url}/${main}`)}").then(() => {})`);
   await context.close();
 });

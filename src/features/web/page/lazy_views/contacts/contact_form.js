@@ -1,5 +1,5 @@
 // The form for a new contact, for an edit of one, and for the correction of an edit that was not applied.
-import { applyEdit } from "../../../../../../clients/javascript/src/edits.js";
+import { applyEdit } from "../../../../../../clients/javascript/src/copy/edits.js";
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { copy, edit, RejectedEdit } from "../../data.js";
 import { t } from "../../texts.js";

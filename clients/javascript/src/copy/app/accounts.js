@@ -3,8 +3,8 @@
 // The first user gets the database with the name of the copy, so data from before a sign-in
 // stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
 
+import { uuid } from "../../util.js";
 import { begin, committed, MEMBER_SEPARATOR, openDatabase, resultOf } from "../database.js";
-import { uuid } from "../util.js";
 
 /** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
 /** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */

@@ -1,5 +1,6 @@
 // One database in IndexedDB that follows the cluster. It knows no users: see `app/local_copy.js`.
 
+import { GrapevineError } from "../error.js";
 import {
   begin,
   committed,
@@ -11,15 +12,14 @@ import {
 } from "./database.js";
 import { checkPosition, download, readProgress } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
-import { GrapevineError } from "./error.js";
 import { joinedCount, prepareEdit } from "./prepare.js";
 import { runSyncLoop } from "./sync_loop.js";
 import { Uploader } from "./upload.js";
 
-/** @import { Grapevine } from "./grapevine.js" */
+/** @import { Grapevine } from "../grapevine.js" */
 /** @import { Basis, ReadValue } from "./prepare.js" */
-/** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "./types.js" */
-/** @import { Outcome, PendingEdit } from "./types.js" */
+/** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
+/** @import { Outcome, PendingEdit } from "../types.js" */
 
 /**
  * @typedef {object} Access The rights of the access token.

@@ -1,8 +1,8 @@
 // The IndexedDB database of a local copy.
 
-import { GrapevineError } from "./error.js";
+import { GrapevineError } from "../error.js";
 
-/** @import { Edit, PendingEdit, SetMember } from "./types.js" */
+/** @import { Edit, PendingEdit, SetMember } from "../types.js" */
 
 /** Stands between the key of a set and a member: a copy keeps each member by itself. */
 export const MEMBER_SEPARATOR = "\u0000";

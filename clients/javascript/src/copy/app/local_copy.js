@@ -7,9 +7,9 @@ import { Collection } from "./collection.js";
 import { Live, LiveCounter } from "./live.js";
 import { Session } from "./session.js";
 
-/** @import { Grapevine } from "../grapevine.js" */
+/** @import { Grapevine } from "../../grapevine.js" */
 /** @import { ReadValue } from "../prepare.js" */
-/** @import { CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
+/** @import { CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
 
 /**
  * A copy of the cluster's data in this browser. Reads and edits work without a network. Edits are

@@ -7,10 +7,10 @@
 
 import { begin, committed, prefixRange, resultOf, rowKey } from "./database.js";
 
-/** @import { GrapevineError } from "./error.js" */
-/** @import { Grapevine } from "./grapevine.js" */
+/** @import { GrapevineError } from "../error.js" */
+/** @import { Grapevine } from "../grapevine.js" */
 /** @import { Access } from "./synced_store.js" */
-/** @import { Change, CopyChange } from "./types.js" */
+/** @import { Change, CopyChange } from "../types.js" */
 
 /** @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access }} Scope */
 /**

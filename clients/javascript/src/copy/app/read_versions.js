@@ -6,7 +6,7 @@
 
 import { isObject } from "../edits.js";
 
-/** @import { Edit } from "../types.js" */
+/** @import { Edit } from "../../types.js" */
 
 /** @param {unknown} patch @returns {boolean} */
 export function isClick(patch) {

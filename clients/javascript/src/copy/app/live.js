@@ -1,6 +1,6 @@
 // Values that follow a copy, for React's `useSyncExternalStore` and Svelte's store contract.
 
-/** @import { CopyChange } from "../types.js" */
+/** @import { CopyChange } from "../../types.js" */
 /** @import { Session } from "./session.js" */
 
 /** Reports an error that has no caller to go to. @param {unknown} error */

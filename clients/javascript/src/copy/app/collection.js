@@ -1,7 +1,7 @@
 // Typed records in a local copy. Each record is a map, so its fields merge one by one.
 
+import { formatJson, path, readJson, writeJson } from "../../util.js";
 import { isObject } from "../edits.js";
-import { formatJson, path, readJson, writeJson } from "../util.js";
 import { Live, report } from "./live.js";
 import { diff, literalFields } from "./patches.js";
 import { isClick } from "./read_versions.js";
@@ -9,7 +9,7 @@ import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 
 /** @import { Basis } from "../prepare.js" */
-/** @import { Conflict, Edit, Fields } from "../types.js" */
+/** @import { Conflict, Edit, Fields } from "../../types.js" */
 /** @import { Row } from "./record_cache.js" */
 /** @import { Session } from "./session.js" */
 

@@ -3,12 +3,12 @@
 // The edits of one entity must arrive in order, so later ones wait too. But a later edit may delete
 // the entity or make it smaller. So the waiting edits are joined, and the result gets a new try.
 
+import { GrapevineError } from "../../error.js";
+import { formatJson } from "../../util.js";
 import { begin, committed, entityOf, resultOf, waitingEdits } from "../database.js";
 import { hasMembers, isRemoval, literal, memberOf, mergePatch, putFields } from "../edits.js";
-import { GrapevineError } from "../error.js";
-import { formatJson } from "../util.js";
 
-/** @import { PendingEdit } from "../types.js" */
+/** @import { PendingEdit } from "../../types.js" */
 
 /** The pause before a new try grows with the size of the edits, to spare a metered link. */
 const MIN_PAUSE_MS = 2_000;

@@ -1,10 +1,10 @@
 // Offline edits: checks them, and applies them to values as a node does.
 
-import { exactInteger, formatJson, readJson, uuid, writeJson } from "./util.js";
+import { exactInteger, formatJson, readJson, uuid, writeJson } from "../util.js";
 
-/** @import { GrapevineError } from "./error.js" */
-/** @import { Grapevine } from "./grapevine.js" */
-/** @import { Conflict, Edit, Fields, Outcome, PendingEdit } from "./types.js" */
+/** @import { GrapevineError } from "../error.js" */
+/** @import { Grapevine } from "../grapevine.js" */
+/** @import { Conflict, Edit, Fields, Outcome, PendingEdit } from "../types.js" */
 
 /** @param {unknown} value @returns {value is Record<string, unknown>} */
 export const isObject = (value) =>

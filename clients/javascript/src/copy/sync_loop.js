@@ -1,8 +1,8 @@
 // Decides when a copy synchronizes: after a change, and again while no node can be reached.
 
-import { sleep, throttle } from "./util.js";
+import { sleep, throttle } from "../util.js";
 
-/** @import { Grapevine } from "./grapevine.js" */
+/** @import { Grapevine } from "../grapevine.js" */
 
 const MIN_RETRY_MS = 1_000;
 const MAX_RETRY_MS = 30_000;

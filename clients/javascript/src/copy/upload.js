@@ -3,13 +3,13 @@
 // After a reload or a lost session, the copy may reach a node that lacks its last merged edits. So
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
+import { formatJson } from "../util.js";
 import { begin, committed, entityOf, resultOf, rowKey, waitingEdits } from "./database.js";
 import { applyEdit, isMerged, isRemoval, lostFields } from "./edits.js";
-import { formatJson } from "./util.js";
 
-/** @import { GrapevineError } from "./error.js" */
-/** @import { Grapevine } from "./grapevine.js" */
-/** @import { Edit, PendingEdit } from "./types.js" */
+/** @import { GrapevineError } from "../error.js" */
+/** @import { Grapevine } from "../grapevine.js" */
+/** @import { Edit, PendingEdit } from "../types.js" */
 
 /** @typedef {{ merged: PendingEdit[], failed: PendingEdit[] }} SentEdits */
 /** @typedef {{ skipped: number }} QueueCursor The edits up to this `seq` exceed the quota. */

@@ -2,7 +2,7 @@
 
 import { isObject, isSame, memberOf } from "../edits.js";
 
-/** @import { Fields } from "../types.js" */
+/** @import { Fields } from "../../types.js" */
 
 /** True for an object that a patch can change member by member. @param {unknown} value */
 const isMergeable = (value) => isObject(value) && !("$replace" in value);

@@ -4,7 +4,7 @@ import { resultOf, rowKey } from "./database.js";
 import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
-/** @import { Edit, Fields, PendingEdit } from "./types.js" */
+/** @import { Edit, Fields, PendingEdit } from "../types.js" */
 
 /** @typedef {{ version?: string, fields?: Fields, name?: string }} ReadValue */
 /**

@@ -7,7 +7,7 @@ import { MEMBER_SEPARATOR } from "../database.js";
 import { isSame, LISTS } from "../edits.js";
 import { diff, literalFields } from "./patches.js";
 
-/** @import { StoredEntity } from "../types.js" */
+/** @import { StoredEntity } from "../../types.js" */
 
 const VERSION_FORMAT = 4;
 const REPLICA_BYTES = 6;

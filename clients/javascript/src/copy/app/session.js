@@ -9,8 +9,8 @@ import { SyncedStore } from "../synced_store.js";
 import { ALL_RIGHTS, assignDatabase, readableKeys } from "./accounts.js";
 import { ReadVersions } from "./read_versions.js";
 
-/** @import { Grapevine } from "../grapevine.js" */
-/** @import { CopyChange, CopyOptions, Edit } from "../types.js" */
+/** @import { Grapevine } from "../../grapevine.js" */
+/** @import { CopyChange, CopyOptions, Edit } from "../../types.js" */
 /** @import { Identity } from "./accounts.js" */
 
 /** A copy waits this long for the user of a new token. Then it opens, and goes on asking. */

@@ -3,7 +3,7 @@
 import { isSame } from "../edits.js";
 import { report } from "./live.js";
 
-/** @import { CopyChange, MapEntry } from "../types.js" */
+/** @import { CopyChange, MapEntry } from "../../types.js" */
 /** @import { Session } from "./session.js" */
 
 /**
