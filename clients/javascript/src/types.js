@@ -167,6 +167,7 @@
 /**
  * @typedef {object} CopyOptions
  * @property {string} [name] Tabs with the same name and user share a copy.
+ * @property {import("./copy/storage/interface.js").CopyStorage} [storage] The default is IndexedDB.
  * @property {string[]} [collections] The default is all but topics.
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.

@@ -2,7 +2,7 @@
 // Usage: node record_copy.js URL TOKEN
 import "fake-indexeddb/auto";
 import { Grapevine, LocalCopy } from "../src/client.js";
-import { begin, resultOf } from "../src/copy/database.js";
+import { resultOf } from "../src/copy/storage/indexed_db.js";
 
 const [nodes, token] = process.argv.slice(2);
 const copy = await LocalCopy.open(new Grapevine({ nodes, token, rounds: 1 }), { prefix: "logged" });
@@ -29,7 +29,7 @@ copy.close();
 const database = await resultOf(indexedDB.open("grapevine"));
 const stores = [];
 for (const name of database.objectStoreNames) {
-  const store = begin(database, "readonly", name)[name];
+  const store = database.transaction(name).objectStore(name);
   const indexes = [...store.indexNames].map((index) => [index, store.index(index).keyPath]);
   const keys = await resultOf(store.getAllKeys());
   const rows = await resultOf(store.getAll());

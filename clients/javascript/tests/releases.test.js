@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Grapevine, LocalCopy } from "../src/client.js";
-import { begin, resultOf } from "../src/copy/database.js";
+import { resultOf } from "../src/copy/storage/indexed_db.js";
 
 const RELEASES = new URL("../../../tests/data/releases/", import.meta.url);
 
@@ -33,7 +33,7 @@ test("a copy of an old version is reported, and stays as it is", async () => {
   assert.deepEqual(await indexedDB.databases(), before);
   const database = await resultOf(indexedDB.open(name, recorded.version));
   for (const { name, rows } of recorded.stores)
-    assert.deepEqual(await resultOf(begin(database, "readonly", name)[name].getAll()), rows);
+    assert.deepEqual(await resultOf(database.transaction(name).objectStore(name).getAll()), rows);
   database.close();
 });
 

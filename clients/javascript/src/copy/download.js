@@ -5,8 +5,9 @@
 // those of earlier rounds are deleted. Several tabs may download at once, with any prefixes.
 // If the cluster may have lost writes, a full read sets aside the rows that it would destroy.
 
-import { begin, committed, prefixRange, resultOf, rowKey } from "./database.js";
+import { prefixRange, rangeOf, rowKey } from "./database.js";
 
+/** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { Access } from "./synced_store.js" */
@@ -20,11 +21,12 @@ import { begin, committed, prefixRange, resultOf, rowKey } from "./database.js";
 /** @typedef {{ items: Change[], next: string | null, token: string }} ChangesPage */
 
 const PAGE_SIZE = 1_000;
+const TABLES = ["entities", "meta", "edits", "outcomes"];
 
 /**
  * Gets the changes since the last time. Returns false if the collection is too large.
  * @param {Grapevine} client
- * @param {IDBDatabase} database
+ * @param {Database} database
  * @param {Scope} scope
  * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
  *   upload: () => Promise<void> }} options `upload` sends all edits that wait.
@@ -40,7 +42,7 @@ export async function download(client, database, scope, { signal, onChange, uplo
   /** @type {{ since: string, response: Promise<ChangesPage> } | undefined} */
   let prefetched;
   for (;;) {
-    const progress = await readProgress(begin(database, "readonly", "meta").meta, scope);
+    const progress = await database.read(["meta"], ({ meta }) => readProgress(meta, scope));
     if ((progress.tooLargeFor ?? 0) >= maxEntities) return false;
     const { since, isComplete } = progress;
     // A new prefix or new rights have no position that could show a loss.
@@ -52,6 +54,7 @@ export async function download(client, database, scope, { signal, onChange, uplo
     const response =
       prefetched && prefetched.since === since ? prefetched.response : request(since);
     prefetched = undefined;
+    /** @type {ChangesPage | undefined} */
     let page;
     try {
       page = await response;
@@ -62,36 +65,36 @@ export async function download(client, database, scope, { signal, onChange, uplo
       if (!since || kind !== "gone") throw error;
     }
     signal.throwIfAborted();
-    const stores = begin(database, "readwrite", "entities", "meta", "edits", "outcomes");
-    const { meta, edits } = stores;
-    const [[waiting], lastEdit = ""] = await Promise.all([
-      resultOf(edits.getAll(null, 1)),
-      resultOf(meta.get("lastEdit")),
-    ]);
-    // Another tab has sent edits, and has no results yet. If the page contains these edits, the copy
-    // would apply them a second time.
-    const next = waiting?.overQuota
-      ? (await resultOf(edits.getAll())).find((edit) => !edit.overQuota)
-      : waiting;
-    if (page?.items.length && next?.isSent) {
-      await upload();
-      continue;
-    }
-    // Another tab has stored a newer page, or has cleared the copy.
-    if ((await readProgress(meta, scope)).since !== since) continue;
-    // A removed member that is long, or no text, has no name in the list.
-    const isUnnamed = (/** @type {Change} */ change) =>
-      change.deleted && change.value?.member === null;
-    if (!page || (isComplete && page.items.some(isUnnamed))) {
-      meta.put({ mayBeLost: !page }, progressKey(scope));
-      continue;
-    }
-    if (page.next !== null) {
-      prefetched = { since: page.token, response: request(page.token) };
-      prefetched.response.catch(() => {});
-    }
-    const { fits, hasSwept } = await storePage(stores, scope, progress, page, setAside);
-    await committed(meta);
+    const result = await database.write(TABLES, async (tables) => {
+      const { meta, edits } = tables;
+      const [[waiting], lastEdit = ""] = await Promise.all([
+        edits.list({}, 1),
+        meta.get("lastEdit"),
+      ]);
+      // Another tab has sent edits, and has no results yet. If the page contains these edits, the
+      // copy would apply them a second time.
+      const next = waiting?.overQuota
+        ? (await edits.list()).find((edit) => !edit.overQuota)
+        : waiting;
+      if (page?.items.length && next?.isSent) return "upload";
+      // Another tab has stored a newer page, or has cleared the copy.
+      if ((await readProgress(meta, scope)).since !== since) return "retry";
+      // A removed member that is long, or no text, has no name in the list.
+      const isUnnamed = (/** @type {Change} */ change) =>
+        change.deleted && change.value?.member === null;
+      if (!page || (isComplete && page.items.some(isUnnamed))) {
+        meta.put({ mayBeLost: !page }, progressKey(scope));
+        return "retry";
+      }
+      if (page.next !== null) {
+        prefetched = { since: page.token, response: request(page.token) };
+        prefetched.response.catch(() => {});
+      }
+      return { waiting, lastEdit, ...(await storePage(tables, scope, progress, page, setAside)) };
+    });
+    if (result === "upload") await upload();
+    if (!page || typeof result === "string") continue;
+    const { fits, hasSwept, waiting, lastEdit } = result;
     // Without edits that wait, readers can take the values as they are.
     const changes = page.items.map(({ key, value, deleted }) => ({
       collection,
@@ -107,19 +110,17 @@ export async function download(client, database, scope, { signal, onChange, uplo
  * Asks a node about the stored positions that overlap `scopes`. Returns `valid`, `none` if there is
  * no position, or the kind of the error.
  * @param {Grapevine} client
- * @param {IDBDatabase} database
+ * @param {Database} database
  * @param {Scope[]} scopes
  * @param {AbortSignal} signal
  */
 export async function checkPosition(client, database, scopes, signal) {
   let result = "none";
   for (const { collection, prefix: ours } of scopes) {
-    const { meta } = begin(database, "readonly", "meta");
-    const range = prefixRange(collection, "");
-    const [keys, all] = await Promise.all([
-      resultOf(meta.getAllKeys(range)),
-      resultOf(meta.getAll(range)),
-    ]);
+    const range = rangeOf(collection);
+    const [keys, all] = await database.read(["meta"], ({ meta }) =>
+      Promise.all([meta.keys(range), meta.list(range)]),
+    );
     for (const [index, { since, mayBeLost }] of all.entries()) {
       const [, prefix] = /** @type {string[]} */ (keys[index]);
       if (!prefix.startsWith(ours) && !ours.startsWith(prefix)) continue;
@@ -141,14 +142,14 @@ function progressKey({ collection, prefix, access }) {
   return access.id ? [collection, prefix, access.id] : [collection, prefix];
 }
 
-/** @param {IDBObjectStore} meta @param {Scope} scope @returns {Promise<Progress>} */
+/** @param {Table} meta @param {Scope} scope @returns {Promise<Progress>} */
 export async function readProgress(meta, scope) {
-  return (await resultOf(meta.get(progressKey(scope)))) ?? {};
+  return (await meta.get(progressKey(scope))) ?? {};
 }
 
 /**
  * If the collection does not fit, its rows are deleted.
- * @param {Record<string, IDBObjectStore>} stores
+ * @param {Record<string, Table>} tables
  * @param {Scope} scope
  * @param {Progress} progress
  * @param {ChangesPage} page
@@ -157,14 +158,14 @@ export async function readProgress(meta, scope) {
 async function storePage({ entities, meta, outcomes }, scope, progress, page, setAside) {
   const { collection, prefix, maxEntities, access } = scope;
   const range = prefixRange(collection, prefix);
-  const round = ((await resultOf(meta.get("round"))) ?? 0) + (progress.since ? 0 : 1);
+  const round = ((await meta.get("round")) ?? 0) + (progress.since ? 0 : 1);
   meta.put(round, "round");
   const firstRound = progress.round ?? round;
   const isOld = (/** @type {{ round?: number }} */ row) => (row.round ?? 0) < firstRound;
-  const wasEmpty = progress.since ? progress.wasEmpty : !(await resultOf(entities.getKey(range)));
+  const wasEmpty = progress.since ? progress.wasEmpty : !(await entities.keys(range, 1)).length;
   if (setAside) {
     const comparisons = page.items.map(async (change) => {
-      const row = await resultOf(entities.get([collection, rowKey(change)]));
+      const row = await entities.get([collection, rowKey(change)]);
       if (row && isOld(row)) setAside(outcomes, row, change.deleted ? undefined : change.value);
     });
     await Promise.all(comparisons);
@@ -176,20 +177,20 @@ async function storePage({ entities, meta, outcomes }, scope, progress, page, se
   }
   const isComplete = progress.isComplete || page.next === null;
   const hasSwept = isComplete && !progress.isComplete && !wasEmpty;
-  for (const row of hasSwept ? await resultOf(entities.getAll(range)) : []) {
+  for (const row of hasSwept ? await entities.list(range) : []) {
     if (!isOld(row) || !access.allows(collection, row.key)) continue;
     setAside?.(outcomes, row);
     entities.delete([collection, row.key]);
   }
-  if (maxEntities === Infinity || (await resultOf(entities.count(range))) <= maxEntities) {
+  if (maxEntities === Infinity || (await entities.count(range)) <= maxEntities) {
     const fullRead = !isComplete && { wasEmpty, mayBeLost: progress.mayBeLost };
     meta.put({ since: page.token, round: firstRound, isComplete, ...fullRead }, progressKey(scope));
     return { fits: true, hasSwept };
   }
-  entities.delete(range);
+  entities.clear(range);
   // The positions of other prefixes count on these rows.
-  for (const key of await resultOf(meta.getAllKeys(prefixRange(collection, ""))))
-    if ((await resultOf(meta.get(key))).since) meta.delete(key);
+  for (const key of await meta.keys(rangeOf(collection)))
+    if ((await meta.get(key)).since) meta.delete(key);
   meta.put({ tooLargeFor: maxEntities }, progressKey(scope));
   return { fits: false, hasSwept: true };
 }

@@ -1,9 +1,10 @@
 // Prepares an edit for the queue: its id, its time, and the version that the person had read.
 
-import { resultOf, rowKey } from "./database.js";
+import { editsOf, rowKey } from "./database.js";
 import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
+/** @import { Table } from "./database.js" */
 /** @import { Edit, Fields, PendingEdit } from "../types.js" */
 
 /** @typedef {{ version?: string, fields?: Fields, name?: string }} ReadValue */
@@ -18,7 +19,7 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
 /**
  * Returns nothing if `patchFrom` finds no change.
- * @param {Record<string, IDBObjectStore>} stores
+ * @param {Record<string, Table>} tables
  * @param {Edit} edit
  * @param {Basis} basis
  * @param {{ isCopied: boolean, keepsRead: boolean }} copy
@@ -29,9 +30,9 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
   const { read, seen, lastEdit, patchFrom } = basis;
   const needsValue = collection === "contacts" || edit.op === "patch";
   const [stored, lastId, waiting] = await Promise.all([
-    resultOf(entities.get([collection, rowKey(edit)])),
-    resultOf(meta.get("lastEdit")),
-    needsValue ? resultOf(edits.index("entity").getAll([collection, key])) : [],
+    entities.get([collection, rowKey(edit)]),
+    meta.get("lastEdit"),
+    needsValue ? editsOf(edits, [collection, key]) : [],
   ]);
   const isFromCopy = lastEdit !== undefined;
   if (read?.version && !stored && keepsRead && !isFromCopy)
@@ -41,7 +42,7 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
   const now = new Date();
   let version = (read ?? seen ?? stored?.value)?.version;
   // A person knows their own edits, also after the nodes have forgotten who made them.
-  if (!version && stored) version = await resultOf(meta.get(ownVersionKey(edit)));
+  if (!version && stored) version = await meta.get(ownVersionKey(edit));
   const prepared = { ...edit, id, at: now.toISOString(), version };
   // Only times order the values of a key, so a slow request must not make this one later.
   if (collection === "kv")
@@ -77,13 +78,13 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
 /**
  * A counter remembers a limited number of edits. So counts become one edit while no node can know
  * of them. Returns the place and the sum of that edit.
- * @param {IDBObjectStore} edits
+ * @param {Table} edits
  * @param {Edit} edit
  * @returns {Promise<{ by: number, seq: number } | undefined>}
  */
 export async function joinedCount(edits, { collection, key, op, by = 1 }) {
   if (collection !== "counters") return undefined;
-  const last = (await resultOf(edits.index("entity").getAll([collection, key]))).at(-1);
+  const last = (await editsOf(edits, [collection, key])).at(-1);
   const sum = last && !last.isSent && last.op === op && (last.by ?? 1) + by;
   return Number.isSafeInteger(sum) ? { by: sum, seq: last.seq } : undefined;
 }

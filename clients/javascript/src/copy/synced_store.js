@@ -1,21 +1,14 @@
-// One database in IndexedDB that follows the cluster. It knows no users: see `app/local_copy.js`.
+// One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
 import { GrapevineError } from "../error.js";
-import {
-  begin,
-  committed,
-  MEMBER_SEPARATOR,
-  prefixRange,
-  resultOf,
-  rowKey,
-  withMembers,
-} from "./database.js";
+import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
 import { checkPosition, download, readProgress } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
 import { joinedCount, prepareEdit } from "./prepare.js";
 import { runSyncLoop } from "./sync_loop.js";
 import { Uploader } from "./upload.js";
 
+/** @import { Database } from "./database.js" */
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { Basis, ReadValue } from "./prepare.js" */
 /** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
@@ -42,7 +35,6 @@ export class SyncedStore extends EventTarget {
   #scopes;
   #access;
   #downloadAfter;
-  #channel;
   #uploader;
   /** Ends the synchronization. */
   #stopping = new AbortController();
@@ -61,7 +53,7 @@ export class SyncedStore extends EventTarget {
   /** @type {CopyState} */
   state = { isOnline: true, complete: [], partial: [], waiting: 0, unread: 0, failed: 0 };
 
-  /** @param {Grapevine} client @param {IDBDatabase} database @param {CopyOptions} options */
+  /** @param {Grapevine} client @param {Database} database @param {CopyOptions} options */
   constructor(client, database, options, access = FULL_ACCESS) {
     super();
     const { collections = COLLECTIONS, prefix = "", maxEntities = Infinity } = options;
@@ -77,13 +69,12 @@ export class SyncedStore extends EventTarget {
       prefixes.map((prefix) => ({ collection, prefix, maxEntities, access })),
     );
     this.#downloadAfter = options.downloadAfter;
-    this.#channel = new BroadcastChannel(`grapevine ${database.name}`);
-    this.#channel.onmessage = ({ data }) => {
+    database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
       this.#count().then(() => this.#emit("change"));
     };
     // Another tab deletes the copy.
-    database.onversionchange = () => this.close();
+    database.onClose = () => this.close();
   }
 
   async start() {
@@ -102,27 +93,29 @@ export class SyncedStore extends EventTarget {
   close() {
     this.#isClosed = true;
     this.stop();
-    this.#channel.close();
     this.#database.close();
   }
 
   async clear() {
     this.stop();
-    const { entities, meta, outcomes } = this.#stores("readwrite", "entities", "meta", "outcomes");
-    entities.clear();
-    meta.clear();
-    for (const { later, ...outcome } of await resultOf(outcomes.getAll())) {
-      if (isMerged(outcome)) outcomes.delete(outcome.seq);
-      else outcomes.put(outcome);
-    }
-    await committed(entities);
+    await this.#database.write(
+      ["entities", "meta", "outcomes"],
+      async ({ entities, meta, outcomes }) => {
+        entities.clear();
+        meta.clear();
+        for (const { later, ...outcome } of await outcomes.list()) {
+          if (isMerged(outcome)) outcomes.delete(outcome.seq);
+          else outcomes.put(outcome);
+        }
+      },
+    );
     await this.#changed();
   }
 
   /** Deletes the copy, with all edits that wait. */
   async delete() {
     this.close();
-    await resultOf(indexedDB.deleteDatabase(this.#database.name));
+    await this.#database.delete();
   }
 
   /** @template {string} C @param {C} collection @param {string} key */
@@ -143,22 +136,23 @@ export class SyncedStore extends EventTarget {
    * @returns {Promise<{ items: { key: string, value: CopyValue<C> }[], lastEdit: string }>}
    */
   async read(collection, keys) {
-    const { entities, edits, meta } = this.#stores("readonly", "entities", "edits", "meta");
-    const readAll = async (/** @type {IDBObjectStore | IDBIndex} */ source, hasMembers = false) => {
-      const ranges = Array.isArray(keys)
+    const ranges = (hasMembers = false) =>
+      Array.isArray(keys)
         ? keys.map((key) =>
-            hasMembers
-              ? prefixRange(collection, key + MEMBER_SEPARATOR)
-              : IDBKeyRange.only([collection, key]),
+            hasMembers ? prefixRange(collection, key + MEMBER_SEPARATOR) : rangeOf(collection, key),
           )
         : [prefixRange(collection, keys)];
-      return (await Promise.all(ranges.map((range) => resultOf(source.getAll(range))))).flat();
-    };
-    const [rows, waiting, lastEdit = ""] = await Promise.all([
-      readAll(entities, collection === "sets"),
-      readAll(edits.index("entity")),
-      resultOf(meta.get("lastEdit")),
-    ]);
+    const concat = async (/** @type {Promise<any[]>[]} */ lists) =>
+      (await Promise.all(lists)).flat();
+    const [rows, waiting, lastEdit = ""] = await this.#database.read(
+      ["entities", "edits", "meta"],
+      ({ entities, edits, meta }) =>
+        Promise.all([
+          concat(ranges(collection === "sets").map((range) => entities.list(range))),
+          concat(ranges().map((range) => edits.list({ ...range, index: "entity" }))),
+          meta.get("lastEdit"),
+        ]),
+    );
     // Nothing updates the rows that were copied for another prefix.
     const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
     /** @type {Map<string, any>} */
@@ -209,74 +203,80 @@ export class SyncedStore extends EventTarget {
     const { waiting, failed } = this.state;
     if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
-    const stores = this.#stores("readwrite", "entities", "edits", "outcomes", "meta");
-    const { edits, outcomes } = stores;
-    /** @type {Outcome | undefined} */
-    const old = replaces === undefined ? undefined : await resultOf(outcomes.get(replaces));
-    const source = checked ?? (old && checkEdit(old.edit));
-    if (!source) return undefined;
-    const { collection, key } = source;
-    const edit = await prepareEdit(stores, source, basis, {
-      isCopied: this.state.complete.includes(collection) && this.#hasPrefixOf(key),
-      keepsRead: !this.#stopping.signal.aborted,
-    });
-    if (!edit) return undefined;
-    // The person has not seen what others wrote since, so that must not be replaced silently.
-    if (old && !checked && old.status !== "gone")
-      Object.assign(edit, {
-        version: old.edit.version,
-        base: old.edit.base,
-        creates: old.edit.creates,
+    const names = ["entities", "edits", "outcomes", "meta"];
+    const result = await this.#database.write(names, async (tables) => {
+      const { edits, outcomes } = tables;
+      /** @type {Outcome | undefined} */
+      const old = replaces === undefined ? undefined : await outcomes.get(replaces);
+      const source = checked ?? (old && checkEdit(old.edit));
+      if (!source) return undefined;
+      const { collection, key } = source;
+      const edit = await prepareEdit(tables, source, basis, {
+        isCopied: this.state.complete.includes(collection) && this.#hasPrefixOf(key),
+        keepsRead: !this.#stopping.signal.aborted,
       });
-    if (old) outcomes.delete(old.seq);
-    const joined = await joinedCount(edits, edit);
-    if (isDraft) outcomes.add({ edit, status: "draft" });
-    else edits.put({ ...edit, ...joined });
-    await committed(edits);
+      if (!edit) return undefined;
+      // The person has not seen what others wrote since, so that must not be replaced silently.
+      if (old && !checked && old.status !== "gone")
+        Object.assign(edit, {
+          version: old.edit.version,
+          base: old.edit.base,
+          creates: old.edit.creates,
+        });
+      if (old) outcomes.delete(old.seq);
+      const joined = await joinedCount(edits, edit);
+      if (isDraft) outcomes.put({ edit, status: "draft" });
+      else edits.put({ ...edit, ...joined });
+      return { ...edit, isAppended: !old && !isDraft && !joined };
+    });
+    if (!result) return undefined;
+    const { collection, key, id, isAppended } = result;
     // Only this device has the edit, so the browser should not evict the copy.
     this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
     // Counting in the database takes longer with each edit that waits.
-    const counts = old || isDraft || joined ? undefined : { waiting: this.state.waiting + 1 };
+    const counts = isAppended ? { waiting: this.state.waiting + 1 } : undefined;
     await this.#changed([{ collection, key }], counts);
     if (this.state.isOnline) this.#queueSync().catch(() => {});
     else this.#syncSoon();
-    return edit.id;
+    return id;
   }
 
   /** @param {string} collection @param {string} key @param {unknown} value */
   async keep(collection, key, value) {
     if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
-    await resultOf(this.#stores("readwrite", "entities").entities.put({ collection, key, value }));
+    await this.#database.write(["entities"], ({ entities }) =>
+      entities.put({ collection, key, value }),
+    );
   }
 
   /** Returns the edits that wait, the oldest first. @returns {Promise<PendingEdit[]>} */
   edits() {
-    return resultOf(this.#stores("readonly", "edits").edits.getAll());
+    return this.#database.read(["edits"], ({ edits }) => edits.list());
   }
 
   /** Drops an edit that waits. @param {number} seq */
   async drop(seq) {
-    await resultOf(this.#stores("readwrite", "edits").edits.delete(seq));
+    await this.#database.write(["edits"], ({ edits }) => edits.delete(seq));
     await this.#changed();
   }
 
   /** @returns {Promise<Outcome[]>} */
   outcomes() {
-    return resultOf(this.#stores("readonly", "outcomes").outcomes.getAll());
+    return this.#database.read(["outcomes"], ({ outcomes }) => outcomes.list());
   }
 
   /** Forgets an outcome, and so discards its edit. @param {number} seq */
   async forget(seq) {
-    await resultOf(this.#stores("readwrite", "outcomes").outcomes.delete(seq));
+    await this.#database.write(["outcomes"], ({ outcomes }) => outcomes.delete(seq));
     await this.#changed([]);
   }
 
   /** Discards all edits that wait, and all outcomes. */
   async discardAll() {
-    const { edits, outcomes } = this.#stores("readwrite", "edits", "outcomes");
-    edits.clear();
-    outcomes.clear();
-    await committed(edits);
+    await this.#database.write(["edits", "outcomes"], ({ edits, outcomes }) => {
+      edits.clear();
+      outcomes.clear();
+    });
     await this.#changed();
   }
 
@@ -335,7 +335,7 @@ export class SyncedStore extends EventTarget {
         return this.#sync();
       }
       const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
-      const isDiskFull = error instanceof DOMException && error.name === "QuotaExceededError";
+      const isDiskFull = /** @type {Error} */ (error).name === "QuotaExceededError";
       this.#set({
         isOnline: isDiskFull ? this.state.isOnline : hasResponse,
         error: /** @type {GrapevineError} */ (error),
@@ -358,7 +358,7 @@ export class SyncedStore extends EventTarget {
   async #changed(changes, counts) {
     if (this.#isClosed) return;
     this.#emit("rows", changes);
-    this.#channel.postMessage(changes?.map(({ collection, key }) => ({ collection, key })));
+    this.#database.broadcast(changes?.map(({ collection, key }) => ({ collection, key })));
     if (counts) this.#set(counts);
     else await this.#count();
     this.#emit("change");
@@ -366,22 +366,23 @@ export class SyncedStore extends EventTarget {
 
   async #count() {
     if (this.#isClosed) return;
-    const { edits, outcomes, meta } = this.#stores("readonly", "edits", "outcomes", "meta");
-    const [waiting, unread, last, ...progress] = await Promise.all([
-      resultOf(edits.count()),
-      resultOf(outcomes.count()),
-      resultOf(outcomes.openKeyCursor(null, "prev")),
-      ...this.#scopes.map((scope) => readProgress(meta, scope)),
-    ]);
-    let { failed } = this.state;
-    // Keys only rise, so the outcomes are the same if their number and their last key are.
-    const outcomeKeys = `${unread} ${last?.key}`;
-    if (outcomeKeys !== this.#outcomeKeys)
-      failed = unread - (await resultOf(outcomes.getAll())).filter(isMerged).length;
-    this.#outcomeKeys = outcomeKeys;
-    const areComplete = progress.map(({ isComplete }) => isComplete);
-    const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-    this.#set({ waiting, unread, failed, complete });
+    await this.#database.read(["edits", "outcomes", "meta"], async ({ edits, outcomes, meta }) => {
+      const [waiting, unread, last, ...progress] = await Promise.all([
+        edits.count(),
+        outcomes.count(),
+        outcomes.lastKey(),
+        ...this.#scopes.map((scope) => readProgress(meta, scope)),
+      ]);
+      let { failed } = this.state;
+      // Keys only rise, so the outcomes are the same if their number and their last key are.
+      const outcomeKeys = `${unread} ${last}`;
+      if (outcomeKeys !== this.#outcomeKeys)
+        failed = unread - (await outcomes.list()).filter(isMerged).length;
+      this.#outcomeKeys = outcomeKeys;
+      const areComplete = progress.map(({ isComplete }) => isComplete);
+      const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
+      this.#set({ waiting, unread, failed, complete });
+    });
   }
 
   /** @param {string} name A collection. @param {unknown[]} flags One for each scope. */
@@ -398,10 +399,5 @@ export class SyncedStore extends EventTarget {
   /** @param {string} name @param {unknown} [detail] */
   #emit(name, detail) {
     this.dispatchEvent(new CustomEvent(name, { detail }));
-  }
-
-  /** @param {IDBTransactionMode} mode @param {string[]} names */
-  #stores(mode, ...names) {
-    return begin(this.#database, mode, ...names);
   }
 }

@@ -4,9 +4,10 @@
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
 import { formatJson } from "../util.js";
-import { begin, committed, entityOf, resultOf, rowKey, waitingEdits } from "./database.js";
+import { entityOf, rowKey, waitingEdits } from "./database.js";
 import { applyEdit, isMerged, isRemoval, lostFields } from "./edits.js";
 
+/** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { Edit, PendingEdit } from "../types.js" */
@@ -40,7 +41,7 @@ export class Uploader {
   /** @type {{ error: GrapevineError, retryAt: number } | undefined} */
   #suspension;
 
-  /** @param {Grapevine} client @param {IDBDatabase} database @param {AbortSignal} signal */
+  /** @param {Grapevine} client @param {Database} database @param {AbortSignal} signal */
   constructor(client, database, signal) {
     this.#client = client;
     this.#database = database;
@@ -52,8 +53,9 @@ export class Uploader {
    * joined any more, even if the request failed.
    */
   async probe() {
-    const { edits } = begin(this.#database, "readonly", "edits");
-    const first = await resultOf(edits.getAll(null, MIN_PROBED_EDITS));
+    const first = await this.#database.read(["edits"], ({ edits }) =>
+      edits.list({}, MIN_PROBED_EDITS),
+    );
     if (first.length === MIN_PROBED_EDITS || first.some((edit) => edit.collection === "counters"))
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
@@ -97,16 +99,17 @@ export class Uploader {
    * @returns {Promise<SentEdits | undefined>}
    */
   async #send(cursor) {
-    const { edits: queue, meta } = begin(this.#database, "readwrite", "edits", "meta");
-    const batch = fitting(await nextEdits(queue, cursor, this.#maxEdits), MAX_EDITS_CHARS);
+    const { batch, recent } = await this.#database.write(["edits", "meta"], async (tables) => {
+      const { edits: queue, meta } = tables;
+      const batch = fitting(await nextEdits(queue, cursor, this.#maxEdits), MAX_EDITS_CHARS);
+      for (const { overQuota, ...edit } of batch)
+        if (!edit.isSent || overQuota) queue.put({ ...edit, isSent: true });
+      return { batch, recent: batch.length ? await readRecent(meta) : [] };
+    });
     if (batch.length === 0) {
       this.#maxEdits = MAX_EDITS;
       return undefined;
     }
-    const recent = await readRecent(meta);
-    for (const { overQuota, ...edit } of batch)
-      if (!edit.isSent || overQuota) queue.put({ ...edit, isSent: true });
-    await committed(queue);
     let results;
     try {
       results = await this.#mergeAfter(recent, batch);
@@ -123,7 +126,9 @@ export class Uploader {
       if (result.leaves_out_later) result.later = [];
     }
     this.#signal.throwIfAborted();
-    await this.#storeResults(batch, results);
+    await this.#database.write(["entities", "edits", "outcomes", "meta"], (tables) =>
+      this.#storeResults(tables, batch, results),
+    );
     const refused = batch.flatMap((edit, index) =>
       isOverQuota(results[index]) ? { ...edit, overQuota: results[index].why } : [],
     );
@@ -139,9 +144,9 @@ export class Uploader {
    * come from a node without them, and bring back older values.
    */
   async repeatSinceDownload() {
-    const { meta } = begin(this.#database, "readonly", "meta");
-    const downloaded = (await resultOf(meta.get("downloaded"))) ?? 0;
-    const recent = await readRecent(meta);
+    const [downloaded = 0, recent] = await this.#database.read(["meta"], ({ meta }) =>
+      Promise.all([meta.get("downloaded"), readRecent(meta)]),
+    );
     const merged = recent.filter(({ seq }) => seq > downloaded);
     try {
       if (merged.length) await this.#mergeAfter(recent.slice(0, -merged.length), merged);
@@ -152,10 +157,15 @@ export class Uploader {
 
   /** Records that the positions of the copy include all merged edits. */
   async noteDownload() {
-    const { meta } = begin(this.#database, "readwrite", "meta");
-    const last = (await readRecent(meta)).at(-1)?.seq;
-    if (!last) meta.delete("recent");
-    else if (last !== (await resultOf(meta.get("downloaded")))) meta.put(last, "downloaded");
+    await this.#database.write(
+      ["meta"],
+      async ({ meta }) => {
+        const last = (await readRecent(meta)).at(-1)?.seq;
+        if (!last) meta.delete("recent");
+        else if (last !== (await meta.get("downloaded"))) meta.put(last, "downloaded");
+      },
+      "relaxed",
+    );
   }
 
   /**
@@ -198,24 +208,32 @@ export class Uploader {
     this.#signal.throwIfAborted();
     // The node has read its clock at some time between the request and the response.
     const [min, max] = [Date.now(), sent.getTime()].map((ms) => Date.parse(now) - ms);
-    const { meta } = begin(this.#database, "readwrite", "meta");
-    const offsetMs = await readClockOffset(meta);
-    if (offsetMs < min || offsetMs > max) meta.put(offsetMs < min ? min : max, "clockOffset");
+    await this.#database.write(
+      ["meta"],
+      async ({ meta }) => {
+        const offsetMs = await readClockOffset(meta);
+        if (offsetMs < min || offsetMs > max) meta.put(offsetMs < min ? min : max, "clockOffset");
+      },
+      "relaxed",
+    );
     return results;
   }
 
-  /** Takes edits from the queue. @param {PendingEdit[]} batch @param {any[]} results */
-  async #storeResults(batch, results) {
-    const stores = begin(this.#database, "readwrite", "entities", "edits", "outcomes", "meta");
-    const { entities, edits: pending, outcomes, meta } = stores;
+  /**
+   * Takes edits from the queue.
+   * @param {Record<string, Table>} tables
+   * @param {PendingEdit[]} batch
+   * @param {any[]} results
+   */
+  async #storeResults({ entities, edits: pending, outcomes, meta }, batch, results) {
     const recent = await readRecent(meta);
     /** @type {Map<string, { edit: PendingEdit, version: string }>} */
     const versions = new Map();
     /** @type {Map<string, PendingEdit>} */
     const lastEdits = new Map();
     const [queued, rows] = await Promise.all([
-      resultOf(pending.getAllKeys(IDBKeyRange.bound(batch[0].seq, batch.at(-1)?.seq))),
-      Promise.all(batch.map((edit) => resultOf(entities.get([edit.collection, rowKey(edit)])))),
+      pending.keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 }),
+      Promise.all(batch.map((edit) => entities.get([edit.collection, rowKey(edit)]))),
     ]);
     const current = new Map(batch.map((edit, index) => [entityOf(edit), rows[index]]));
     for (const [index, result] of results.entries()) {
@@ -227,7 +245,7 @@ export class Uploader {
       pending.delete(edit.seq);
       const { status, later, why, version, deleted } = result;
       if (later || deleted || !isMerged(result))
-        outcomes.add({ edit, status, later, why, ...(deleted && { deleted }) });
+        outcomes.put({ edit, status, later, why, ...(deleted && { deleted }) });
       if (!isMerged(result)) continue;
       if (collection !== "counters") recent.push({ ...edit, mergedMs: Date.now() });
       if (version) versions.set(entityOf(edit), { edit, version });
@@ -249,7 +267,7 @@ export class Uploader {
       }
     }
     // Later edits of the same entity were made with these in view.
-    if (!(await resultOf(pending.getKey(IDBKeyRange.lowerBound(0))))) versions.clear();
+    if (!(await pending.lastKey())) versions.clear();
     const waiting = await waitingEdits(
       pending,
       [...versions.values()].map(({ edit }) => edit),
@@ -259,10 +277,9 @@ export class Uploader {
         if (next.version === edit.version) pending.put({ ...next, version });
     meta.put(fitting(recent.slice(-MAX_RECENT).reverse(), MAX_RECENT_CHARS).reverse(), "recent");
     if (results.some(({ later }) => later)) {
-      const merged = (await resultOf(outcomes.getAll())).filter(isMerged);
+      const merged = (await outcomes.list()).filter(isMerged);
       for (const { seq } of merged.slice(0, -MAX_MERGED_OUTCOMES)) outcomes.delete(seq);
     }
-    await committed(outcomes);
   }
 }
 
@@ -272,13 +289,13 @@ const isOverQuota = ({ status }) => status === "over_quota";
 /**
  * Returns the next edits to send. It skips those that exceeded the quota, unless their entity has a
  * new edit.
- * @param {IDBObjectStore} queue
+ * @param {Table} queue
  * @param {QueueCursor} cursor
  * @param {number} count
  * @returns {Promise<PendingEdit[]>}
  */
 async function nextEdits(queue, cursor, count) {
-  const edits = await resultOf(queue.getAll(IDBKeyRange.lowerBound(cursor.skipped, true), count));
+  const edits = await queue.list({ from: cursor.skipped + 1 }, count);
   const ready = edits.filter((edit) => !edit.overQuota);
   if (edits[0]?.overQuota) {
     cursor.skipped = ready.length ? ready[0].seq - 1 : edits.at(-1).seq;
@@ -291,26 +308,26 @@ async function nextEdits(queue, cursor, count) {
 
 /**
  * Returns by how many milliseconds the clocks of the nodes were ahead of ours.
- * @param {IDBObjectStore} meta
+ * @param {Table} meta
  * @returns {Promise<number>}
  */
 export async function readClockOffset(meta) {
-  return (await resultOf(meta.get("clockOffset"))) ?? 0;
+  return (await meta.get("clockOffset")) ?? 0;
 }
 
 /**
  * Returns the last merged edits of the entity of `edit`.
- * @param {IDBObjectStore} meta
+ * @param {Table} meta
  * @param {Edit} edit
  */
 export async function mergedEdits(meta, edit) {
   return (await readRecent(meta)).filter((other) => entityOf(other) === entityOf(edit));
 }
 
-/** Returns the last merged edits, the oldest first. @param {IDBObjectStore} meta */
+/** Returns the last merged edits, the oldest first. @param {Table} meta */
 async function readRecent(meta) {
   /** @type {PendingEdit[]} */
-  const recent = (await resultOf(meta.get("recent"))) ?? [];
+  const recent = (await meta.get("recent")) ?? [];
   return recent.filter(({ mergedMs = 0 }) => Date.now() - mergedMs < MAX_RECENT_MS);
 }
 

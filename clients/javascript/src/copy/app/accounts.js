@@ -4,7 +4,8 @@
 // stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
 
 import { uuid } from "../../util.js";
-import { begin, committed, MEMBER_SEPARATOR, openDatabase, resultOf } from "../database.js";
+import { MEMBER_SEPARATOR, openDatabase } from "../database.js";
+import { indexedDbStorage } from "../storage/indexed_db.js";
 
 /** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
 /** @typedef {{ name: string, rights: Right[] }} Identity A node's description of a token. */
@@ -14,6 +15,7 @@ import { begin, committed, MEMBER_SEPARATOR, openDatabase, resultOf } from "../d
 
 /** An account remembers this many tokens. An older one needs a node again. */
 const MAX_TOKENS = 32;
+const SCHEMA = { version: 1, tables: { accounts: { keyPath: "database" } } };
 
 /** The rights of an admin. @type {Right[]} */
 export const ALL_RIGHTS = [{ role: "admin", collection: null, prefix: null, key: null }];
@@ -86,19 +88,15 @@ function isSameUser({ user, tokens }, { name, rights }) {
  * @param {Identity | null} [identity] Null if no node has given one; absent if none was asked.
  * @returns {Promise<Assignment | undefined>}
  */
-export async function assignDatabase(name, token, identity) {
-  const first = await openDatabase(name);
-  const [oldest] = await resultOf(begin(first, "readonly", "edits").edits.getAll(null, 1)).finally(
-    () => first.close(),
-  );
-  const request = indexedDB.open(`${name} accounts`, 1);
-  request.onupgradeneeded = () =>
-    request.result.createObjectStore("accounts", { keyPath: "database" });
-  const registry = await resultOf(request);
-  try {
-    const { accounts } = begin(registry, "readwrite", "accounts");
-    /** @type {Account[]} */
-    const all = await resultOf(accounts.getAll());
+export async function assignDatabase(name, token, identity, storage = indexedDbStorage) {
+  const first = await openDatabase(name, storage);
+  const [oldest] = await first
+    .read(["edits"], ({ edits }) => edits.list({}, 1))
+    .finally(() => first.close());
+  /** @type {import("../storage/interface.js").Database<Account>} */
+  const registry = await storage.open(`${name} accounts`, SCHEMA);
+  const assignment = registry.write(["accounts"], async ({ accounts }) => {
+    const all = await accounts.list();
     const isFirstFree = all.every(({ database }) => database !== name);
     if (!token) return { database: isFirstFree ? name : `${name} anonymous` };
     const subject = jwtUser(token);
@@ -125,9 +123,7 @@ export async function assignDatabase(name, token, identity) {
       user: subject ? undefined : identity?.name,
       tokens: tokens.slice(-MAX_TOKENS),
     });
-    await committed(accounts);
     return { database: account.database, rights };
-  } finally {
-    registry.close();
-  }
+  });
+  return assignment.finally(() => registry.close());
 }

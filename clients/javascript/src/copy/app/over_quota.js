@@ -5,9 +5,10 @@
 
 import { GrapevineError } from "../../error.js";
 import { formatJson } from "../../util.js";
-import { begin, committed, entityOf, resultOf, waitingEdits } from "../database.js";
+import { entityOf, waitingEdits } from "../database.js";
 import { hasMembers, isRemoval, literal, memberOf, mergePatch, putFields } from "../edits.js";
 
+/** @import { Database } from "../database.js" */
 /** @import { PendingEdit } from "../../types.js" */
 
 /** The pause before a new try grows with the size of the edits, to spare a metered link. */
@@ -17,36 +18,35 @@ const RETRY_CHARS_PER_MS = 20;
 
 /**
  * Joins the edits of each entity in `refused`. If there is nothing to join, it suspends them.
- * @param {IDBDatabase} database
+ * @param {Database} database
  * @param {PendingEdit[]} refused Each has its reason in `overQuota`.
  */
 export async function suspend(database, refused) {
-  const { edits: queue } = begin(database, "readwrite", "edits");
-  const reasons = new Map(refused.toReversed().map((edit) => [entityOf(edit), edit.overQuota]));
-  for (const [entity, edits] of await waitingEdits(queue, refused)) {
-    const joined = joinAll(edits);
-    const overQuota = joined.length === edits.length ? reasons.get(entity) : undefined;
-    for (const { seq } of edits) queue.delete(seq);
-    for (const edit of joined) queue.put({ ...edit, overQuota });
-  }
-  await committed(queue);
+  await database.write(["edits"], async ({ edits: queue }) => {
+    const reasons = new Map(refused.toReversed().map((edit) => [entityOf(edit), edit.overQuota]));
+    for (const [entity, edits] of await waitingEdits(queue, refused)) {
+      const joined = joinAll(edits);
+      const overQuota = joined.length === edits.length ? reasons.get(entity) : undefined;
+      for (const { seq } of edits) queue.delete(seq);
+      for (const edit of joined) queue.put({ ...edit, overQuota });
+    }
+  });
 }
 
-/** Lets the next upload send all suspended edits. @param {IDBDatabase} database */
+/** Lets the next upload send all suspended edits. @param {Database} database */
 export async function resume(database) {
-  const { edits: queue } = begin(database, "readwrite", "edits");
-  for (const { overQuota, ...edit } of await resultOf(queue.getAll()))
-    if (overQuota) queue.put(edit);
-  await committed(queue);
+  await database.write(["edits"], async ({ edits: queue }) => {
+    for (const { overQuota, ...edit } of await queue.list()) if (overQuota) queue.put(edit);
+  });
 }
 
 /**
  * Returns why edits are suspended, and when to try again, as `performance.now()`.
- * @param {IDBDatabase} database
+ * @param {Database} database
  */
 export async function readSuspension(database) {
-  const { edits: queue } = begin(database, "readonly", "edits");
-  const edits = (await resultOf(queue.getAll())).filter((edit) => edit.overQuota);
+  const queue = await database.read(["edits"], ({ edits }) => edits.list());
+  const edits = queue.filter((edit) => edit.overQuota);
   if (edits.length === 0) return undefined;
   const chars = edits.reduce((sum, edit) => sum + formatJson(edit).length, 0);
   return {

@@ -93,30 +93,30 @@ export class Session {
 
   /** @param {string} token */
   async #open(token) {
-    const { name = "grapevine" } = this.#options;
+    const { name = "grapevine", storage } = this.#options;
     let isVerified = !token;
-    let assignment = await assignDatabase(name, token);
+    let assignment = await assignDatabase(name, token, undefined, storage);
     if (!assignment) {
       // `verify` asks again, and reports the error.
       const identity = await this.#identify(token, AbortSignal.timeout(IDENTIFY_TIMEOUT_MS)).catch(
         () => null,
       );
       isVerified = identity !== null;
-      assignment = await assignDatabase(name, token, identity);
+      assignment = await assignDatabase(name, token, identity, storage);
     }
     const readable = readableKeys(assignment?.rights);
     const verify = async () => {
       if (isVerified) return;
       const identity = await this.#identify(token, this.#closing.signal);
       if (!identity) return;
-      const current = await assignDatabase(name, token, identity);
+      const current = await assignDatabase(name, token, identity, storage);
       isVerified = true;
       const isSame =
         current?.database === assignment?.database &&
         readableKeys(current?.rights).id === readable.id;
       if (!isSame && !this.isStopped) this.#reopen();
     };
-    const database = await openDatabase(assignment?.database ?? `${name} unknown`);
+    const database = await openDatabase(assignment?.database ?? `${name} unknown`, storage);
     const store = new SyncedStore(this.client, database, this.#options, { ...readable, verify });
     if (token !== this.client.token || this.isStopped) store.stop();
     if (assignment?.database !== this.database) this.versions = new ReadVersions();

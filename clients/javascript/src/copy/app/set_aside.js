@@ -7,6 +7,7 @@ import { MEMBER_SEPARATOR } from "../database.js";
 import { isSame, LISTS } from "../edits.js";
 import { diff, literalFields } from "./patches.js";
 
+/** @import { Table } from "../database.js" */
 /** @import { StoredEntity } from "../../types.js" */
 
 const VERSION_FORMAT = 4;
@@ -27,7 +28,7 @@ const CONTACT_FIELDS = [
 ];
 
 /**
- * @param {IDBObjectStore} outcomes
+ * @param {Table} outcomes
  * @param {StoredEntity} row
  * @param {unknown} [current] The value in the cluster.
  */
@@ -48,7 +49,7 @@ export function setAside(outcomes, { collection, key, value }, current) {
     // Values that others wrote after the loss must not be replaced without a conflict.
     version: covers(ours.version, theirs?.version) ? theirs.version : undefined,
   };
-  outcomes.add({ edit, status: "set_aside" });
+  outcomes.put({ edit, status: "set_aside" });
 }
 
 /** @param {string} collection @param {any} ours @param {any} theirs */
