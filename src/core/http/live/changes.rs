@@ -23,6 +23,10 @@ pub(crate) struct ChangesQuery {
     #[serde(default)]
     #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
     limit: Limit,
+    /// A page ends after the item with which it reaches about this size. The default and the
+    /// maximum are 8 MiB.
+    #[param(example = 250_000)]
+    max_bytes: Option<usize>,
     /// Only this collection.
     #[param(example = "kv", pattern = "^(contacts|counters|kv|maps|sets)$")]
     collection: Option<String>,
@@ -51,7 +55,7 @@ pub(crate) struct ChangesQuery {
 pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;
-    let limit = query.limit.0;
+    let limit = (query.limit.0, query.max_bytes);
     let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
     let changes = request
         .state

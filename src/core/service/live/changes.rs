@@ -44,7 +44,7 @@ impl Service {
         session: &Session,
         filter: Filter,
         since: Option<Since>,
-        limit: usize,
+        (limit, max_bytes): (usize, Option<usize>),
     ) -> Result<ChangesPage, ServiceError> {
         caller.require(Role::Read)?;
         filter.check(caller, &self.features)?;
@@ -64,7 +64,7 @@ impl Service {
         }
         let budget = DeltaBudget {
             entities: limit,
-            bytes: PAGE_BYTES,
+            bytes: max_bytes.unwrap_or(PAGE_BYTES).clamp(1, PAGE_BYTES),
         };
         let now = self.checkpoints.now().await?;
         let now_ms = self.now_ms();
