@@ -61,7 +61,7 @@ pub use data::leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
     UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
-pub use data::live::{Change, ChangesPage};
+pub use data::live::{Change, ChangesPage, EntityClock, PathWrite};
 pub use data::maps::{FieldNumber, MapEntry};
 pub use data::offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
 pub use data::sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};

@@ -17,6 +17,8 @@ pub struct CutView {
     pub number: u64,
     /// The loss count; `None` without a layout.
     pub losses: Option<u64>,
+    /// True if the cut lacks writes that the client has seen, and the client accepts that.
+    pub is_behind: bool,
 }
 
 impl CutView {
@@ -27,6 +29,7 @@ impl CutView {
             state: snapshot.state().clone(),
             number: snapshot.changed(),
             losses: None,
+            is_behind: false,
             snapshot,
         }
     }
@@ -41,6 +44,7 @@ impl CutView {
             number,
             // If the count cannot be read, 0 is safe: at worst, the position is refused later.
             losses: Some(loss_count(&snapshot).unwrap_or(0)),
+            is_behind: false,
             snapshot,
         }
     }

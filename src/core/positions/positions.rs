@@ -248,7 +248,9 @@ impl Positions {
             Some(cached) => Some(cached).filter(|cut| retains_deletions(state, &horizon, cut)),
             None => self.reader.cut_at(snapshot, state, moment, &horizon)?,
         };
-        cut.ok_or(PositionError::Gone)
+        // A node that is behind may lack the checkpoint. Every valid position includes the horizon.
+        cut.or_else(|| view.is_behind.then(|| horizon.cut.clone()))
+            .ok_or(PositionError::Gone)
     }
 
     /// Returns true if `snapshot`, which has no layout, has all writes of a moment. Blocks while it

@@ -101,3 +101,42 @@ async fn a_position_is_gone_only_when_no_member_can_have_its_writes() {
         assert_eq!(decided.await, if is_forgotten { 410 } else { 200 });
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_can_go_on_with_a_node_that_is_behind() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut nodes = joined(directory.path(), &["ann", "bob"]).await;
+    all_agree(&clients(&nodes)).await;
+    let ann = nodes.remove(0).kill_nine();
+    // Ann has no checkpoint of the incarnation that gives the position.
+    let bob = NodeProcess::start(nodes.remove(0).kill_nine());
+    let client = NodeClient::new(bob.url());
+    client.put_kv("bob", "value").await.expect("it is written");
+    let page = client.get("/v1/changes").await.expect("the node responds");
+    let position = page["token"].as_str().expect("a position");
+    let bob = bob.kill_nine();
+
+    let ann = NodeProcess::start(ann);
+    let client = NodeClient::new(ann.url());
+    until("readiness", || client.bytes(Method::GET, "/readyz", None)).await;
+    client.put_kv("ann", "value").await.expect("it is written");
+    let path = format!("/v1/changes?allow_behind=true&since={position}");
+    let page = client.get(&path).await.expect("the node responds");
+    assert_eq!(page["awaited"], position);
+    assert_eq!(page["items"][0]["key"], "ann");
+
+    let since = page["token"].as_str().expect("a position");
+    let path = format!("/v1/changes?allow_behind=true&since={since}&awaited={position}");
+    let page = client.get(&path).await.expect("the node responds");
+    assert_eq!(page["awaited"], position);
+    assert_eq!(page["items"], json!([]));
+
+    let _bob = NodeProcess::start(bob);
+    let page = until("the missing write", async || {
+        let page = client.get(&path).await.ok();
+        page.filter(|page| page["awaited"].is_null())
+            .ok_or("behind")
+    })
+    .await;
+    assert_eq!(page["items"][0]["key"], "bob");
+}

@@ -1,5 +1,7 @@
 //! Changes, for clients that watch and for clients that were disconnected.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -26,6 +28,38 @@ pub struct Change {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub value: Option<Value>,
+    /// Only in `/v1/changes` with `allow_behind`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub clock: Option<Box<EntityClock>>,
+}
+
+/// The writes to an entity that a node has. It shows which of two values is newer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EntityClock {
+    /// A vector clock: the number of the last write of each writer.
+    pub writes: BTreeMap<String, u64>,
+    /// In `kv`: the time of the value or the deletion, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub time_ms: Option<u64>,
+    /// In `counters`: the sum of the counts of each writer, as digits.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sums: BTreeMap<String, String>,
+    /// In `maps`, from a node that is behind: the writes to each value.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<PathWrite>,
+}
+
+/// A write that has set or removed one value of a map.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PathWrite {
+    /// The field, and the names that lead from it to a nested value.
+    pub path: Vec<String>,
+    /// The writer, as in `writes`.
+    pub writer: String,
+    /// The number of the write.
+    pub seq: u64,
 }
 
 impl Change {
@@ -39,6 +73,7 @@ impl Change {
             local: false,
             conflicts: None,
             value,
+            clock: None,
         }
     }
 }
@@ -53,4 +88,8 @@ pub struct ChangesPage {
     pub next: Option<String>,
     /// The position after this page.
     pub token: String,
+    /// Only from a node that is behind: the positions whose writes it lacks, separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub awaited: Option<String>,
 }

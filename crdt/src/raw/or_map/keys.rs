@@ -103,6 +103,17 @@ pub(super) fn split_key(key: &FieldKey) -> (&str, &str) {
     }
 }
 
+/// Returns the path in the key of a value, a slot or a mask; `None` for any other key.
+pub(super) fn value_path(key: &FieldKey) -> Option<Path<'_>> {
+    let text = key.attribute()?;
+    let is_value = match text.strip_prefix(PATH_PREFIX) {
+        Some(nested) => !path::skip(nested).starts_with('{'),
+        None => text.starts_with(['=', '~', '+']),
+    };
+    let (field, members) = split_key(key);
+    is_value.then(|| Path::new(field, members))
+}
+
 pub(crate) fn slot_key(name: &str, owner: Origin) -> FieldKey {
     FieldKey::Attribute(format!("+{name}{owner}"))
 }

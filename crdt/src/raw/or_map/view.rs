@@ -10,6 +10,7 @@ use super::{
     Count, Deadline, Entry, Generation, Path,
     keys::{
         content, field_name, is_map_creation, is_value_key, lifetimes_key, slot_key, split_key,
+        value_path,
     },
     lifetimes::Lifetimes,
     part::{Cancellation, Content, ValueId},
@@ -17,7 +18,7 @@ use super::{
     slot::{Run, Slot},
     summary::{Chunk, GenerationSum},
 };
-use crate::raw::{Cell, Entity, Field, FieldKey, Origin, Timestamp};
+use crate::raw::{Cell, Dot, Entity, Field, FieldKey, Origin, Timestamp};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -303,6 +304,12 @@ impl<'a> OrMapView<'a> {
         self.entries_below(&name.into())
             .iter()
             .filter(move |entry| entry.is_live(now_ms))
+    }
+
+    /// Returns each stored write that has set or removed a value, with the path of that value.
+    pub fn path_writes(&self) -> impl Iterator<Item = (Path<'a>, Dot)> {
+        let cells = self.entity.cells();
+        cells.filter_map(|(key, cell)| Some((value_path(key)?, cell.dot)))
     }
 
     /// Returns the sum of the live increments of a field, and the cell of one of them.

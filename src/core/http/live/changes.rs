@@ -9,7 +9,8 @@ use super::watch::{read_filter, read_position};
 use crate::{
     middleware::compression::compressible,
     openapi::describe::SessionTokenHeader,
-    request::{ApiRequest, ApiResult, Limit, ok_json},
+    problem::Problem,
+    request::{ApiRequest, ApiResult, Limit, ok_json, query::flag},
 };
 
 #[derive(Deserialize, IntoParams)]
@@ -25,8 +26,8 @@ pub(crate) struct ChangesQuery {
     limit: Limit,
     /// A page ends after the item with which it reaches about this size. The default and the
     /// maximum are 8 MiB.
-    #[param(example = 250_000)]
-    max_bytes: Option<usize>,
+    #[param(value_type = Option<u32>, example = 250_000)]
+    max_bytes: Option<String>,
     /// Only this collection.
     #[param(example = "kv", pattern = "^(contacts|counters|kv|maps|sets)$")]
     collection: Option<String>,
@@ -34,6 +35,12 @@ pub(crate) struct ChangesQuery {
     #[serde(default)]
     #[param(example = "gr")]
     prefix: String,
+    /// Accept a node that lacks writes of `since`, in place of the error `behind`. Its values can
+    /// be older than yours, so each change has a `clock`.
+    #[param(value_type = Option<bool>, example = true)]
+    allow_behind: Option<String>,
+    /// With `allow_behind`: the `awaited` of the last page.
+    awaited: Option<String>,
 }
 
 /// List the changes since a token
@@ -55,10 +62,32 @@ pub(crate) struct ChangesQuery {
 pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;
-    let limit = (query.limit.0, query.max_bytes);
+    let max_bytes = query
+        .max_bytes
+        .as_deref()
+        .map(str::parse::<usize>)
+        .transpose();
+    let max_bytes = max_bytes
+        .map_err(|_| Problem::malformed("max_bytes", "max_bytes must be a whole number"))?;
+    let limit = (query.limit.0, max_bytes);
     let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
-    let changes = request
-        .state
-        .changes(&request.caller, &request.session, filter, since, limit);
+    let mut awaited = Vec::new();
+    for text in query
+        .awaited
+        .as_deref()
+        .unwrap_or_default()
+        .split_terminator(',')
+    {
+        awaited.extend(read_position("awaited", Some(text))?);
+    }
+    let awaited = flag("allow_behind", query.allow_behind.as_deref())?.then_some(awaited);
+    let changes = request.state.changes(
+        &request.caller,
+        &request.session,
+        filter,
+        since,
+        awaited,
+        limit,
+    );
     ok_json(&changes.await?).map(compressible)
 }

@@ -18,6 +18,7 @@ use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 use tokio::runtime::Handle;
 
+use super::entity_clock::entity_clock;
 use crate::{
     Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, Filter, PositionError,
     Positions, Service, ServiceError, Session,
@@ -37,13 +38,15 @@ const MAX_CHANGE_BYTES: usize = 1_048_576;
 
 impl Service {
     /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are
-    /// not among them.
+    /// not among them. With `awaited`, even if it is empty, the client accepts a node that is
+    /// behind.
     pub async fn changes(
         &self,
         caller: &Caller,
         session: &Session,
         filter: Filter,
-        since: Option<Since>,
+        mut since: Option<Since>,
+        awaited: Option<Vec<Since>>,
         (limit, max_bytes): (usize, Option<usize>),
     ) -> Result<ChangesPage, ServiceError> {
         caller.require(Role::Read)?;
@@ -52,8 +55,14 @@ impl Service {
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
-        self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
-            .await?;
+        let missing = if let Some(awaited) = &awaited {
+            self.prepare_changes_behind(caller, since, awaited, &selection)
+                .await?
+        } else {
+            self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
+                .await?;
+            Vec::new()
+        };
         if let Some(needs) = needs {
             let lacking = |view: &CutView| needs.lacking_in(&view.state);
             let coordinator = Coordinator::new(self);
@@ -66,7 +75,13 @@ impl Service {
             entities: limit,
             bytes: max_bytes.unwrap_or(PAGE_BYTES).clamp(1, PAGE_BYTES),
         };
-        let now = self.checkpoints.now().await?;
+        let is_behind = !missing.is_empty();
+        let mut now = self.checkpoints.now().await?;
+        if is_behind {
+            now.0.is_behind = true;
+            since = since.and_then(|since| self.resumable_position(&now, since));
+        }
+        let missing: Vec<String> = missing.iter().map(Since::to_text).collect();
         let now_ms = self.now_ms();
         let features = self.features.clone();
         let signer = self.signer.clone();
@@ -77,13 +92,19 @@ impl Service {
             }
             let items = page.entities.iter();
             let items = items.filter_map(|(id, entity)| {
-                change(&features, &signer, id, entity, now_ms, MAX_VALUE_BYTES)
+                let mut item = change(&features, &signer, id, entity, now_ms, MAX_VALUE_BYTES)?;
+                if awaited.is_some() {
+                    let clock = entity_clock(id.collection(), entity, now_ms, is_behind);
+                    item.clock = Some(Box::new(clock));
+                }
+                Some(item)
             });
             let token = page.since.to_text();
             Ok(ChangesPage {
                 items: items.collect(),
                 next: page.has_more().then(|| token.clone()),
                 token,
+                awaited: is_behind.then(|| missing.join(",")),
             })
         })
         .await?

@@ -1,6 +1,8 @@
 //! Changes for clients that follow them: pages of changes, the feed, and its listeners.
 
+mod behind;
 pub(super) mod changes;
+mod entity_clock;
 pub(super) mod events;
 pub(super) mod feed;
 pub(super) mod filter;

@@ -68,7 +68,7 @@ pub(crate) struct ChangesResponse {
 pub(super) struct ChangeRange<'a> {
     /// The writes that the client has; `None` in a first reading.
     pub(super) base: Option<&'a Cut>,
-    /// The known cut. It must include `base`.
+    /// The known cut. It includes `base`, unless the client accepts a node that is behind.
     pub(super) known: &'a State,
     pub(super) selection: &'a KeyRanges,
 }

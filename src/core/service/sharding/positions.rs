@@ -1,6 +1,7 @@
 //! Positions in a cluster with a layout: waits for the known cut, and reads pages from replicas.
 //!
-//! Invariant 24: a page is read only if the known cut includes the base.
+//! Invariant 24: a page is read only if the known cut includes the base, unless the client accepts
+//! a node that is behind.
 //! Invariant 25: a position with a lower loss count is refused.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -142,7 +143,7 @@ impl Coordinator<'_> {
     }
 
     /// Counts the writes and checkpoints that `view` lacks for `since`.
-    fn lacking_for(
+    pub(crate) fn lacking_for(
         &self,
         view: &CutView,
         since: &Since,
@@ -222,7 +223,7 @@ impl Coordinator<'_> {
                 Ok::<_, PositionError>((reading, base.transpose()?))
             });
             let (reading, base) = resolve.await.map_err(ServiceError::internal)??;
-            if let Some(base) = &base {
+            if let Some(base) = base.as_ref().filter(|_| !view.is_behind) {
                 require_base(view, base, PartitionSet::USER)?;
             }
             let range = ChangeRange {
@@ -275,7 +276,7 @@ fn check_losses(view: &CutView, since: &Since, selection: &KeyRanges) -> Result<
     match view.losses.unwrap_or(0) {
         _ if selection.only_collection() == Some(Collection::Topics) => Ok(()),
         ours if theirs < ours => Err(PositionError::Gone.into()),
-        ours if theirs > ours => Err(behind(theirs - ours)),
+        ours if theirs > ours && !view.is_behind => Err(behind(theirs - ours)),
         _ => Ok(()),
     }
 }

@@ -1,0 +1,45 @@
+//! Describes the writes behind a change, so that a client can compare the values of two nodes.
+//!
+//! A version cannot do that: it names only visible writes, and deletions and counters have none.
+
+use grapevine_api::{EntityClock, PathWrite};
+use grapevine_crdt::raw::{Entity, FieldKey, OrMapView, Origin, PnCounterView};
+use grapevine_model::Collection;
+
+/// Returns the clock of `entity`. Only a node that `is_behind` lists the paths of a map.
+pub(super) fn entity_clock(
+    collection: Collection,
+    entity: &Entity,
+    now_ms: u64,
+    is_behind: bool,
+) -> EntityClock {
+    let mut dots = entity.last_dots();
+    let mut clock = EntityClock::default();
+    for (key, cell) in entity.cells() {
+        dots.merge(&cell.seen);
+        if collection == Collection::Kv && matches!(key, FieldKey::Register(_)) {
+            clock.time_ms = Some(cell.rank.time().unix_ms());
+        }
+    }
+    for dot in dots.iter() {
+        let writer = Origin::from(dot.replica).to_string();
+        clock.writes.insert(writer, dot.seq.get());
+    }
+    if collection == Collection::Counters {
+        let counter = PnCounterView::new(entity, now_ms);
+        for (writer, sum) in counter.replica_sums() {
+            clock.sums.insert(writer.to_string(), sum.to_string());
+        }
+    }
+    if collection == Collection::Maps && is_behind {
+        let map = OrMapView::new(entity);
+        for (path, dot) in map.path_writes() {
+            clock.paths.push(PathWrite {
+                path: path.names().map(str::to_owned).collect(),
+                writer: Origin::from(dot.replica).to_string(),
+                seq: dot.seq.get(),
+            });
+        }
+    }
+    clock
+}
