@@ -481,6 +481,50 @@ def small_write(row):
         report_delays(row, what, seconds, goal_s=5, limit_s=15)
 
 
+def photos(row, is_upload, prefix):
+    """Edits a record behind 6 MB of its photos: while the line is up, and after it was down."""
+    link = Link(MBIT, home_nodes=2)
+    ship, home = row.cluster(link, "metered")
+    writer, readers = (ship, home) if is_upload else (home[1], [ship])
+    record = f"{prefix}-1"
+    limit_s = row.options.limit_s
+    row.begin()
+
+    def attach():
+        file = f"{record}/~files/{uuid.uuid4()}"
+        for number in range(24):
+            writer.put(f"{file}/{number:06}", 262_144)
+
+    def edit():
+        status = str(uuid.uuid4())
+        writer.call("PATCH", f"/v1/maps/{record}", {"status": status})
+        path = "/v1/changes?collection=maps"
+        return lambda: all(status.encode() in node.call("GET", path).body for node in readers)
+
+    def report_rest(start, before):
+        is_complete = wait_until(lambda: agree(row.nodes), limit_s) is not None
+        seconds = now() - start if is_complete else None
+        row.report("its 6.3 MB of photos", outcome(seconds, link.bytes - before, limit_s))
+
+    start, before = now(), link.bytes
+    attach()
+    delays = [wait_until(edit(), limit_s) for _ in range(4)]
+    report_delays(row, "a record, while connected", delays, 8, limit_s)
+    report_rest(start, before)
+
+    ship.stop()
+    link.is_up = lambda: False
+    ship.start()
+    attach()
+    has_arrived = edit()
+    link.is_up = lambda: True
+    start, before = now(), link.bytes
+    report_delays(
+        row, "a record, with the reconnect", [wait_until(has_arrived, limit_s)], 15, limit_s
+    )
+    report_rest(start, before)
+
+
 def report_delays(row, what, seconds, goal_s, limit_s):
     if None in seconds:
         return row.report(what, f"more than {limit_s} s", f"{goal_s} s", False)
@@ -558,6 +602,10 @@ ROWS = {
     "counts-valid": partial(counts, lifetime_s=3_600),
     "flapping": lambda row: backlog(row, MBIT, 0, 10_000, 1_000, is_flapping=True),
     "small-write": small_write,
+    "photos-up": partial(photos, is_upload=True, prefix="orders"),
+    "photos-down": partial(photos, is_upload=False, prefix="orders"),
+    "photos-up-tag": partial(photos, is_upload=True, prefix="%7Bteam%7D"),
+    "photos-down-tag": partial(photos, is_upload=False, prefix="%7Bteam%7D"),
     **{
         f"{mode}-{nodes}": partial(quiet, nodes=nodes, is_metered=mode == "metered")
         for mode in ("metered", "default")

@@ -237,6 +237,7 @@ fn messages() -> Vec<Message> {
         Message::StableUnknown,
         Message::Refused("no".to_owned()),
         Message::Fitness(grapevine_sync::HubFitness::UNMET),
+        Message::Notice(partition),
     ]
 }
 

@@ -84,6 +84,13 @@ fn run_with_clean_stops(seed: u64) -> Result<u64, String> {
     run_world(world)
 }
 
+/// Like [`run`], but some writes are bulk data.
+fn run_with_files(seed: u64) -> Result<u64, String> {
+    let mut world = World::new(seed, None, None);
+    world.settings.file_writes = Some(0.3);
+    run_world(world)
+}
+
 /// Like [`run`], with a fault.
 pub(crate) fn run_with(seed: u64, fault: Option<Fault>) -> Result<u64, String> {
     run_world(World::new(seed, None, fault))
@@ -214,6 +221,11 @@ fn all_nodes_end_with_exactly_the_durable_writes() {
 #[test]
 fn nodes_that_keep_their_replica_ids_end_with_exactly_the_durable_writes() {
     assert_seeds_pass(run_with_clean_stops, DEFAULT_SEEDS, "nodes_that_keep");
+}
+
+#[test]
+fn nodes_with_files_end_with_exactly_the_durable_writes() {
+    assert_seeds_pass(run_with_files, 2, "nodes_with_files");
 }
 
 /// Runs the seeds that the environment names. `test` is the filter that repeats a failed one.

@@ -391,7 +391,15 @@ impl World {
             return;
         }
         let number = self.rng.random_range(0..self.nodes.len());
-        let (id, change) = client::draw(&mut self.rng);
+        let (id, change) = if self
+            .settings
+            .file_writes
+            .is_some_and(|share| self.rng.random_bool(share))
+        {
+            client::draw_file_part(&mut self.rng)
+        } else {
+            client::draw(&mut self.rng)
+        };
         if self.is_sharded() {
             self.write_on_a_replica(number, id, change);
         } else {

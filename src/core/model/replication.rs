@@ -152,6 +152,12 @@ impl CommitRecord {
         self.needs.len() * NEED_BYTES + cells.sum::<usize>()
     }
 
+    /// Returns true if the record has bulk data, for which other writes must not wait.
+    #[must_use]
+    pub fn has_bulk(&self) -> bool {
+        self.entities.iter().any(|entity| is_bulk(&entity.id))
+    }
+
     /// Returns the step that merges this record.
     #[must_use]
     pub fn into_op(self) -> Op {
@@ -195,17 +201,19 @@ impl CommitRecord {
     }
 }
 
-/// The position after which the next page of a delta starts. The log of the partition is read three
-/// times in the order of the dots, so that counters wait for the idempotency records, and other
-/// data does not.
+/// The position after which the next page of a delta starts. The log of the partition is read four
+/// times in the order of the dots, so that only counters wait for the idempotency records, and
+/// nothing waits for bulk data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Cursor {
-    /// Among the entities that are neither idempotency records nor counters.
+    /// Among the entities that belong to no later phase.
     Data(Dot),
     /// Among the idempotency records; `None` is before the first one.
     Records(Option<Dot>),
     /// Among the counters; `None` is before the first one.
     Counters(Option<Dot>),
+    /// Among the bulk data; `None` is before the first entity.
+    Bulk(Option<Dot>),
 }
 
 impl Cursor {
@@ -216,10 +224,17 @@ impl Cursor {
             Self::Records(Some(dot))
         } else if id.collection() == Collection::Counters {
             Self::Counters(Some(dot))
+        } else if is_bulk(id) {
+            Self::Bulk(Some(dot))
         } else {
             Self::Data(dot)
         }
     }
+}
+
+/// Returns true for *bulk data*: large values that may arrive after all other data.
+fn is_bulk(id: &EntityId) -> bool {
+    id.collection() == Collection::Kv && crate::is_file_part(id.key())
 }
 
 /// One page of a delta, read from one snapshot.

@@ -342,6 +342,9 @@ pub enum Message {
     Refused(String),
     /// The fitness of a hub, for a leaf. On a new link, a hub is fit until it sends this.
     Fitness(HubFitness),
+    /// The sender has new cells in this partition, and does not push them, because they are bulk
+    /// data or have overtaken it.
+    Notice(PartitionId),
 }
 
 /// The endpoint that serves the calls on a connection.

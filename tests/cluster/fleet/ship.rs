@@ -10,12 +10,13 @@ use tokio::task::JoinSet;
 
 use crate::support::{
     client::{NodeClient, http_client},
+    events::Events,
     nodes::{
         TestCluster, TestNode, all_equal, close, get, invented_session, put, secrets, sees_alive,
         url,
     },
     proxy::{Shape, ShapedProxy},
-    responses::send,
+    responses::{body, send},
     wait::eventually,
 };
 
@@ -105,6 +106,38 @@ async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
     assert!(link.bytes() < BYTES, "they came before the backlog");
     agrees(&ship).await;
     assert!(link.bytes() < BYTES * 12 / 10, "{}", link.bytes());
+    close(vec![ship, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edits_of_a_record_overtake_its_files_in_both_directions() {
+    const PARTS: usize = 10;
+    let site = TestCluster::new();
+    let home = TestNode::start(config(&site, "home", &[])).await;
+    let (ship, _link) = ship(&site, "ship", &home, SATELLITE).await;
+    all_equal(&[&home, &ship]).await;
+    for (writer, reader) in [(&ship, &home), (&home, &ship)] {
+        let record = format!("{{{}}}", writer.name());
+        let mut watcher = Events::open(reader.request("GET", "/v1/watch?collection=maps")).await;
+        // These files would take more than a minute.
+        let files =
+            [1, 2, 3, 4].map(|id| format!("{record}/~files/{}/00000", uuid::Uuid::from_u128(id)));
+        for file in &files {
+            fill(writer, file, PARTS, 262_144).await;
+        }
+        for status in ["begun", "finished"] {
+            let status = format!("{status} by {}", writer.name());
+            let fields = serde_json::json!({ "status": status });
+            let response = writer
+                .json("PATCH", &format!("/v1/maps/{record}"), &fields)
+                .await;
+            assert!(response.status().is_success(), "{response:?}");
+            while !watcher.expect().await.data.to_string().contains(&status) {}
+            let changes = body(reader.get("/v1/changes?collection=maps").await).await;
+            assert!(changes.to_string().contains(&status), "{changes}");
+        }
+        assert!(get(reader.store(), &format!("{}0", files[3])).is_none());
+    }
     close(vec![ship, home]).await;
 }
 

@@ -82,6 +82,27 @@ pub(crate) fn entity(collection: Collection, number: u32) -> EntityId {
     EntityId::new(collection, format!("key-{number}")).expect("a short key")
 }
 
+/// Returns a part of a file in the partition of `record`.
+pub(crate) fn file_part(record: &EntityId, number: u32) -> EntityId {
+    let key = format!(
+        "{{{}}}/~files/{}/{number:06}",
+        record.key(),
+        uuid::Uuid::nil()
+    );
+    EntityId::new(Collection::Kv, key).expect("a short key")
+}
+
+/// Draws an edit of a file that shares its partition with keys that all clients use.
+pub(crate) fn draw_file_part(rng: &mut dyn Rng) -> (EntityId, Change) {
+    let record = entity(Collection::Kv, rng.random_range(0..=HOT_KEYS));
+    let change = if rng.random_bool(0.8) {
+        Change::Put(rng.random::<u32>() & 0x7f7f_7f7f)
+    } else {
+        Change::Delete
+    };
+    (file_part(&record, rng.random_range(0..8)), change)
+}
+
 /// Draws a random edit. Half of the edits are on a few keys that all clients use.
 pub(crate) fn draw(rng: &mut dyn Rng) -> (EntityId, Change) {
     let key = if rng.random_bool(0.5) {

@@ -3,6 +3,7 @@
 
 mod absence;
 mod barrier;
+mod bulk;
 mod bundle_sites;
 mod confirmed_time;
 mod damage;

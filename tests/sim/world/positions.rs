@@ -234,5 +234,5 @@ impl World {
 
 /// Returns true if clients receive changes of this entity.
 pub(crate) fn is_sent_to_clients(id: &EntityId) -> bool {
-    id.collection().is_of_users()
+    id.collection().is_of_users() && !grapevine_model::file::is_part(id)
 }

@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     pub(crate) disturbs: bool,
     /// The probability that a node stops cleanly instead of a crash, and keeps its replica id.
     pub(crate) clean_stops: Option<f64>,
+    /// The probability that a write is one to a part of a file.
+    pub(crate) file_writes: Option<f64>,
     /// The number of commits between two full checks.
     pub(crate) full_check_period: u64,
     pub(crate) budget: DeltaBudget,
@@ -81,6 +83,7 @@ impl Settings {
             collects: true,
             disturbs: rng.random_bool(0.5),
             clean_stops: None,
+            file_writes: None,
             full_check_period: 256,
             budget: DeltaBudget {
                 entities: 1 << rng.random_range(least_page..=6),
@@ -129,6 +132,7 @@ impl Settings {
             collects: false,
             disturbs: false,
             clean_stops: None,
+            file_writes: None,
             full_check_period: 1,
             budget: DeltaBudget {
                 entities: 1,

@@ -8,8 +8,8 @@
 //! An entity has a row in the log for each of its dots. It is sent only at the first uncovered dot
 //! of each replica. Otherwise a large entity would be sent once for each of its writes.
 //!
-//! Counters come last, after the idempotency records. So wherever a transfer ends, the receiver has
-//! the record of each count that it has stored.
+//! Counters come after the idempotency records. So wherever a transfer ends, the receiver has the
+//! record of each count that it has stored. Bulk data comes last.
 
 use std::{collections::BTreeSet, mem::discriminant, ops::ControlFlow};
 
@@ -50,10 +50,11 @@ pub fn read_delta(
     cursor: Option<Cursor>,
     budget: DeltaBudget,
 ) -> Result<DeltaPage, StoreError> {
-    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, None)
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, None, false)
 }
 
-/// Like [`read_delta`], but leaves out the idempotency records that are `obsolete`.
+/// Like [`read_delta`], but for a pull. It leaves out the idempotency records that are `obsolete`.
+/// A page ends before the bulk data even if it is empty, so the puller decides when that travels.
 pub fn read_delta_without(
     rows: &dyn Rows,
     (partition, state): (PartitionId, &PartitionState),
@@ -62,7 +63,7 @@ pub fn read_delta_without(
     budget: DeltaBudget,
     obsolete: Option<&ObsoleteRecords>,
 ) -> Result<DeltaPage, StoreError> {
-    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, obsolete)
+    UncoveredLog::new(partition, state, base).page(rows, cursor, budget, obsolete, true)
 }
 
 /// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
@@ -124,6 +125,7 @@ impl<'a> UncoveredLog<'a> {
         cursor: Option<Cursor>,
         mut budget: DeltaBudget,
         obsolete: Option<&ObsoleteRecords>,
+        separates_bulk: bool,
     ) -> Result<DeltaPage, StoreError> {
         let partition = self.partition;
         let state = self.state;
@@ -143,6 +145,11 @@ impl<'a> UncoveredLog<'a> {
         let mut position = cursor;
         while let Some((dot, id)) = self.next(rows, &mut position, &sent)? {
             let before = position.replace(Cursor::at(&id, dot));
+            let bulk = Some(Cursor::Bulk(None));
+            if separates_bulk && cursor < bulk && position > bulk {
+                page.next = bulk;
+                return Ok(page);
+            }
             if sent_before.contains(&(dot.replica, id.clone())) {
                 continue;
             }
@@ -211,7 +218,8 @@ impl<'a> UncoveredLog<'a> {
             None => (None, Some(Cursor::Records(None))),
             Some(Cursor::Data(dot)) => (Some(dot), Some(Cursor::Records(None))),
             Some(Cursor::Records(dot)) => (dot, Some(Cursor::Counters(None))),
-            Some(Cursor::Counters(dot)) => (dot, None),
+            Some(Cursor::Counters(dot)) => (dot, Some(Cursor::Bulk(None))),
+            Some(Cursor::Bulk(dot)) => (dot, None),
         };
         let mut first = None;
         self.scan(rows, after, &mut |dot, id| {

@@ -198,6 +198,9 @@ impl Engine {
         {
             cluster.members.record_contact();
         }
+        if has_gained && let Some(source) = pulls.notice_source(cluster, partition, purpose) {
+            push::send_notices(step, cluster, source, partition);
+        }
         match purpose {
             Purpose::Page(pull) => pulls.on_page_applied(step, cluster, rejoins, pull),
             Purpose::Claim(pull) => pulls.complete(step, cluster, rejoins, pull, has_gained),

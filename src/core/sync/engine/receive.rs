@@ -7,7 +7,7 @@ use super::{
     peers::violation::Violation,
     reports::relay,
     step::Step,
-    transfer::{comparison, pulls::PullOutcome, scope, serve, transfers::Transfers},
+    transfer::{comparison, pulls::PullOutcome, push, scope, serve, transfers::Transfers},
 };
 use crate::{DeltaRequest, Message, PageId, Report, ReportKind, ShardStatus, StableCut};
 
@@ -102,6 +102,7 @@ impl Engine {
             Message::Push { clock, records } => {
                 transfers.on_push(step, cluster, sender, clock, records)?;
             }
+            Message::Notice(partition) => push::on_notice(cluster, sender, partition),
             Message::Behind {
                 id,
                 vector,

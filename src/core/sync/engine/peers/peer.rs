@@ -36,6 +36,8 @@ pub(crate) enum PullReason {
     Open,
     /// The peer reported a vector that covers writes that ours does not cover.
     Ahead,
+    /// The peer has sent a notice instead of a push.
+    Notice,
     /// A push of the peer was lost, and a later one has arrived.
     Gap,
     /// This node owns the partition and lacks it.
@@ -49,8 +51,9 @@ impl PullReason {
             Self::Differs(_) => 0,
             Self::Open => 1,
             Self::Ahead => 2,
-            Self::Gap => 3,
-            Self::Bootstrap => 4,
+            Self::Notice => 3,
+            Self::Gap => 4,
+            Self::Bootstrap => 5,
         }
     }
 }
@@ -100,6 +103,8 @@ pub(crate) struct Peer {
     pub(crate) pending: BTreeMap<PartitionId, PullReason>,
     /// The running pulls, by partition.
     pub(crate) pulls: BTreeMap<PartitionId, u64>,
+    /// The partitions in which it may have writes that the running pull has not seen.
+    pub(crate) outdated: BTreeMap<PartitionId, PullReason>,
     /// With a layout, the newest complete pull of each partition on this connection.
     pub(crate) completed: BTreeMap<PartitionId, u64>,
     pub(crate) parked: ParkedPushes,
@@ -187,10 +192,20 @@ impl Peer {
         self.rechecks = 0;
     }
 
+    /// Records that the running pull of a partition may lack writes. A notice is never replaced,
+    /// because it is the only reason for which another pull follows.
+    pub(crate) fn mark_outdated(&mut self, partition: PartitionId, reason: PullReason) {
+        let rank = |reason: PullReason| (reason == PullReason::Notice, reason.weight());
+        let current = self.outdated.entry(partition).or_insert(reason);
+        if rank(reason) >= rank(*current) {
+            *current = reason;
+        }
+    }
+
     pub(crate) fn schedule_pull(&mut self, partition: PartitionId, reason: PullReason) {
         if self.pulls.contains_key(&partition) {
-            self.recheck = true;
-            return;
+            self.recheck |= reason != PullReason::Notice;
+            return self.mark_outdated(partition, reason);
         }
         let current = self.pending.entry(partition).or_insert(reason);
         if reason.weight() >= current.weight() {
@@ -231,6 +246,10 @@ impl ParkedPushes {
             records.push(push);
         }
         fits
+    }
+
+    pub(crate) fn contains(&self, partition: PartitionId) -> bool {
+        self.records.contains_key(&partition)
     }
 
     pub(crate) fn take(&mut self, partition: PartitionId) -> Vec<ReceivedPush> {

@@ -3,8 +3,9 @@
 
 use grapevine_crdt::raw::{Dot, FieldCell, Seq, Timestamp, VersionVector};
 use grapevine_model::{
-    CellName, CommitRecord, CompactVector, DeltaPage, EntityCells, EntityId, EntityState, Frontier,
-    Invalid, InvalidCompactVector, PARTITIONS, PartitionId, PartitionSummary, Root, root_term,
+    CellName, CommitRecord, CompactVector, Cursor, DeltaPage, EntityCells, EntityId, EntityState,
+    Frontier, Invalid, InvalidCompactVector, PARTITIONS, PartitionId, PartitionSummary, Root,
+    root_term,
 };
 
 use super::violation::{MAX_VECTOR_ENTRIES, Violation};
@@ -77,8 +78,9 @@ pub(crate) fn page(
     if !page.vector.includes(pull.newest().vector()) {
         return Err(Violation::VectorWentBack(partition));
     }
+    let is_useless = page.entities.is_empty() && page.next != Some(Cursor::Bulk(None));
     if let Some(next) = page.next
-        && (page.entities.is_empty() || pull.cursor().is_some_and(|cursor| next <= cursor))
+        && (is_useless || pull.cursor().is_some_and(|cursor| next <= cursor))
     {
         return Err(Violation::Cursor(partition));
     }

@@ -10,11 +10,13 @@
 //! - `pull` is one pull, and `pulls` runs all of them. `pull_order` chooses the next one,
 //!   `pull_window` adapts their number to the link, and `pull_messages` encodes and decodes.
 //!   `withheld_counters` has the counters that wait for their idempotency records.
+//! - `bulk` lets large values cross a link after all other data.
 //! - `rejoin` is one rejoin, and `rejoins` runs them in turn.
 //! - `transfers` starts and stops pulls, rejoins and repairs together.
 //! - `serve` is the other side: it turns the message of a peer into a `request` for the driver.
 //! - `vector_encoding` and `request_encoding` keep the version vectors in these messages short.
 
+mod bulk;
 pub(super) mod comparison;
 pub(super) mod probes;
 pub(super) mod pull;

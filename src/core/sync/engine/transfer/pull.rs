@@ -7,10 +7,13 @@
 //! pass before. Only a clean pass is claimed, and only once all earlier pages are durable.
 //! `docs/design/protocol.md` has the proof.
 //!
+//! Bulk data ends a pass, and can take hours. Meanwhile, a *preview* fetches newer writes: it is
+//! the next pass without its bulk data. It claims nothing, and the suspended pass goes on after it.
+//!
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
 //! bootstrap.
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{Dot, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, Cursor, DeltaPage, EntityCells, Frontier, HashedVector, Op, PartitionId, PartitionState,
     Presence, Transition,
@@ -19,7 +22,7 @@ use grapevine_model::{
 use super::{request_encoding::RequestEncoding, withheld_counters::WithheldCounters};
 use crate::{
     PageId,
-    engine::{EngineConfig, Now},
+    engine::{EngineConfig, Now, peers::peer::PullReason},
 };
 
 /// Maximum number of pages of one pull that wait to be committed. The next page is requested once
@@ -55,6 +58,22 @@ struct FinalPage {
     announced: Timestamp,
 }
 
+/// A pass that waits in its bulk data for the end of a preview.
+#[derive(Clone, Debug)]
+struct SuspendedPass {
+    base: HashedVector,
+    first: Option<(HashedVector, u64)>,
+    cursor: Option<Cursor>,
+}
+
+/// The kind of the newest page of a pull.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PageKind {
+    Data,
+    Preview,
+    Bulk,
+}
+
 /// A running pull.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
@@ -66,6 +85,10 @@ pub(crate) struct Pull {
     pub(crate) fresh: bool,
     /// True if it fills a bootstrapping partition.
     pub(crate) is_bootstrap: bool,
+    /// True if a notice of the peer has begun it.
+    pub(crate) follows_notice: bool,
+    /// True if the peer is a leaf.
+    pub(crate) is_from_leaf: bool,
     /// The barrier for the peer's horizon, once all pages have arrived.
     pub(crate) horizon_barrier: Option<u64>,
     /// When the last page was requested.
@@ -81,6 +104,10 @@ pub(crate) struct Pull {
     /// How the awaited page was requested.
     pub(crate) encoding: RequestEncoding,
     cursor: Option<Cursor>,
+    /// The writes that have arrived, except for bulk data. `None` until a pass reaches bulk data.
+    preview_base: Option<HashedVector>,
+    suspended: Option<SuspendedPass>,
+    page_kind: PageKind,
     /// The number of pages requested.
     next_page: u32,
     /// True if the last of them has not arrived.
@@ -106,6 +133,8 @@ impl Pull {
         Self {
             fresh,
             is_bootstrap: ours.presence == Presence::Bootstrapping,
+            follows_notice: false,
+            is_from_leaf: false,
             horizon_barrier: None,
             id,
             peer,
@@ -117,6 +146,9 @@ impl Pull {
             newest: HashedVector::default(),
             encoding: RequestEncoding::default(),
             cursor: None,
+            preview_base: None,
+            suspended: None,
+            page_kind: PageKind::Data,
             next_page: 0,
             awaiting: false,
             passes: 1,
@@ -159,6 +191,63 @@ impl Pull {
         matches!(self.cursor, Some(Cursor::Records(_)))
     }
 
+    pub(crate) const fn reads_bulk(&self) -> bool {
+        matches!(self.cursor, Some(Cursor::Bulk(_)))
+    }
+
+    pub(crate) const fn has_bulk(&self) -> bool {
+        self.preview_base.is_some()
+    }
+
+    /// Returns true if the pull waits for its turn to request bulk data.
+    pub(crate) const fn is_deferred(&self) -> bool {
+        self.reads_bulk() && !self.awaiting && self.applying == 0
+    }
+
+    /// Returns true if pulls of the partition from other peers wait for this one. They do not wait
+    /// for the bulk data of a leaf, which hardly any other node has.
+    pub(crate) const fn is_exclusive(&self) -> bool {
+        !(self.is_from_leaf && self.has_bulk())
+    }
+
+    /// Returns true if the remaining bulk data has come from another peer, or the peer itself is
+    /// still fetching it. The peer sends another notice when it has claimed it.
+    pub(crate) fn is_redundant(&self, ours: &VersionVector) -> bool {
+        let theirs = self.newest.vector();
+        ours.includes(theirs) && (self.follows_notice || !self.base.vector().includes(theirs))
+    }
+
+    pub(crate) fn follows_preview(&self) -> bool {
+        self.page_kind == PageKind::Preview
+    }
+
+    pub(crate) fn follows_bulk_page(&self) -> bool {
+        self.page_kind == PageKind::Bulk
+    }
+
+    pub(crate) const fn preview_base(&self) -> Option<&HashedVector> {
+        self.preview_base.as_ref()
+    }
+
+    /// Returns false if `reason` shows that the peer has nothing new.
+    pub(crate) fn needs_preview(&self, reason: PullReason) -> bool {
+        let PullReason::Differs(theirs) = reason else {
+            return true;
+        };
+        theirs.open || self.preview_base().map(HashedVector::hash) != Some(theirs.vector_hash)
+    }
+
+    /// Suspends the pass of a deferred pull. The next request is the first of a preview.
+    pub(crate) fn begin_preview(&mut self) {
+        if let Some(base) = self.preview_base.clone() {
+            self.suspended = Some(SuspendedPass {
+                base: std::mem::replace(&mut self.base, base),
+                first: self.first.take(),
+                cursor: self.cursor.take(),
+            });
+        }
+    }
+
     pub(crate) const fn newest(&self) -> &HashedVector {
         &self.newest
     }
@@ -171,7 +260,8 @@ impl Pull {
     /// Returns true if the pull has made progress and can go on after a reconnect. At most one
     /// request or its response was lost.
     pub(crate) const fn is_resumable(&self) -> bool {
-        !self.claiming && (self.cursor.is_some() || self.passes > 1 || self.last.is_some())
+        let has_pages = self.cursor.is_some() || self.passes > 1 || self.has_bulk();
+        !self.claiming && (has_pages || self.last.is_some())
     }
 
     /// Continues after a reconnect to the same incarnation of the peer. Repeats the last request.
@@ -194,14 +284,23 @@ impl Pull {
         self.awaiting = false;
         self.encoding.reset();
         self.newest = vector;
+        self.page_kind = if self.suspended.is_some() {
+            PageKind::Preview
+        } else if self.reads_bulk() {
+            PageKind::Bulk
+        } else {
+            PageKind::Data
+        };
         let (vector, stamp) = self
             .first
             .get_or_insert_with(|| (self.newest.clone(), page.stamp));
         let clean = *stamp == page.stamp && *vector == self.newest;
         // A counter that has changed during a pass can have records that the cursor had already
         // passed. So it waits until the next pass has brought its records.
-        let ends_records = !matches!(self.cursor, Some(Cursor::Counters(_)))
-            && matches!(page.next, None | Some(Cursor::Counters(_)));
+        let reaches =
+            |phase| self.cursor < Some(phase) && page.next.is_none_or(|next| next >= phase);
+        let ends_records = reaches(Cursor::Counters(None));
+        let ends_data = reaches(Cursor::Bulk(None));
         let released = ends_records.then(|| self.withheld.release());
         if !clean && config.rules.withholds_counters {
             let has_changed = |entity: &mut EntityCells| entity.has_counts_beyond(vector.vector());
@@ -210,8 +309,26 @@ impl Pull {
             }
         }
         page.entities.extend(released.into_iter().flatten());
-        self.cursor = page.next;
-        if page.next.is_none() && clean {
+        self.cursor = page
+            .next
+            .map(|next| skip_later_bulk(next, vector.vector(), &page.vector));
+        // A long upload causes many passes. A new pull would fetch all of it again.
+        let mut cells = page.entities.iter().flat_map(|entity| &entity.cells);
+        if self.page_kind == PageKind::Bulk
+            && cells.any(|change| page.vector.covers(change.cell.dot))
+        {
+            self.passes = 1;
+        }
+        if ends_data && (page.next.is_some() || self.suspended.is_some()) {
+            let mut received = self.base.clone();
+            received.join(&self.withheld.without_dropped(vector));
+            self.preview_base = Some(received);
+        }
+        if let Some(pass) = self.suspended.take_if(|_| ends_data) {
+            self.base = pass.base;
+            self.first = pass.first;
+            self.cursor = pass.cursor;
+        } else if page.next.is_none() && clean {
             self.last = Some(FinalPage {
                 entities: page.entities,
                 vector: page.vector,
@@ -219,8 +336,7 @@ impl Pull {
                 announced,
             });
             return None;
-        }
-        if page.next.is_none() {
+        } else if page.next.is_none() {
             self.base.join(&self.withheld.end_pass(vector));
             self.first = None;
             self.passes += 1;
@@ -292,4 +408,15 @@ impl Pull {
         self.awaiting = true;
         page
     }
+}
+
+/// Moves a cursor past the bulk data that a replica has written since the `first` page of the pass.
+/// That pass is not clean, and the next one would fetch the same data again.
+fn skip_later_bulk(cursor: Cursor, first: &VersionVector, newest: &VersionVector) -> Cursor {
+    if let Cursor::Bulk(Some(dot)) = cursor
+        && (first.get(dot.replica)..newest.get(dot.replica)).contains(&dot.seq)
+    {
+        return Cursor::Bulk(Some(Dot::new(dot.replica, Seq::new(u64::MAX))));
+    }
+    cursor
 }

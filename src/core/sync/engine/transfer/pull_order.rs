@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use grapevine_model::{PARTITIONS, PartitionId};
 use uuid::Uuid;
 
-use super::pull::Pull;
+use super::{bulk, pull::Pull};
 use crate::engine::{
     View,
     peers::peer::{Peer, PullReason},
@@ -28,11 +28,11 @@ pub(super) fn next(
     if let Some((partition, _)) = urgent {
         return Some(*partition);
     }
-    if peer.pending.is_empty() || peer.pulls.len() >= peer.window.pulls() {
+    if bulk::active_pulls(peer, in_flight) >= peer.window.pulls() {
         return None;
     }
     let mut is_pulled = [false; PARTITIONS];
-    for pull in in_flight.values() {
+    for pull in in_flight.values().filter(|pull| pull.is_exclusive()) {
         is_pulled[pull.partition.index()] = true;
     }
     let [.., factor, offset] = *store.as_bytes();
@@ -62,7 +62,7 @@ pub(super) fn is_useful(
     reason: PullReason,
 ) -> bool {
     match reason {
-        PullReason::Gap | PullReason::Open | PullReason::Bootstrap => true,
+        PullReason::Gap | PullReason::Open | PullReason::Notice | PullReason::Bootstrap => true,
         PullReason::Ahead => {
             let ours = view.partition(partition);
             let theirs = peer.vector(partition);

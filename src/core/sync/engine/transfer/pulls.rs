@@ -4,7 +4,7 @@
 //! from one peer, and `max_pulls` in all. On a slow link, the pull window allows fewer. A partition
 //! is not pulled from two peers at the same time, because a node that lacks much would get all of
 //! it from every peer. Only the gap before a pushed write waits neither for that nor for the
-//! window.
+//! window. Pulls that are deferred (`bulk`) count for none of these numbers.
 //!
 //! A pull that stalled or lost its connection goes on after a reconnect to the same incarnation of
 //! the peer. The stamps of its pages are checked as if a response had only been late. If another
@@ -18,10 +18,10 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CompactVector, Frontier, HashedVector, PartitionId, Table};
+use grapevine_model::{CompactVector, EntityCells, Frontier, HashedVector, PartitionId, Table};
 
 use super::{
-    probes,
+    bulk, probes,
     pull::{Action, Pull},
     pull_messages, pull_order, push,
     rejoins::Rejoins,
@@ -33,7 +33,10 @@ use crate::{
         View,
         apply_queue::Purpose,
         cluster_state::ClusterState,
-        peers::{peer::PullReason, violation::Violation},
+        peers::{
+            peer::{Peer, PullReason},
+            violation::Violation,
+        },
         shards::horizon,
         step::Step,
         view::is_blank,
@@ -96,6 +99,61 @@ impl Pulls {
             .any(|pull| pull.partition == partition)
     }
 
+    /// Returns the number of pulls that count for the limits.
+    fn active(&self) -> usize {
+        self.in_flight
+            .values()
+            .filter(|pull| !pull.is_deferred())
+            .count()
+    }
+
+    /// Returns the running pull of a partition from a peer.
+    pub(super) fn running(&self, peer: &Peer, partition: PartitionId) -> Option<&Pull> {
+        self.in_flight.get(peer.pulls.get(&partition)?)
+    }
+
+    /// Returns the sender of cells that were just stored, if bulk data keeps pushes from bringing
+    /// them to the other peers.
+    pub(crate) fn notice_source(
+        &self,
+        cluster: &ClusterState,
+        partition: PartitionId,
+        purpose: Purpose,
+    ) -> Option<ReplicaId> {
+        let pull = match purpose {
+            Purpose::Page(id) => self
+                .in_flight
+                .get(&id)
+                .filter(|pull| !pull.follows_bulk_page()),
+            Purpose::Claim(id) => self.in_flight.get(&id),
+            Purpose::EarlyPush(peer) => self.running(cluster.peers.get(peer)?, partition),
+            Purpose::Push(_)
+            | Purpose::StatePage(_)
+            | Purpose::Rejoin(_)
+            | Purpose::Repair(_)
+            | Purpose::Transition => None,
+        }?;
+        (pull.follows_notice || pull.has_bulk()).then_some(pull.peer)
+    }
+
+    /// Ends the deferred pulls that would bring nothing, and lets the others go on in turn.
+    pub(super) fn resume_deferred(&mut self, step: &mut Step<'_>, cluster: &mut ClusterState) {
+        self.in_flight.retain(|_, pull| {
+            let is_redundant = pull.is_deferred()
+                && pull.is_redundant(&step.view.partition(pull.partition).vector);
+            if is_redundant && let Some(peer) = cluster.peers.up(pull.peer) {
+                peer.pulls.remove(&pull.partition);
+                peer.recheck |= !pull.follows_notice;
+                let has_pushes = !peer.parked.take(pull.partition).is_empty();
+                if peer.outdated.remove(&pull.partition).is_some() || has_pushes {
+                    peer.schedule_pull(pull.partition, PullReason::Notice);
+                }
+            }
+            !is_redundant
+        });
+        bulk::resume(step, cluster, &mut self.in_flight);
+    }
+
     /// Begins as many of the pending pulls as the limits allow. The peers take turns.
     pub(super) fn start(
         &mut self,
@@ -107,15 +165,17 @@ impl Pulls {
         let served = self.last_served;
         let first = order.partition_point(|peer| Some(*peer) <= served);
         order.rotate_left(first);
+        let mut active = self.active();
         loop {
             let mut began = false;
             for peer in &order {
-                if self.in_flight.len() >= cluster.config.max_pulls {
+                if active >= cluster.config.max_pulls {
                     return;
                 }
                 if self.begin_next(step, cluster, rejoins, *peer) {
                     self.last_served = Some(*peer);
                     began = true;
+                    active = self.active();
                 }
             }
             if !began {
@@ -137,7 +197,10 @@ impl Pulls {
             let Some(peer) = cluster.peers.up(replica) else {
                 return false;
             };
-            if peer.pulls.len() >= limit || peer.is_unresponsive {
+            if peer.pending.is_empty()
+                || bulk::active_pulls(peer, &self.in_flight) >= limit
+                || peer.is_unresponsive
+            {
                 return false;
             }
             let member_list = PartitionId::member_list();
@@ -183,22 +246,32 @@ impl Pulls {
         }
         let elsewhere = self.is_pulling(partition);
         let ours = step.view.partition(partition);
-        // Two pulls into an empty partition could each bring what the other peer has
-        // garbage-collected.
-        let alone = !elsewhere || !ours.vector.is_empty();
         if !pull_order::is_useful(step.view, peer, partition, reason) {
             return false;
         }
-        if !alone {
-            peer.recheck = true;
-            return false;
+        // Two pulls into an empty partition could each bring what the other peer has
+        // garbage-collected. So the second one waits, or neither may take over a GC frontier.
+        if elsewhere && ours.vector.is_empty() {
+            for other in self
+                .in_flight
+                .values_mut()
+                .filter(|pull| pull.partition == partition)
+            {
+                if other.is_exclusive() {
+                    peer.recheck = true;
+                    return false;
+                }
+                other.fresh = false;
+            }
         }
+        peer.outdated.remove(&partition);
         let interrupted = self.interrupted.remove(&partition);
         if let Some(mut interrupted) =
             interrupted.filter(|interrupted| interrupted.peer == replica && !elsewhere)
         {
             let id = interrupted.id;
             interrupted.resume();
+            peer.mark_outdated(partition, reason);
             peer.pulls.insert(partition, id);
             self.in_flight.insert(id, interrupted);
             self.advance(step, cluster, rejoins, id);
@@ -210,10 +283,13 @@ impl Pulls {
         }
         let id = step.request_ids.allocate();
         let mut pull = Pull::new(id, replica, partition, holds_nothing, &ours, step.now);
+        pull.follows_notice = reason == PullReason::Notice;
+        pull.is_from_leaf = peer.is_leaf;
         // A pull that begins because the peer's partition is open does not report ours as open.
         // Otherwise two nodes with cells that nobody can claim would pull from each other for
         // ever.
-        pull.encoding.open = ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open;
+        pull.encoding.open =
+            ours.unclaimed > 0 && !elsewhere && reason != PullReason::Open && !pull.follows_notice;
         peer.pulls.insert(partition, id);
         pull_messages::request_page(step, cluster, &mut pull);
         self.in_flight.insert(id, pull);
@@ -237,7 +313,14 @@ impl Pulls {
         };
         let holds_nothing = pull.fresh && step.view.partition(partition).vector.is_empty();
         let requested_ms = pull.requested_ms;
-        self.record_page(step, cluster, sender, requested_ms);
+        let bulk_bytes = pull.reads_bulk().then(|| {
+            compact
+                .entities
+                .iter()
+                .map(EntityCells::weight_with_key)
+                .sum()
+        });
+        self.record_page(step, cluster, sender, requested_ms, bulk_bytes);
         if !scope::may_pull(cluster, sender, partition, holds_nothing) {
             self.abandon(cluster, id);
             return Ok(PullOutcome::Handled);
@@ -360,12 +443,17 @@ impl Pulls {
         cluster: &mut ClusterState,
         sender: ReplicaId,
         requested_ms: u64,
+        bulk_bytes: Option<usize>,
     ) {
         let now_ms = step.now.monotonic_ms;
         if let Some(peer) = cluster.peers.up(sender) {
             let took_ms = now_ms.saturating_sub(requested_ms);
-            peer.window
-                .record_page(took_ms, cluster.config.max_pulls_per_peer);
+            match bulk_bytes {
+                Some(bytes) => peer.window.record_bulk_page(took_ms, bytes),
+                None => peer
+                    .window
+                    .record_page(took_ms, cluster.config.max_pulls_per_peer),
+            }
         }
         let pulls = self.in_flight.values_mut();
         for pull in pulls.filter(|pull| pull.peer == sender) {
@@ -411,11 +499,15 @@ impl Pulls {
         if !self.has_horizon(step, cluster, rejoins, id) {
             return;
         }
+        // A cluster with a layout has no leaves, and its moves wait for whole pulls.
+        let defers_bulk =
+            cluster.shards.layout().is_none() && self.in_flight.len() <= bulk::MAX_DEFERRED_PULLS;
         let Some(pull) = self.in_flight.get_mut(&id) else {
             return;
         };
         match pull.next_action(&step.view.partition(partition).vector) {
             Action::Wait => {}
+            Action::Request if defers_bulk && pull.reads_bulk() => {}
             Action::Request => pull_messages::request_page(step, cluster, pull),
             Action::Claim(op, announced) => step.apply(Purpose::Claim(id), op, announced),
             Action::Complete => self.complete(step, cluster, rejoins, id, false),
@@ -509,7 +601,11 @@ impl Pulls {
             return;
         };
         peer.pulls.remove(&pull.partition);
-        if has_gained {
+        if peer.outdated.remove(&pull.partition) == Some(PullReason::Notice) {
+            peer.schedule_pull(pull.partition, PullReason::Notice);
+        }
+        // A notice replaces a push, so it is no sign that anything else is missing.
+        if has_gained && !pull.follows_notice {
             peer.recheck_soon();
         }
         for push in peer.parked.take(pull.partition) {

@@ -14,21 +14,27 @@
 //!
 //! A stored record is forwarded to the peers that have no link to its writer (`topology`). With a
 //! layout, that is so only for the partitions of the system.
+//!
+//! Bulk data is not pushed over a metered link, because all later pushes would wait behind it. The
+//! peer gets a *notice* instead, and pulls the partition.
 
 use std::sync::Arc;
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{Claim, CommitRecord, Op, PartitionSet};
+use grapevine_model::{Claim, CommitRecord, Op, PartitionId, PartitionSet};
 
 use super::{rejoins::Rejoins, scope};
-use crate::engine::{
-    EngineCommand,
-    apply_queue::Purpose,
-    cluster_state::ClusterState,
-    membership::relation,
-    peers::peer::{PullReason, ReceivedPush},
-    shards::replicas,
-    step::Step,
+use crate::{
+    Message,
+    engine::{
+        EngineCommand,
+        apply_queue::Purpose,
+        cluster_state::ClusterState,
+        membership::relation,
+        peers::peer::{PullReason, ReceivedPush},
+        shards::replicas,
+        step::Step,
+    },
 };
 
 /// Pushes local writes to all peers. With a layout, a peer gets only those of its partitions.
@@ -44,7 +50,59 @@ pub(crate) fn send_pushes(
     if cluster.shards.layout().is_some() {
         replicas::push(step, cluster, peers, &records);
     } else {
+        send(step, cluster, peers, records);
+    }
+}
+
+/// Pushes records to peers. On a metered link, a notice replaces each record with bulk data.
+fn send(
+    step: &mut Step<'_>,
+    cluster: &ClusterState,
+    mut peers: Vec<ReplicaId>,
+    records: Arc<[CommitRecord]>,
+) {
+    let bulk = records.iter().filter(|record| record.has_bulk());
+    let bulk: PartitionSet = bulk.map(|record| record.partition).collect();
+    if !bulk.is_empty() {
+        let is_metered =
+            |peer: &mut ReplicaId| cluster.peers.get(*peer).is_some_and(|peer| peer.is_metered);
+        let metered: Vec<_> = peers.extract_if(.., is_metered).collect();
+        for peer in &metered {
+            for partition in bulk.iter() {
+                step.send(*peer, Message::Notice(partition));
+            }
+        }
+        let others = records.iter().filter(|record| !record.has_bulk());
+        if !metered.is_empty() && others.clone().next().is_some() {
+            step.commands
+                .push(EngineCommand::Push(metered, others.cloned().collect()));
+        }
+    }
+    if !peers.is_empty() {
         step.commands.push(EngineCommand::Push(peers, records));
+    }
+}
+
+/// Tells the other peers about new cells from `source` that no push will bring them.
+pub(crate) fn send_notices(
+    step: &mut Step<'_>,
+    cluster: &ClusterState,
+    source: ReplicaId,
+    partition: PartitionId,
+) {
+    for peer in cluster.peers.all_up() {
+        if peer != source && !cluster.shards.is_sharded(partition) {
+            step.send(peer, Message::Notice(partition));
+        }
+    }
+}
+
+/// Pulls the partition that a notice names.
+pub(crate) fn on_notice(cluster: &mut ClusterState, sender: ReplicaId, partition: PartitionId) {
+    if relation::syncs_with(cluster, sender, partition)
+        && let Some(peer) = cluster.peers.up(sender)
+    {
+        peer.schedule_pull(partition, PullReason::Notice);
     }
 }
 
@@ -98,6 +156,8 @@ fn apply_early(
             claim: Claim::Nothing,
         };
         step.apply(Purpose::EarlyPush(sender), op, push.announced);
+    } else if let Some(peer) = cluster.peers.up(sender) {
+        peer.mark_outdated(partition, PullReason::Gap);
     }
 }
 
@@ -187,8 +247,5 @@ pub(crate) fn forward(
     peers.sort();
     peers.dedup();
     peers.retain(|peer| *peer != sender && *peer != record.replica);
-    if !peers.is_empty() {
-        step.commands
-            .push(EngineCommand::Push(peers, [record].into()));
-    }
+    send(step, cluster, peers, [record].into());
 }

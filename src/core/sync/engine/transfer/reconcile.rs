@@ -170,8 +170,9 @@ fn fetch_missing(
             state.awaited = Some((awaited, now));
             return false;
         }
-        has_acted = now > 0;
-        pull_missing(step, cluster, replica, &awaited);
+        // Bulk data is missing for a long time, and longer pauses would delay other writes.
+        let awaits_bulk = pull_missing(step, cluster, transfers, replica, &awaited);
+        has_acted = now > 0 && !awaits_bulk;
     }
     let newest = newest.map(|vectors| (Arc::clone(&vectors), lacking(&vectors)));
     state.awaited = newest.filter(|(_, lacking)| *lacking > 0);
@@ -186,23 +187,35 @@ fn fetch_missing(
     has_acted
 }
 
-/// Pulls the partitions in which a peer has writes that this node lacks.
+/// Pulls the partitions in which a peer has writes that this node lacks. Returns true if one of
+/// them waits for bulk data.
 fn pull_missing(
     step: &Step<'_>,
     cluster: &mut ClusterState,
+    transfers: &Transfers,
     replica: ReplicaId,
     vectors: &[KnownVector],
-) {
+) -> bool {
     let Some(peer) = cluster.peers.up(replica) else {
-        return;
+        return false;
     };
+    let mut awaits_bulk = false;
     for (partition, theirs) in PartitionId::all().zip(vectors) {
         let is_missing = theirs.backlog(&step.view.partition(partition)).incoming > 0;
         if is_missing && !peer.pulls.contains_key(&partition) {
             peer.record_vector(partition, theirs.clone());
             peer.schedule_pull(partition, PullReason::Ahead);
+        } else if is_missing
+            && let Some(pull) = transfers.pulls.running(peer, partition)
+            && let Some(received) = pull.preview_base()
+        {
+            awaits_bulk = true;
+            if !received.vector().includes(theirs.vector()) {
+                peer.mark_outdated(partition, PullReason::Ahead);
+            }
         }
     }
+    awaits_bulk
 }
 
 /// Returns true if pages flow between this node and a peer. A probe would only find again what

@@ -37,14 +37,14 @@ impl Transfers {
         if cluster
             .peers
             .iter_up()
-            .all(|peer| peer.pending.is_empty() && peer.rejoins.is_empty())
+            .any(|peer| !peer.pending.is_empty() || !peer.rejoins.is_empty())
         {
-            return;
+            if let Some(partition) = self.rejoins.start(step, cluster) {
+                self.pulls.forget_interrupted(partition);
+            }
+            self.pulls.start(step, cluster, &self.rejoins);
         }
-        if let Some(partition) = self.rejoins.start(step, cluster) {
-            self.pulls.forget_interrupted(partition);
-        }
-        self.pulls.start(step, cluster, &self.rejoins);
+        self.pulls.resume_deferred(step, cluster);
     }
 
     /// Stores the writes that a peer has pushed.

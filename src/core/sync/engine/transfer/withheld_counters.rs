@@ -42,8 +42,17 @@ impl WithheldCounters {
 
     /// Ends a pass that began at `vector`. Returns the part of it that covers no dropped write.
     pub(super) fn end_pass(&mut self, vector: &HashedVector) -> HashedVector {
-        let lowered: Vec<_> = std::mem::take(&mut self.first_dropped)
-            .into_iter()
+        let received = self.without_dropped(vector);
+        self.first_dropped.clear();
+        received
+    }
+
+    /// Returns the part of `vector` that covers no write which this pass has dropped.
+    pub(super) fn without_dropped(&self, vector: &HashedVector) -> HashedVector {
+        let lowered: Vec<_> = self
+            .first_dropped
+            .iter()
+            .map(|(replica, first)| (*replica, *first))
             .filter(|(replica, first)| *first <= vector.vector().get(*replica))
             .map(|(replica, first)| (replica, Seq::new(first.get().saturating_sub(1))))
             .collect();
