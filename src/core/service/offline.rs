@@ -208,7 +208,9 @@ impl Service {
 fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), ServiceError> {
     match error {
         ServiceError::GroupRefused(outcome) => set_status(result, *outcome),
-        ServiceError::TooLarge { .. } | ServiceError::LeaseNotHeld { .. } => {
+        ServiceError::Conflict { .. }
+        | ServiceError::TooLarge { .. }
+        | ServiceError::LeaseNotHeld { .. } => {
             set_status(result, EditOutcome::Rejected(error.to_string()));
         }
         ServiceError::CrossPartition => {

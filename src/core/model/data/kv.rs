@@ -99,6 +99,13 @@ impl EncodedValue {
     pub const fn size(&self) -> usize {
         self.bytes.len()
     }
+
+    /// Returns true if `stored` has the same content type, bytes and deadline.
+    #[must_use]
+    pub fn is_same_as(&self, stored: &KeyValue<'_>) -> bool {
+        self.expires_ms == stored.expires_ms
+            && decode(&self.bytes) == Some((stored.content_type, &*stored.bytes))
+    }
 }
 
 /// Encodes a value for the register. It expires at `expires_ms`, if that is given.

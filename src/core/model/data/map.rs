@@ -21,6 +21,7 @@ pub use conflicts::{LostValue, MapConflicts, has_conflicts, has_conflicts_after}
 pub use edit::{FieldChanges, MapEdit};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;
+pub(crate) use tree::stored_values;
 pub use value::{FieldValue, InvalidMap, check_field};
 pub use value_count::{MAX_VALUES, VALUES_PER_OBJECT, adds_too_many_values, count_values};
 pub use view::Map;

@@ -6,7 +6,7 @@
 use grapevine_api::Number;
 use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
 use grapevine_model::{
-    EntityId,
+    EntityId, file,
     kv::{self, EncodedValue, KeyValue},
     merged,
 };
@@ -59,6 +59,16 @@ impl KvCommand {
                 check_preconditions(edit.entity)?;
                 value.expires_ms =
                     lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
+                // A new write of a repeated part would cross every link again.
+                if file::is_part(id)
+                    && preconditions.lease.is_none()
+                    && let Some(stored) = KeyValue::read(edit.entity, now_ms)
+                    && value.is_same_as(&stored)
+                {
+                    let tag = value_tag(&stored);
+                    let expires_ms = stored.expires_ms;
+                    return Ok((Vec::new(), Reply::Stored { tag, expires_ms }));
+                }
                 let reply = Reply::Stored {
                     tag: Tag::from_dot(edit.dot),
                     expires_ms: value.expires_ms,

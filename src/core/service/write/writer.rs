@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
-    Collection, EntityId, FeatureName, Grant, Role, Scope, kv,
+    Collection, EntityId, FeatureName, Grant, Role, Scope, file, kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
@@ -86,6 +86,8 @@ pub struct CommandWriter<'a, 'w> {
     pub read_bytes: usize,
     /// True if the command has found that its request, with its idempotency key, was made before.
     pub is_replay: bool,
+    /// True if an admin restores a value from a backup, which can also replace a part of a file.
+    pub(crate) is_recovery: bool,
     pub(crate) written: Vec<WriteReceipt>,
     /// True if the command has written a value, so it is more than a deletion.
     writes_values: bool,
@@ -111,6 +113,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             fence,
             read_bytes: 0,
             is_replay: false,
+            is_recovery: false,
             written: Vec::new(),
             writes_values: false,
             is_in_transaction: false,
@@ -140,6 +143,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
     fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
         let request = self.context;
         let fence = self.holder_fence(id)?;
+        let is_immutable = file::is_part(id) && !self.is_recovery;
         let mut missed_epoch = None;
         self.write_under(fence.as_ref(), id, &mut |context| {
             // A binding can arrive from an absent node after an admin has unbound its key.
@@ -154,6 +158,10 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             let others = request.others.as_deref();
             let rows = others.map_or(context.rows, OtherPartitions::rows);
             let cells = edit(&Edit { rows, ..*context })?;
+            if is_immutable && file::changes_part(context.entity, &cells, request.now_ms) {
+                let detail = "a part of a file never changes; attach a new file instead";
+                return Err(ServiceError::conflict(None, detail));
+            }
             if request.scope().is_limited() {
                 shared_names::check(id, context, &cells, request.scope(), request.now_ms)?;
                 check_value_count(id, context.entity, &cells)?;

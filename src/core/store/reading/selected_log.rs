@@ -9,7 +9,7 @@
 use std::ops::ControlFlow;
 
 use grapevine_crdt::raw::{Dot, VersionVector};
-use grapevine_model::{EntityId, KeyRanges, PartitionId, PartitionState};
+use grapevine_model::{EntityId, KeyRanges, PartitionId, PartitionState, file};
 
 use super::delta::UncoveredLog;
 use crate::{Rows, StoreError, Table, break_if, break_on_error, layout, read_entity};
@@ -36,7 +36,8 @@ pub(crate) struct LogBatch {
     pub(crate) cost: usize,
 }
 
-/// The writes to `ranges` in one partition that `base` does not cover.
+/// The writes to `ranges` in one partition that `base` does not cover. The parts of files are left
+/// out by their keys, so their bytes are never read.
 pub(crate) struct SelectedLog<'a> {
     pub(crate) rows: &'a dyn Rows,
     pub(crate) partition: PartitionId,
@@ -48,8 +49,7 @@ pub(crate) struct SelectedLog<'a> {
 impl SelectedLog<'_> {
     /// Returns [`StoreError::Damaged`] if a disk has lost some of the writes.
     pub(crate) fn require_intact(&self) -> Result<(), StoreError> {
-        self.log()
-            .require_intact(self.rows, &|id| self.ranges.contains(id))
+        self.log().require_intact(self.rows, &|id| self.selects(id))
     }
 
     /// Returns the highest cost at which a scan of the keys is the better way, if it can be.
@@ -75,7 +75,7 @@ impl SelectedLog<'_> {
         let mut batch = LogBatch::default();
         self.log().scan(self.rows, after, &mut |dot, id| {
             batch.cost += 1;
-            if self.ranges.contains(&id) {
+            if self.selects(&id) {
                 batch.writes.push((dot, id));
             }
             let is_full = batch.writes.len() >= max_writes || batch.cost >= MAX_BATCH_COST;
@@ -95,6 +95,10 @@ impl SelectedLog<'_> {
         let mut batch = LogBatch::default();
         let mut entities = Vec::new();
         self.visit_entities(&mut |id, row| {
+            if file::is_part(&id) {
+                batch.cost += 1;
+                return break_if(batch.cost > max_cost);
+            }
             batch.cost += match row.len() {
                 0 => LONG_ENTITY_COST,
                 bytes => ENTITY_COST + bytes / BYTES_PER_COST,
@@ -143,6 +147,10 @@ impl SelectedLog<'_> {
             })?;
         }
         result
+    }
+
+    fn selects(&self, id: &EntityId) -> bool {
+        self.ranges.contains(id) && !file::is_part(id)
     }
 
     fn log(&self) -> UncoveredLog<'_> {

@@ -280,3 +280,15 @@ fn remove_member(json: &mut Value, names: &[&str]) -> Option<Value> {
         .try_fold(json, |json, name| json.get_mut(name))?;
     parent.as_object_mut()?.remove(*last)
 }
+
+/// Returns the value of each write to a map, whether it is visible, hidden or expired.
+pub(crate) fn stored_values(map: &OrMapView<'_>) -> Vec<Value> {
+    let mut values = Vec::new();
+    for name in map.names(0) {
+        let stored = map
+            .writes(name, 0)
+            .filter_map(|entry| StoredValue::decode(map, *entry));
+        values.extend(stored.map(|value| value.json));
+    }
+    values
+}

@@ -83,6 +83,7 @@ impl RecoverCommand {
                 result => result.map(|()| Reply::Recovered(outcome)),
             };
         }
+        writer.is_recovery = true;
         writer.write(id, |edit| {
             let cells = self.cells(id.collection(), edit, now_ms)?;
             Ok((cells, Reply::Recovered(outcome)))

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, read_topic_key};
+use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, file, read_topic_key};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
@@ -267,6 +267,7 @@ impl FeedTask {
                     && is_changed_by(ours, entity, &before.partition(id.partition()).vector)
             };
             if broadcasters.watchers.has_listener(id)
+                && !file::is_part(id)
                 && !coalescer.skip(id, snapshot)
                 && let Some(change) =
                     change_item(&self.features, &self.signer, snapshot, id, is_local, now_ms)
