@@ -20,7 +20,7 @@ use crate::{
         recover,
     },
     cluster::{health, ping},
-    data::{batch, counter, kv, map, set, topic, watch},
+    data::{batch, counter, file, kv, map, set, topic, watch},
     help::{completions, man},
 };
 
@@ -32,6 +32,7 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("contacts", &["contact"]),
     ("counter", &["counters"]),
     ("map", &["maps"]),
+    ("file", &["files"]),
     ("set", &["sets"]),
     ("topic", &["topics"]),
     ("lease", &["leases"]),
@@ -76,6 +77,7 @@ enum CliCommand {
     Contacts(ClientCommand<super::contacts::Action>),
     Counter(ClientCommand<counter::Action>),
     Map(FencedCommand<map::Action>),
+    File(ClientCommand<file::Action>),
     Set(ClientCommand<set::Action>),
     Topic(ClientCommand<topic::Action>),
     Batch(batch::Batch),
@@ -151,6 +153,7 @@ pub fn run() -> ExitCode {
             CliCommand::Counter(counter) => counter.run(counter::Action::run).await,
             CliCommand::Kv(kv) => kv.run(kv::Action::run).await,
             CliCommand::Map(map) => map.run(map::Action::run).await,
+            CliCommand::File(file) => file.run(file::Action::run).await,
             CliCommand::Set(set) => set.run(set::Action::run).await,
             CliCommand::Topic(topic) => topic.run(topic::Action::run).await,
             CliCommand::Lock(lock) => return lock.run().await,

@@ -77,6 +77,9 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     )
     .await;
     send("PUT", "/v1/kv/greetings/hello", json!("hello")).await;
+    let empty_file = json!({"file": "orders/17/~files/01974c2e-8a00-7000-8000-00000000000a",
+        "size": 0, "sha256": "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"});
+    send("PUT", "/v1/maps/orders%2F17", json!({"note": empty_file})).await;
     // The first lease of a cluster has the token 1, and the same request gets the same lease.
     let lease = client.post(format!("{node}/v1/leases/report/acquire"));
     let lease = lease.header("Idempotency-Key", "report");

@@ -56,6 +56,7 @@ pub use admin::users::{
 pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};
 pub use data::counters::{Counter, Tally, TallyBody};
+pub use data::files::{FileInfo, PruneFilesBody, PruneFilesReport};
 pub use data::kv::{AddBody, KeyEntry, Number};
 pub use data::leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,

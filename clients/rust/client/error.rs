@@ -51,6 +51,15 @@ pub enum ClientError {
     /// The record with this key does not exist. Nothing was written.
     #[error("the record {0} does not exist; put it first")]
     MissingRecord(String),
+    /// The record with this key does not exist, or does not name the requested file.
+    #[error("the record {0} does not name this file")]
+    MissingFile(String),
+    /// The part with this key is missing. A record can arrive before its file, so try again later.
+    #[error("the file is incomplete: {0} has not arrived yet, or was deleted")]
+    IncompleteFile(String),
+    /// The file with this key has another size or hash than its record says.
+    #[error("the file {0} does not match the size and the hash in its record; attach it again")]
+    CorruptFile(String),
     /// An option of the client is not valid. Nothing was sent.
     #[error("{0}")]
     Options(String),
@@ -136,7 +145,8 @@ impl ClientError {
     /// Returns true if a node answered that the item does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        self.is(ProblemKind::NotFound) || matches!(self, Self::MissingRecord(_))
+        self.is(ProblemKind::NotFound)
+            || matches!(self, Self::MissingRecord(_) | Self::MissingFile(_))
     }
 
     /// Returns true if a node answered with a problem of this kind.
@@ -151,13 +161,15 @@ impl ClientError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::NoResponse { .. } => true,
+            Self::Unreachable { .. } | Self::NoResponse { .. } | Self::IncompleteFile(_) => true,
             Self::Problem(problem) => problem.is_retryable(),
             Self::Address { .. }
             | Self::NoNode
             | Self::Stopped
             | Self::PartialRecord { .. }
             | Self::MissingRecord(_)
+            | Self::MissingFile(_)
+            | Self::CorruptFile(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }
@@ -176,6 +188,9 @@ impl ClientError {
             | Self::Stopped
             | Self::PartialRecord { .. }
             | Self::MissingRecord(_)
+            | Self::MissingFile(_)
+            | Self::IncompleteFile(_)
+            | Self::CorruptFile(_)
             | Self::Options(_)
             | Self::Request(_)
             | Self::Source { .. }

@@ -58,6 +58,7 @@ pub use connection::address::NodeAddress;
 pub use connection::call::{Condition, Tagged};
 pub use data::batch::{MAX_BATCH, WriteResult};
 pub use data::counters::{Counter, Counters, Tally};
+pub use data::files::Files;
 pub use data::kv::{KeyEntry, KeyValues, Number, Value};
 pub use data::leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
 pub use data::maps::{FieldNumber, Fields, MapEntry, Maps};
@@ -67,14 +68,14 @@ pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
     AccessRight, ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout,
-    ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, Hint, Hinted,
+    ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, FileInfo, Hint, Hinted,
     HintsSummary, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
     ImportReport, ImportUndoReport, KeptContact, KeyLocation, KeyReplica, LayoutBlock, Member,
-    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, PrefixInfo, PurgeBody,
-    PurgeReport, RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions,
-    RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement, RestoreResult, Route,
-    ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport,
-    UserInfo, UsersReport, WriteConcern,
+    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, PrefixInfo, PruneFilesBody,
+    PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody, RebalancePlan, RecoveryCounts,
+    RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement,
+    RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl,
+    UnbindBody, UnbindReport, UserInfo, UsersReport, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -3,6 +3,7 @@
 mod amount;
 pub(crate) mod batch;
 pub(crate) mod counter;
+pub(crate) mod file;
 pub(crate) mod kv;
 mod lifetime;
 pub(crate) mod map;

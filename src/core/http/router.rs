@@ -27,6 +27,7 @@ use crate::{
     data::{
         batch, conflicts,
         counters::{self, MAX_COUNTER_WAIT},
+        files::{self, MAX_VERIFY_TIME},
         kv, maps, offline, sets, tallies, topic_settings, topics,
     },
     live::{changes, watch},
@@ -147,6 +148,11 @@ fn transfer_routes() -> Routes {
         .route(long_job.spooled(), routes!(recovery::post))
         .route(Policy::READ, routes!(metadata::list))
         .route(Policy::ADMIN, routes!(metadata::post))
+        .route(
+            Policy::READ.with_extra_time(MAX_VERIFY_TIME),
+            routes!(files::get),
+        )
+        .route(long_job, routes!(files::prune))
         .route(long_job, routes!(unbind::post))
         .route(long_job, routes!(users::purge))
         .route(long_job, routes!(users::get))

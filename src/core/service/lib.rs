@@ -7,6 +7,7 @@
 //! * `write` and `read` have the steps that all writes and all reads share.
 //! * `data` has the rules of each collection, `offline` merges the edits of offline clients, and
 //!   `fencing` checks the writes under a lease.
+//! * `files` reads whole files, and deletes unused ones.
 //! * `quota` limits the space of each user.
 //! * `live` sends changes to listeners.
 //! * `admin` has the operations on members, access tokens and backups.
@@ -22,6 +23,7 @@ mod data;
 mod error;
 mod features;
 mod fencing;
+mod files;
 mod live;
 mod offline;
 mod quota;
@@ -58,6 +60,7 @@ pub use data::{
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
 pub use fencing::checks::{check_lease, check_lease_text, read_holder};
+pub use files::content::FileContent;
 pub use grapevine_access as access;
 pub use grapevine_cluster::{
     calls::{Call, CallError, Endpoint, Handler},

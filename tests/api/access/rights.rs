@@ -18,10 +18,11 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 25] = [
+const ADMIN: [&str; 26] = [
     "getUsers",
     "setUserBlock",
     "setQuota",
+    "pruneFiles",
     "purgeUserData",
     "loadMetadata",
     "confirmToken",

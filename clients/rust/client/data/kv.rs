@@ -178,6 +178,6 @@ impl KeyValues<'_> {
     }
 }
 
-fn path(key: &str) -> String {
+pub(super) fn path(key: &str) -> String {
     format!("/v1/kv/{}", escaped(key))
 }

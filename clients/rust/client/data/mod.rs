@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod counters;
+pub(crate) mod files;
 pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod maps;

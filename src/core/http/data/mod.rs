@@ -3,6 +3,7 @@
 pub mod batch;
 pub mod conflicts;
 pub(crate) mod counters;
+pub(crate) mod files;
 pub(crate) mod kv;
 pub(crate) mod maps;
 pub(crate) mod offline;

@@ -66,6 +66,20 @@ pub(crate) struct KeyPath {
     key: String,
 }
 
+/// The key of a file that a path names.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct FilePath {
+    /// The key of the file, as its record has it in `file`.
+    #[param(
+        example = "orders/17/~files/01974c2e-8a00-7000-8000-00000000000a",
+        min_length = 1,
+        max_length = 1024,
+        allow_reserved
+    )]
+    key: String,
+}
+
 /// The key of a number that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
