@@ -4,6 +4,7 @@ import { readJson } from "./util.js";
 
 /** @import { Problem } from "./types.js" */
 
+const PROBLEM_PREFIX = "urn:problem-type:grapevine:";
 /** The server errors which say that nothing was written. */
 const NOT_WRITTEN = ["behind", "clock-off", "damaged", "no-replica", "overloaded"];
 /** The problems after which the node has already waited for the other members. */
@@ -36,6 +37,8 @@ export class GrapevineError extends Error {
     this.problem = details.problem;
     /** The pause that `Retry-After` asks for, or 0. */
     this.retryAfterMs = 0;
+    /** With `unreachable`: the status of a proxy or firewall that responded instead, or 0. */
+    this.proxyStatus = 0;
   }
 
   /** True if the client must slow down. Waiting does not correct a bad access token. */
@@ -50,14 +53,24 @@ export class GrapevineError extends Error {
   }
 }
 
-/** @param {string} node @param {Response} response */
+/**
+ * Only a node can refuse a request. The response of anything else gives the kind `unreachable`.
+ * @param {string} node
+ * @param {Response} response
+ */
 export async function readProblem(node, response) {
   /** @type {Partial<Problem>} */
   const problem = await response
     .text()
     .then((text) => /** @type {Problem} */ (readJson(text)))
     .catch(() => ({}));
-  const error = problemError(node, { status: response.status, ...problem });
+  const { status } = response;
+  if (typeof problem?.type !== "string" || !problem.type.startsWith(PROBLEM_PREFIX)) {
+    const message = `${node} did not respond: a proxy responded with status ${status}`;
+    const error = new GrapevineError(message, { kind: "unreachable", node });
+    return Object.assign(error, { proxyStatus: status });
+  }
+  const error = problemError(node, { status, ...problem });
   error.retryAfterMs = Number(response.headers.get("Retry-After")) * 1_000 || 0;
   return error;
 }

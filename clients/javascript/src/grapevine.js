@@ -336,7 +336,7 @@ export class Grapevine {
           return result;
         } catch (error) {
           if (!(error instanceof GrapevineError)) throw error;
-          if (error.status === 401 && mayRenew) {
+          if ((error.proxyStatus || error.status) === 401 && mayRenew) {
             if (token === this.token) await this.renewToken();
             if (token !== this.token && !inDoubt)
               return this.#send(method, path, call, read, false);
@@ -413,9 +413,10 @@ export class Grapevine {
         cache,
         credentials: "omit",
       });
-      if (isFromProxy(response)) {
-        response.body?.cancel().catch(() => {});
-        throw new Error(`a proxy responded with status ${response.status}`);
+      const problem = response.ok ? undefined : await readProblem(node, response);
+      if (problem?.proxyStatus) {
+        problem.mayHaveHappened = path !== "/ping";
+        throw problem;
       }
       this.#respondedAt.set(node, Date.now());
       onProgress();
@@ -423,7 +424,7 @@ export class Grapevine {
       // A write that was not confirmed has a token too.
       if (!call.withoutSession)
         this.#session = response.headers.get("Grapevine-Token") ?? this.#session;
-      if (!response.ok) throw await readProblem(node, response);
+      if (problem) throw problem;
       return await read(response, onProgress);
     } catch (error) {
       if (error instanceof GrapevineError) throw error;
@@ -466,16 +467,6 @@ async function retryThrottled(send, signal) {
 /** True if nobody on the network can read a request to an origin. @param {string} origin */
 function isPrivate(origin) {
   return /^https:|^http:\/\/(127[.\d]+|\[::1\])(:|$)/.test(origin);
-}
-
-/**
- * True if a proxy responded in place of a node that it cannot reach or has no route to. The errors
- * of a node are problem documents.
- * @param {Response} response
- */
-function isFromProxy({ status, headers }) {
-  const isProblem = headers.get("Content-Type")?.includes("problem+json");
-  return (status >= 500 || status === 404) && !isProblem;
 }
 
 /**
