@@ -117,7 +117,7 @@ export function nextEditId(last) {
  * @returns {string[][]}
  */
 export function createdPaths(value, patch, path = []) {
-  if (!hasMembers(patch)) return [];
+  if (!isObject(patch) || (path.length > 0 && isReplacement(patch))) return [];
   const inside = Object.entries(patch).flatMap(([name, change]) =>
     createdPaths(memberOf(value, name), change, [...path, name]),
   );
@@ -168,7 +168,8 @@ export function baseOf(contact, patch) {
  * @returns {Promise<Pick<Outcome, "later" | "deleted">>}
  */
 export async function lostFields(client, { collection, key, fields, patch = fields }) {
-  if (!patch) return {};
+  // A URL cannot name the keys "." and "..".
+  if (!patch || /^\.\.?$/.test(key)) return {};
   const isMap = collection === "maps";
   const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
     if (element) return memberOf(patch[field], element) !== undefined;
@@ -241,8 +242,10 @@ function editedValue(value, edit) {
       };
     case "maps patch":
     case "maps put": {
+      // Somebody has deleted the map, and a patch brings back no part of it.
+      if (!value && op === "patch" && edit.creates?.every((path) => path.length)) return undefined;
       const fields = /** @type {Fields} */ (
-        op === "put" ? putFields(edit.fields) : mergePatch(value?.fields, edit.patch)
+        op === "put" ? putFields(edit.fields) : mergeMembers(value?.fields, edit.patch)
       );
       const isGone = Object.keys(fields).length === 0;
       return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
@@ -267,7 +270,11 @@ export function putFields(fields = {}) {
  * @returns {unknown}
  */
 export function mergePatch(value, patch) {
-  if (!hasMembers(patch)) return literal(patch);
+  return hasMembers(patch) ? mergeMembers(value, patch) : literal(patch);
+}
+
+/** At the top of a map, `$replace` is a name. @param {unknown} value @param {Fields} [patch] */
+function mergeMembers(value, patch = {}) {
   const fields = new Map(Object.entries(isObject(value) ? value : {}));
   for (const [name, change] of Object.entries(patch)) {
     if (change === null) fields.delete(name);

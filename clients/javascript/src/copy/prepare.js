@@ -1,5 +1,6 @@
 // Prepares an edit for the queue: its id, its time, and the version that the person had read.
 
+import { GrapevineError } from "../error.js";
 import { editsOf, rowKey } from "./database.js";
 import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
@@ -11,6 +12,7 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 /**
  * @typedef {object} Basis
  * @property {ReadValue} [read] The entity as the person saw it.
+ * @property {boolean} [mustExist] If true, a patch does not create its map.
  * @property {string} [lastEdit] The id of the last own edit that `read` contains.
  * @property {{ version?: string }} [seen] Stands in for `read`, if only its version is known.
  * @property {(fields?: Fields) => Fields | undefined} [patchFrom] Makes the patch of a map from the
@@ -27,7 +29,7 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
  */
 export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCopied, keepsRead }) {
   const { collection, key } = edit;
-  const { read, seen, lastEdit, patchFrom } = basis;
+  const { read, seen, lastEdit, patchFrom, mustExist } = basis;
   const needsValue = collection === "contacts" || edit.op === "patch";
   const [stored, lastId, waiting] = await Promise.all([
     entities.get([collection, rowKey(edit)]),
@@ -54,7 +56,7 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
   }
   const base = isFromCopy || read?.version ? read : undefined;
   // The map may have more than the copy knows, and creating it would replace that.
-  if (base ? !base.fields : !isCopied && !stored?.round) return prepared;
+  if (base ? !base.fields : !mustExist && !isCopied && !stored?.round) return prepared;
   const hasConflicts = stored?.value.conflicts > 0;
   const merged = hasConflicts || (base && lastEdit !== lastId) ? await mergedEdits(meta, edit) : [];
   const first = base ? merged.findIndex((other) => other.version === version) : -1;
@@ -62,6 +64,10 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
     ? [...merged, ...waiting].filter((other) => other.id > lastEdit)
     : [...(first < 0 ? [] : merged.slice(first)), ...waiting];
   const fields = since.reduce(applyEdit, base ?? stored?.value)?.fields;
+  if (mustExist && !fields) {
+    const message = `the record ${key} is deleted or not in the copy; put() creates a record`;
+    throw new GrapevineError(message, { kind: "not-found" });
+  }
   const patch = patchFrom ? patchFrom(fields) : edit.patch;
   if (!patch) return undefined;
   // A version also covers the values that lost. A person who goes on typing has not seen them.

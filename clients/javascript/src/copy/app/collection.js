@@ -153,17 +153,16 @@ export class Collection {
     const [id, record] = args.length === 1 ? [args[0]._id, args[0]] : args;
     const fields = fieldsOf(record);
     if (Object.keys(fields).length === 0) throw new TypeError("a record needs at least one field");
-    const reading = this.#reading(id, record, (known) => diff(known, fields));
+    // Stored fields with names such as `_id` are hidden, so the person has not removed them.
+    const patchFrom = (/** @type {Fields} */ known = {}) => diff(fieldsOf(known), fields);
+    const reading = this.#reading(id, record, patchFrom);
     if (!reading) return this.#write(id, { op: "put", fields: literalFields(fields) });
-    return this.#write(
-      id,
-      { op: "patch", patch: {} },
-      { ...reading, patchFrom: (known) => diff(known, fields) },
-    );
+    return this.#write(id, { op: "patch", patch: {} }, { ...reading, patchFrom });
   }
 
   /**
-   * Changes some fields. A value that somebody else wrote meanwhile gives a conflict.
+   * Changes some fields. A value that somebody else wrote meanwhile gives a conflict. It never
+   * creates a record: it rejects with the kind `not-found`, or the edit gets an outcome.
    * @param {string} id
    * @param {Patch<T>} patch
    * @param {Doc<T>} [read] The record when the person began to edit. Without it, ticks and removals
@@ -173,7 +172,7 @@ export class Collection {
     return this.#write(
       id,
       { op: "patch", patch: fieldsOf(patch) },
-      this.#reading(id, read ?? patch, () => patch),
+      { ...this.#reading(id, read ?? patch, () => patch), mustExist: true },
     );
   }
 
