@@ -76,7 +76,7 @@ export class Grapevine {
   #getToken;
   /** @type {Promise<void> | undefined} */
   #renewal;
-  /** Sends `change` when the access token changes, before a request uses the new one. */
+  /** Sends `change` before a request uses a new access token, and `repeat` if it is set again. */
   tokenChanges = new EventTarget();
   #stream = new SharedStream(this);
 
@@ -116,10 +116,14 @@ export class Grapevine {
   }
 
   set token(token) {
-    if (token === this.#token) return;
+    const isNew = token !== this.#token;
     this.#token = token;
-    this.tokenChanges.dispatchEvent(new Event("change"));
-    this.#stream.tokenChanged();
+    this.tokenChanges.dispatchEvent(new Event(isNew ? "change" : "repeat"));
+    if (isNew) this.#stream.tokenChanged();
+  }
+
+  get hasTokenFunction() {
+    return Boolean(this.#getToken);
   }
 
   /** Calls the token function, if there is one. Use it when another user has signed in. */
@@ -303,7 +307,7 @@ export class Grapevine {
    * @param {(response: Response, onProgress: () => void) => Promise<T>} read
    * @returns {Promise<T>}
    */
-  async #send(method, path, call, read, mayRenew = Boolean(this.#getToken)) {
+  async #send(method, path, call, read, mayRenew = this.hasTokenFunction) {
     if (mayRenew && !this.token) await this.renewToken();
     const { token } = this;
     // After a write has happened, its own condition no longer holds.

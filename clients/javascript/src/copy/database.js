@@ -51,6 +51,9 @@ export function rowKey({ collection, key, member, value }) {
     : key;
 }
 
+/** Returns the key of the set from that of a member. @param {string} row */
+export const setKeyOf = (row) => row.split(MEMBER_SEPARATOR)[0];
+
 /** @param {Edit} edit */
 export const entityOf = (edit) => `${edit.collection} ${rowKey(edit)}`;
 
@@ -76,7 +79,7 @@ export function withMembers(rows) {
   /** @type {Map<string, SetMember[]>} */
   const sets = new Map();
   for (const { key: row, value } of rows) {
-    const [key] = row.split(MEMBER_SEPARATOR);
+    const key = setKeyOf(row);
     sets
       .set(key, sets.get(key) ?? [])
       .get(key)

@@ -1,6 +1,7 @@
 // One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
 import { GrapevineError } from "../error.js";
+import { uuid } from "../util.js";
 import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
 import { checkPosition, download, readProgress } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
@@ -23,9 +24,22 @@ import { Uploader } from "./upload.js";
 
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
-const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
+export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
 /** @type {Access} */
 const FULL_ACCESS = { id: "", allows: () => true, verify: async () => {} };
+
+/**
+ * Removes the values of other people from the outcomes, and the edits that the nodes have.
+ * @param {import("./database.js").Table} outcomes
+ * @param {(edit: Edit) => boolean} isExempt
+ */
+export async function stripOutcomes(outcomes, isExempt) {
+  for (const { later, ...outcome } of await outcomes.list()) {
+    if (isExempt(outcome.edit)) continue;
+    if (isMerged(outcome)) outcomes.delete(outcome.seq);
+    else outcomes.put(outcome);
+  }
+}
 
 /** The data and the edits behind a `LocalCopy`, which describes the events and the methods. */
 export class SyncedStore extends EventTarget {
@@ -102,11 +116,12 @@ export class SyncedStore extends EventTarget {
       ["entities", "meta", "outcomes"],
       async ({ entities, meta, outcomes }) => {
         entities.clear();
+        // With another series of ids, later edits would conflict with those that wait.
+        const lastEdit = await meta.get("lastEdit");
         meta.clear();
-        for (const { later, ...outcome } of await outcomes.list()) {
-          if (isMerged(outcome)) outcomes.delete(outcome.seq);
-          else outcomes.put(outcome);
-        }
+        meta.put(lastEdit, "lastEdit");
+        meta.put(uuid(), "cleared");
+        await stripOutcomes(outcomes, () => false);
       },
     );
     await this.#changed();

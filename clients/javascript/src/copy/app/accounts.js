@@ -4,7 +4,7 @@
 // stays. The list of accounts has no secrets. It prevents mistakes; it is no encryption.
 
 import { uuid } from "../../util.js";
-import { MEMBER_SEPARATOR, openDatabase } from "../database.js";
+import { openDatabase, setKeyOf } from "../database.js";
 import { indexedDbStorage } from "../storage/indexed_db.js";
 
 /** @typedef {{ role: string, collection: string | null, prefix: string | null, key: string | null }} Right */
@@ -56,7 +56,7 @@ export function readableKeys(rights) {
   return {
     id: fingerprint([...new Set(ranges)].sort().join()),
     allows: (/** @type {string} */ collection, /** @type {string} */ row) => {
-      const key = collection === "sets" ? row.split(MEMBER_SEPARATOR)[0] : row;
+      const key = collection === "sets" ? setKeyOf(row) : row;
       return rights.some((right) => contains(right, { collection, prefix: null, key }));
     },
   };
@@ -80,6 +80,11 @@ function isSameUser({ user, tokens }, { name, rights }) {
   return user === name && tokens.every(isRelated);
 }
 
+/** @param {string} name @returns {Promise<import("../storage/interface.js").Database<Account>>} */
+export function openRegistry(name, storage = indexedDbStorage) {
+  return storage.open(`${name} accounts`, SCHEMA);
+}
+
 /**
  * Returns the database for a token, and its last known rights. Returns nothing if only a node can
  * tell who the user is.
@@ -93,11 +98,12 @@ export async function assignDatabase(name, token, identity, storage = indexedDbS
   const [oldest] = await first
     .read(["edits"], ({ edits }) => edits.list({}, 1))
     .finally(() => first.close());
-  /** @type {import("../storage/interface.js").Database<Account>} */
-  const registry = await storage.open(`${name} accounts`, SCHEMA);
+  const registry = await openRegistry(name, storage);
   const assignment = registry.write(["accounts"], async ({ accounts }) => {
     const all = await accounts.list();
     const isFirstFree = all.every(({ database }) => database !== name);
+    // After the first sign-in, an empty token means that nobody is signed in.
+    if (!token && !identity && all.length > 0) return undefined;
     if (!token) return { database: isFirstFree ? name : `${name} anonymous` };
     const subject = jwtUser(token);
     const id = subject ?? fingerprint(token);

@@ -214,17 +214,15 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
-   * Ends the synchronization, and deletes the user's copied data. Edits that wait or were not
-   * applied stay. Call it in each tab that has the copy open.
+   * Signs the user out in all tabs, and deletes their copied data. Edits that wait or were not
+   * applied stay for their next sign-in. The copy goes on when the client gets a token.
    */
-  async clear() {
-    this.#session.stop();
-    return (await this.#session.ready).clear();
+  clear() {
+    return this.#session.signOut("clear");
   }
 
-  /** Deletes the user's copy, with all edits that wait. */
-  async delete() {
-    this.#session.stop();
-    return (await this.#session.ready).delete();
+  /** Like `clear`, but it also deletes all edits of the user. */
+  delete() {
+    return this.#session.signOut("delete");
   }
 }

@@ -1,17 +1,29 @@
 // Keeps the store of the current user open, and replaces it when the access token changes.
 //
 // A store serves one token. It stops before a request can use the next one, so the edits of one
-// user are never sent in the name of another.
+// user are never sent in the name of another. Without a user, the store is empty and takes no edits.
 
+import { GrapevineError } from "../../error.js";
 import { openDatabase } from "../database.js";
-import { checkEdit } from "../edits.js";
+import { checkEdit, isSame } from "../edits.js";
 import { SyncedStore } from "../synced_store.js";
-import { ALL_RIGHTS, assignDatabase, readableKeys } from "./accounts.js";
+import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accounts.js";
 import { ReadVersions } from "./read_versions.js";
+import { removeForbidden } from "./rights.js";
+import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
 /** @import { CopyChange, CopyOptions, Edit } from "../../types.js" */
-/** @import { Identity } from "./accounts.js" */
+/** @import { Database } from "../database.js" */
+/** @import { Assignment, Identity } from "./accounts.js" */
+
+/**
+ * @typedef {object} SignIn
+ * @property {string} database
+ * @property {string} rights The id of the readable keys.
+ * @property {string | null} [mark] See `sign_out.js`. Null after a sign-out. Undefined if the user
+ *   signs in again.
+ */
 
 /** A copy waits this long for the user of a new token. Then it opens, and goes on asking. */
 const IDENTIFY_TIMEOUT_MS = 3_000;
@@ -21,11 +33,21 @@ export class Session {
   #options;
   #target;
   #closing = new AbortController();
+  /** The current user, or the last one. @type {SignIn | undefined} */
+  #signIn;
+  /** Tabs announce their sign-ins through it. @type {Database | undefined} */
+  #registry;
+  /** True while this tab calls the token function because of such an announcement. */
+  #isFollowing = false;
+  /** True from a sign-out in this tab until the next token. */
+  #awaitsToken = false;
+  /** The token of `store`. */
+  #token = "";
   /** @type {Promise<SyncedStore>} */
   ready;
   /** @type {SyncedStore | undefined} */
   store;
-  /** The name of the user's database. Undefined while the user is unknown. @type {string | undefined} */
+  /** The name of the user's database. Undefined without a user. @type {string | undefined} */
   database;
   versions = new ReadVersions();
   /** They get the changed rows, or nothing if any may have changed. @type {Set<(changes?: CopyChange[]) => void>} */
@@ -36,29 +58,57 @@ export class Session {
     this.client = client;
     this.#options = options;
     this.#target = target;
-    this.ready = this.#open(client.token);
-    client.tokenChanges.addEventListener("change", () => this.#reopen(), {
-      signal: this.#closing.signal,
-    });
+    this.ready = this.#open(client.token, false);
+    const { signal } = this.#closing;
+    const onSameToken = () => this.#awaitsToken && !this.#isFollowing && this.#onToken();
+    client.tokenChanges.addEventListener("change", () => this.#onToken(), { signal });
+    client.tokenChanges.addEventListener("repeat", onSameToken, { signal });
   }
 
   get isStopped() {
     return this.#closing.signal.aborted;
   }
 
-  /** Sends no more requests, with any token. */
-  stop() {
+  close() {
     this.#closing.abort();
-    this.store?.stop();
+    const close = () => {
+      this.store?.close();
+      this.#registry?.close();
+      this.#registry = undefined;
+    };
+    close();
+    this.ready.then(close, close);
   }
 
-  close() {
-    this.stop();
-    this.store?.close();
-    this.ready.then(
-      (store) => store.close(),
-      () => {},
-    );
+  /** Signs the last user out, in all tabs. @param {"clear" | "delete"} action */
+  async signOut(action) {
+    this.#awaitsToken = true;
+    /** @type {Promise<void> | undefined} */
+    let removal;
+    await this.#reopen(false, async () => {
+      if (!this.#signIn) return;
+      this.#signIn.mark = null;
+      removal = openDatabase(this.#signIn.database, this.#options.storage).then((database) => {
+        const store = new SyncedStore(this.client, database, this.#options);
+        return store[action]().finally(() => store.close());
+      });
+      // The user must leave the screen even if the disk fails.
+      await removal.catch(() => {});
+    });
+    if (this.isStopped) this.close();
+    await removal;
+  }
+
+  /** Returns the store, or throws if nobody could send an edit that is made now. */
+  async writableStore() {
+    const store = await this.ready;
+    const { error, complete } = store.state;
+    const needsToken =
+      !this.database || error?.status === 401 || (this.client.hasTokenFunction && !complete.length);
+    if (this.#signIn?.mark === null || (!this.#token && needsToken)) throw signedOutError();
+    if (this.database) return store;
+    const message = "the user of this access token is unknown: connect to a node once";
+    throw new GrapevineError(message, { kind: "unknown-user" });
   }
 
   /**
@@ -68,9 +118,7 @@ export class Session {
    */
   async write(given, { database, ...options }) {
     const edit = given && checkEdit(given);
-    const store = await this.ready;
-    if (!this.database)
-      throw new Error("the user of this access token is unknown: connect to a node once");
+    const store = await this.writableStore();
     if (database && database !== this.database)
       throw new Error("the record is from another user or copy: read it again");
     return store.write(edit, { seen: edit ? this.versions.seenBy(edit) : undefined, ...options });
@@ -83,48 +131,126 @@ export class Session {
     }
   }
 
-  #reopen() {
-    this.store?.stop();
-    const { token } = this.client;
-    const open = () => this.#open(token);
-    this.ready = this.ready.then(open, open);
-    this.ready.catch(console.error);
+  /** A token from the application ends a sign-out. */
+  #onToken() {
+    const isFollower = this.#isFollowing;
+    this.#awaitsToken &&= isFollower;
+    this.#reopen(isFollower, () => {
+      const hasNoUser = !this.database || this.#signIn?.mark === null;
+      if (this.#signIn && hasNoUser && !isFollower) this.#signIn.mark = undefined;
+    });
   }
 
-  /** @param {string} token */
-  async #open(token) {
+  /**
+   * Another tab has a new user or new rights, so the token function may have them too.
+   * @param {SignIn & { previous?: string }} announcement
+   */
+  async #follow({ database, mark, previous }) {
+    await this.ready;
+    const ours = this.#signIn;
+    if (this.isStopped) return;
+    if (ours?.database === database && ours.mark !== mark)
+      this.#reopen(true, () => Object.assign(ours, { mark }));
+    else if (this.database && this.database !== previous) return;
+    this.#isFollowing = true;
+    await this.client.renewToken().finally(() => {
+      this.#isFollowing = false;
+    });
+  }
+
+  /**
+   * @param {boolean} isFollower If true, it announces nothing, so two tabs cannot alternate.
+   * @param {() => unknown} [prepare] Runs after the earlier calls have ended.
+   */
+  #reopen(isFollower, prepare) {
+    this.store?.stop();
+    const { token } = this.client;
+    const open = async () => {
+      this.store?.stop();
+      await prepare?.();
+      return this.#open(token, isFollower);
+    };
+    this.ready = this.ready.then(open, open);
+    this.ready.catch((error) => this.isStopped || console.error(error));
+    return this.ready;
+  }
+
+  /** @param {string} token @param {boolean} isFollower */
+  async #open(token, isFollower) {
     const { name = "grapevine", storage } = this.#options;
-    let isVerified = !token;
-    let assignment = await assignDatabase(name, token, undefined, storage);
-    if (!assignment) {
+    /** @type {Identity | null | undefined} */
+    let identity;
+    let assignment = await assignDatabase(name, token, identity, storage);
+    if (!assignment && token) {
       // `verify` asks again, and reports the error.
-      const identity = await this.#identify(token, AbortSignal.timeout(IDENTIFY_TIMEOUT_MS)).catch(
-        () => null,
-      );
-      isVerified = identity !== null;
+      const timeout = AbortSignal.timeout(IDENTIFY_TIMEOUT_MS);
+      identity = await this.#identify(token, timeout).catch(() => null);
       assignment = await assignDatabase(name, token, identity, storage);
     }
+    this.#registry ??= Object.assign(await openRegistry(name, storage), {
+      onMessage: (/** @type {any} */ data) => data && this.#follow(data).catch(console.error),
+    });
     const readable = readableKeys(assignment?.rights);
+    const own = assignment && (await this.#openSignedIn(assignment, isFollower));
+    // Edits without an owner need no hiding.
+    const current = own || !token ? assignment?.database : undefined;
+    const database = own ?? (await openDatabase(current ?? `${name} unknown`, storage));
+    let isVerified = Boolean(own) && !token;
     const verify = async () => {
       if (isVerified) return;
-      const identity = await this.#identify(token, this.#closing.signal);
-      if (!identity) return;
-      const current = await assignDatabase(name, token, identity, storage);
+      identity ??= await this.#identify(token, this.#closing.signal);
+      if (!identity || store !== this.store) return;
+      if (!token) throw signedOutError();
+      const confirmed = await assignDatabase(name, token, identity, storage);
+      if (confirmed?.database === current && readableKeys(confirmed?.rights).id === readable.id)
+        await removeForbidden(database, readable);
+      else if (!this.isStopped) this.#reopen(isFollower);
       isVerified = true;
-      const isSame =
-        current?.database === assignment?.database &&
-        readableKeys(current?.rights).id === readable.id;
-      if (!isSame && !this.isStopped) this.#reopen();
     };
-    const database = await openDatabase(assignment?.database ?? `${name} unknown`, storage);
+    /** @type {SyncedStore} */
     const store = new SyncedStore(this.client, database, this.#options, { ...readable, verify });
-    if (token !== this.client.token || this.isStopped) store.stop();
-    if (assignment?.database !== this.database) this.versions = new ReadVersions();
-    this.database = assignment?.database;
+    if (own) this.#guard(own);
+    if (token !== this.client.token || this.isStopped || (assignment && !own)) store.stop();
+    if (current !== this.database) this.versions = new ReadVersions();
+    this.database = current;
+    this.#token = token;
     this.#replaceStore(store);
     await store.start();
     this.#target.dispatchEvent(new Event("change"));
     return store;
+  }
+
+  /**
+   * Opens the database of a user, unless they have signed out since this tab last opened it.
+   * @param {Assignment} assignment
+   * @param {boolean} isFollower
+   */
+  async #openSignedIn({ database: name, rights }, isFollower) {
+    const previous = this.#signIn;
+    const expected = previous?.database === name ? previous.mark : undefined;
+    if (expected === null) return undefined;
+    const database = await openDatabase(name, this.#options.storage);
+    const mark = await readMark(database);
+    this.#signIn = { database: name, rights: readableKeys(rights).id, mark };
+    if (mark !== (expected ?? mark)) {
+      this.#signIn.mark = null;
+      database.close();
+      return undefined;
+    }
+    if (!isFollower && !isSame(previous, this.#signIn))
+      this.#registry?.broadcast({ ...this.#signIn, previous: previous?.database });
+    return database;
+  }
+
+  /** @param {Database} database */
+  #guard(database) {
+    const signIn = /** @type {SignIn} */ (this.#signIn);
+    const mark = String(signIn.mark);
+    guardUntilSignOut(database, mark, () => {
+      if (signIn !== this.#signIn || signIn.mark !== mark || this.isStopped) return;
+      signIn.mark = null;
+      this.#reopen(true);
+    });
   }
 
   /** @param {SyncedStore} store */

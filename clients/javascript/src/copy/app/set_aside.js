@@ -3,7 +3,7 @@
 // Each becomes an outcome with the edit that would bring it back. Only the application sends that
 // edit, because somebody may have deleted the record on purpose.
 
-import { MEMBER_SEPARATOR } from "../database.js";
+import { setKeyOf } from "../database.js";
 import { isSame, LISTS } from "../edits.js";
 import { diff, literalFields } from "./patches.js";
 
@@ -43,7 +43,7 @@ export function setAside(outcomes, { collection, key, value }, current) {
   if (!operation) return;
   const edit = {
     collection,
-    key: collection === "sets" ? key.split(MEMBER_SEPARATOR)[0] : key,
+    key: collection === "sets" ? setKeyOf(key) : key,
     ...operation,
     at: new Date().toISOString(),
     // Values that others wrote after the loss must not be replaced without a conflict.

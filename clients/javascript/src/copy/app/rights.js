@@ -1,0 +1,58 @@
+// Removes the data that a user may no longer read, for example after leaving a team.
+
+import { rangeOf } from "../database.js";
+import { COLLECTIONS, stripOutcomes } from "../synced_store.js";
+
+/** @import { Edit } from "../../types.js" */
+/** @import { Database, Table } from "../database.js" */
+/** @import { Access } from "../synced_store.js" */
+
+/** Replaces the id of the rights in the key of a position from which no download may continue. */
+const FORMER_RIGHTS = "former";
+
+/**
+ * Edits that wait or were not applied stay.
+ * @param {Database} database
+ * @param {Omit<Access, "verify">} access Rights that a node has just confirmed.
+ */
+export async function removeForbidden(database, { id, allows }) {
+  if (!id) return;
+  const isAllowed = (/** @type {Edit} */ edit) => allows(edit.collection, edit.key);
+  const hasChanged = await database.write(["entities", "meta", "outcomes"], async (tables) => {
+    const { entities, meta, outcomes } = tables;
+    // Another tab may have downloaded with an older token since the last time.
+    const hadOtherRights = await retirePositions(meta, id);
+    if (!hadOtherRights && (await meta.get("rights")) === id) return false;
+    meta.put(id, "rights");
+    for (const [collection, key] of /** @type {string[][]} */ (await entities.keys()))
+      if (!allows(collection, key)) entities.delete([collection, key]);
+    for (const key of /** @type {string[][]} */ (await meta.keys(rangeOf("own")))) {
+      const [collection, row] = key[1].split(/ (.*)/s);
+      if (!allows(collection, row)) meta.delete(key);
+    }
+    meta.put(((await meta.get("recent")) ?? []).filter(isAllowed), "recent");
+    await stripOutcomes(outcomes, isAllowed);
+    return true;
+  });
+  if (!hasChanged) return;
+  database.broadcast();
+  database.onMessage?.();
+}
+
+/**
+ * The positions of other rights count on the removed rows. One stays under another key, because it
+ * shows if the cluster has lost writes. Returns true if there were any.
+ * @param {Table} meta
+ * @param {string} id
+ */
+async function retirePositions(meta, id) {
+  const lists = await Promise.all(COLLECTIONS.map((name) => meta.keys(rangeOf(name))));
+  const keys = /** @type {string[][]} */ (lists.flat()).filter(
+    ([, , rights]) => rights !== id && rights !== FORMER_RIGHTS,
+  );
+  for (const key of keys) {
+    meta.put(await meta.get(key), [key[0], key[1], FORMER_RIGHTS]);
+    meta.delete(key);
+  }
+  return keys.length > 0;
+}
