@@ -14,6 +14,7 @@ from .._batch import Write, accepts_idempotency_key, is_idempotent
 from .._error import GrapevineError, check_batch
 from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import AsyncFeed
+from .files import Files
 from .lease import AsyncLease, hold
 from .transport import Json, Transport
 
@@ -49,6 +50,7 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
         self._transport = Transport(new_http, urls, write_concern)
         self.contacts = Contacts(self._transport)
         self.counters = Counters(self._transport)
+        self.files = Files(self._transport)
         self.kv = KeyValues(self._transport)
         self.maps = Maps(self._transport)
         self.sets = Sets(self._transport)

@@ -15,6 +15,7 @@ from .._batch import Write, accepts_idempotency_key, is_idempotent
 from .._error import GrapevineError, check_batch
 from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import Feed
+from .files import Files
 from .lease import Lease, hold
 from .transport import Json, Transport
 
@@ -50,6 +51,7 @@ class Client(AbstractContextManager["Client"]):
         self._transport = Transport(new_http, urls, write_concern)
         self.contacts = Contacts(self._transport)
         self.counters = Counters(self._transport)
+        self.files = Files(self._transport)
         self.kv = KeyValues(self._transport)
         self.maps = Maps(self._transport)
         self.sets = Sets(self._transport)
