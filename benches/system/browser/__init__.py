@@ -1,1 +1,1 @@
-"""The local copy in Chromium, beside PouchDB with CouchDB."""
+"""The local copy in Chromium, beside PouchDB and RxDB with CouchDB."""

@@ -1,4 +1,4 @@
-"""Measures the local copy in Chromium beside PouchDB with CouchDB, and prints the medians.
+"""Measures the local copy in Chromium beside PouchDB and RxDB, and prints the medians.
 
     apt-get install chromium
     micromamba create -p /opt/peers -c conda-forge couchdb
@@ -8,7 +8,7 @@
 
 Each run has a new server and a new browser profile, both on a disk. No server asks for a login.
 A run fails unless the device and the server end with exactly the expected records.
-page.js has the calls and the settings of both libraries.
+Both peers sync with CouchDB. The folder libraries/ has the calls and the settings of each library.
 """
 
 import contextlib
@@ -21,7 +21,14 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
-from ..common import argument_parser, disk_directory, print_header, print_row, start_node
+from ..common import (
+    argument_parser,
+    disk_directory,
+    parse_with_parts,
+    print_header,
+    print_row,
+    start_node,
+)
 from ..peers.merge import batches, start_couchdb
 
 SITES = 100
@@ -80,26 +87,28 @@ def couchdb(options, directory, cleanup, records):
     return url, read
 
 
-# The title of each column, its server, and PouchDB's adapter: the default, and the newer one.
+# The title of each column, its server, its library, and PouchDB's adapter.
 COLUMNS = {
-    "Grapevine": (grapevine, None),
-    "PouchDB": (couchdb, "idb"),
-    "PouchDB, `indexeddb` adapter": (couchdb, "indexeddb"),
+    "grapevine": ("Grapevine", grapevine, "grapevine", None),
+    "pouchdb": ("PouchDB", couchdb, "pouchdb", "idb"),
+    "pouchdb-indexeddb": ("PouchDB, `indexeddb` adapter", couchdb, "pouchdb", "indexeddb"),
+    "rxdb": ("RxDB, Dexie", couchdb, "rxdb", None),
 }
 
 
-def measure(options, start_server, adapter):
+def measure(options, start_server, library, adapter):
     """Returns the milliseconds of each row."""
     records = inspections(options.records)
     edited = list(records)[: options.edits]
     with disk_directory() as directory, contextlib.ExitStack() as cleanup:
         url, read = start_server(options, Path(directory), cleanup, records)
-        job = {"url": url, "adapter": adapter, "records": records, "edited": edited}
+        job = {"url": url, "library": library, "adapter": adapter}
+        job |= {"records": records, "edited": edited}
         job |= {"chromium": shutil.which(options.chromium), "profile": f"{directory}/profile"}
         command = ["node", Path(__file__).with_name("device.js")]
         output = subprocess.check_output(command, input=json.dumps(job).encode(), timeout=TIMEOUT_S)
         for key in edited:
-            records[key]["checks"]["oil"] = True
+            records[key]["checks"] |= {"oil": True, "tires": True, "brakes": True}
         assert read() == records, "the server does not have the expected records"
     return json.loads(output)
 
@@ -111,18 +120,19 @@ def main():
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--chromium", default="chromium", metavar="PROGRAM")
     parser.add_argument("--couchdb", default="couchdb", metavar="PROGRAM")
-    parser.add_argument("--skip-pouchdb", action="store_true")
-    options = parser.parse_args()
+    options = parse_with_parts(parser, COLUMNS)
     if options.records < max(options.edits, SITES):
         parser.error(f"--records must be at least --edits, and at least {SITES}")
-    titles = ["Grapevine"] if options.skip_pouchdb else list(COLUMNS)
-    for program in [options.chromium] + ([] if options.skip_pouchdb else [options.couchdb]):
+    titles = [COLUMNS[part][0] for part in options.parts]
+    has_peers = options.parts != ["grapevine"]
+    for program in [options.chromium] + ([options.couchdb] if has_peers else []):
         if not shutil.which(program):
             parser.error(f"{program} is missing: see --help")
 
     rows = defaultdict(lambda: defaultdict(list))
-    for title in titles * options.runs:
-        for row, time_ms in measure(options, *COLUMNS[title]).items():
+    for part in options.parts * options.runs:
+        title, *setup = COLUMNS[part]
+        for row, time_ms in measure(options, *setup).items():
             rows[row][title].append(time_ms)
             print(f"{title:30} {row:45} {time_ms:8.0f} ms", file=sys.stderr)
     print_header(f"{options.records:,} records, {options.edits:,} edits; ms", *titles)

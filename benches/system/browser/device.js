@@ -4,16 +4,24 @@ import { once } from "node:events";
 import { createReadStream } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
+import { build } from "esbuild";
 import { chromium } from "playwright-core";
 
-const { url, adapter, records, edited, ...job } = await json(process.stdin);
+const { url, library, adapter, records, edited, ...job } = await json(process.stdin);
+const { outputFiles } = await build({
+  entryPoints: [`${import.meta.dirname}/libraries/${library}.js`],
+  bundle: true,
+  format: "esm",
+  write: false,
+});
 const scripts = (adapter ? ["pouchdb", "pouchdb.find", "pouchdb.indexeddb"] : []).map(
   (name) => `/node_modules/pouchdb/dist/${name}.min.js`,
 );
 const server = createServer((request, response) => {
   const isScript = ["/page.js", ...scripts].includes(request.url);
   response.setHeader("Content-Type", `text/${isScript ? "javascript" : "html"}; charset=utf-8`);
-  if (isScript) createReadStream(import.meta.dirname + request.url).pipe(response);
+  if (request.url === "/page.js") response.end(outputFiles[0].text);
+  else if (isScript) createReadStream(import.meta.dirname + request.url).pipe(response);
   else response.end(scripts.map((path) => `<script src="${path}"></script>`).join(""));
 });
 await once(server.listen(0, "127.0.0.1"), "listening");
@@ -30,68 +38,89 @@ async function load() {
   await page.goto(`http://127.0.0.1:${server.address().port}/`);
   await page.evaluate(
     async ([url, adapter]) => {
-      const { grapevine, pouchdb } = await import("/page.js");
-      globalThis.store = await (adapter ? pouchdb(url, adapter) : grapevine(url));
+      globalThis.store = (await import("/page.js")).createStore(url, adapter);
     },
     [url, adapter],
   );
 }
 
-/** Runs operations of page.js. The last result stays in the page, so its transfer is not timed. */
-function run(operations, argument) {
-  return page.evaluate(
-    async ([operations, argument]) => {
-      for (const name of operations) globalThis.result = await store[name](argument);
-    },
-    [operations, argument],
-  );
+/**
+ * Runs operations of the library, each a name with arguments, and returns their milliseconds.
+ * The last result stays in the page.
+ */
+function run(...operations) {
+  return page.evaluate(async (operations) => {
+    const start = performance.now();
+    for (const [name, ...args] of operations) globalThis.result = await store[name](...args);
+    return performance.now() - start;
+  }, operations);
 }
 
-async function measure(row, work) {
-  const start = performance.now();
-  await work();
-  times[row] = performance.now() - start;
+/** Until the next load, Chromium syncs each transaction to the disk, as it does for our edits. */
+function syncAllTransactions() {
+  return page.evaluate(() => {
+    const { transaction } = IDBDatabase.prototype;
+    IDBDatabase.prototype.transaction = function (names, mode) {
+      return transaction.call(this, names, mode, { durability: "strict" });
+    };
+  });
 }
 
 /** Compares the last result with the records that match `filter`. */
 async function check(filter) {
   const result = JSON.parse(await page.evaluate(() => JSON.stringify(globalThis.result)));
-  const actual = result.map(({ _id, _rev, _version, _conflicts, ...fields }) => [_id, fields]);
+  const actual = result.map(({ id, _id = id, ...rest }) => [
+    _id,
+    Object.fromEntries(Object.entries(rest).filter(([name]) => !name.startsWith("_"))),
+  ]);
   const expected = Object.entries(records).filter(([, record]) => filter(record));
   assert.equal(actual.length, expected.length);
   assert.deepEqual(Object.fromEntries(actual), Object.fromEntries(expected));
 }
 
-async function measureList(row, operations, site) {
-  await measure(row, () => run(operations, site));
+async function measureList(row, ...operations) {
+  times[row] = await run(...operations);
+  const [, site] = operations.at(-1);
   await check((record) => record.site === site);
+}
+
+/** Ticks the check `name` of some records offline. Returns the milliseconds of the upload. */
+async function measureEdits(row, operation, name) {
+  await context.setOffline(true);
+  times[row] = await run([operation, edited, name]);
+  for (const id of edited) records[id].checks[name] = true;
+  const start = performance.now();
+  await context.setOffline(false);
+  await run(["sync"]);
+  return performance.now() - start;
 }
 
 try {
   await load();
-  await measure("first sync", () => run(["open", "download"]));
+  times["first sync"] = await run(["open"], ["download"]);
   await context.setOffline(true);
   await run(["all"]);
   await check(() => true);
   await context.setOffline(false);
 
-  // PouchDB's first upload compares all records with the server. No row includes that.
+  // The first upload of the peers looks at all records. No row includes that.
   await load();
-  await run(["open", "upload"]);
-  await context.setOffline(true);
-  await measure("offline edits, one after the other", () => run(["edit"], edited));
-  for (const id of edited) records[id].checks.oil = true;
-  await measure("their upload, until both sides are in sync", async () => {
-    await context.setOffline(false);
-    await run(adapter ? ["upload", "download"] : ["upload"]);
-  });
+  await run(["open"], ["sync"]);
+  const uploadMs = await measureEdits("offline edits, one after the other", "edit", "oil");
+  times["their upload, until both sides are in sync"] = uploadMs;
+  await load();
+  await run(["open"], ["sync"]);
+  await syncAllTransactions();
+  await measureEdits("the same edits, each synced to the disk", "edit", "tires");
+  await measureEdits("the same edits as one batch, synced", "editBatch", "brakes");
 
   await load();
-  await measureList("list 1% after a reload, no index", ["open", "scan"], 1);
-  if (adapter) await measure("build PouchDB's index", () => run(["index"]));
+  await measureList("list 1% after a reload, no index", ["open"], ["scan", 1]);
   await load();
-  await measureList("list 1% after a reload, PouchDB with index", ["open", "list"], 2);
-  await measureList("list another 1%, PouchDB with index", ["list"], 3);
+  if (library !== "rxdb") times["add an index"] = await run(["open", true], ["index"]);
+  await load();
+  await measureList("list 1% after a reload, with an index", ["open", true], ["list", 2]);
+  await measureList("list another 1%", ["list", 3]);
   console.log(JSON.stringify(times));
 } finally {
   await context.close();

@@ -1,0 +1,27 @@
+// The operations of the benchmark with a local copy. It syncs each edit to the disk.
+import { Grapevine, LocalCopy } from "../../../../clients/javascript/src/client.js";
+
+export function createStore(url) {
+  const prefix = "inspections/";
+  let copy;
+  let inspections;
+  return {
+    async open(isIndexed) {
+      const options = { collections: ["maps"], prefix };
+      copy = await LocalCopy.open(new Grapevine({ nodes: url }), options);
+      inspections = copy.collection(prefix, { indexes: isIndexed ? ["site"] : [] });
+    },
+    download: () => copy.sync(),
+    sync: () => copy.sync(),
+    async edit(ids, check) {
+      for (const id of ids) await inspections.update(id, { checks: { [check]: true } });
+    },
+    async editBatch(ids, check) {
+      for (const id of ids) await inspections.update(id, { checks: { [check]: true } });
+    },
+    all: () => inspections.list(),
+    scan: (site) => inspections.list({ filter: (record) => record.site === site }),
+    list: (site) => inspections.list({ where: { site }, filter: (record) => record.site === site }),
+    index: () => inspections.list({ where: { site: 0 } }),
+  };
+}
