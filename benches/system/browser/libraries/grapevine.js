@@ -21,7 +21,7 @@ export function createStore(url) {
     },
     all: () => inspections.list(),
     scan: (site) => inspections.list({ filter: (record) => record.site === site }),
-    list: (site) => inspections.list({ where: { site }, filter: (record) => record.site === site }),
-    index: () => inspections.list({ where: { site: 0 } }),
+    list: (site) => inspections.list({ where: { site } }),
+    index: () => inspections.indexesReady(),
   };
 }

@@ -12,10 +12,10 @@ export const MEMBER_SEPARATOR = "\u0000";
 
 const QUEUE = { keyPath: "seq", autoIncrement: true };
 const SCHEMA = {
-  version: 2,
+  version: 3,
   minVersion: 2,
   tables: {
-    entities: { keyPath: ["collection", "key"] },
+    entities: { keyPath: ["collection", "key"], indexes: { terms: "terms" }, multiEntry: true },
     edits: { ...QUEUE, indexes: { entity: ["collection", "key"] } },
     outcomes: QUEUE,
     meta: {},

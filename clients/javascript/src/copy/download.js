@@ -6,6 +6,7 @@
 // If the cluster may have lost writes, a full read sets aside the rows that it would destroy.
 
 import { prefixRange, rangeOf, rowKey } from "./database.js";
+import { rowWriter } from "./rows.js";
 
 /** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
@@ -170,10 +171,11 @@ async function storePage({ entities, meta, outcomes }, scope, progress, page, se
     });
     await Promise.all(comparisons);
   }
+  const putRow = await rowWriter({ entities, meta });
   for (const change of page.items) {
     const key = rowKey(change);
     if (change.deleted) entities.delete([collection, key]);
-    else entities.put({ collection, key, value: change.value, round });
+    else putRow({ collection, key, value: change.value, round });
   }
   const isComplete = progress.isComplete || page.next === null;
   const hasSwept = isComplete && !progress.isComplete && !wasEmpty;

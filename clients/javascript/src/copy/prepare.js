@@ -3,6 +3,7 @@
 import { GrapevineError } from "../error.js";
 import { editsOf, rowKey } from "./database.js";
 import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
+import { rowWriter } from "./rows.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
 /** @import { Table } from "./database.js" */
@@ -37,8 +38,10 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
     needsValue ? editsOf(edits, [collection, key]) : [],
   ]);
   const isFromCopy = lastEdit !== undefined;
-  if (read?.version && !stored && keepsRead && !isFromCopy)
-    entities.put({ collection, key, value: read });
+  if (read?.version && !stored && keepsRead && !isFromCopy) {
+    const putRow = await rowWriter({ entities, meta });
+    putRow({ collection, key, value: read });
+  }
   const id = nextEditId(lastId);
   meta.put(id, "lastEdit");
   const now = new Date();

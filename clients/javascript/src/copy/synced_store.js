@@ -6,6 +6,7 @@ import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./d
 import { checkPosition, download, readProgress } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
 import { joinedCount, prepareEdit } from "./prepare.js";
+import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
 import { Uploader } from "./upload.js";
 
@@ -20,6 +21,11 @@ import { Uploader } from "./upload.js";
  * @property {string} id Differs if the readable keys differ. Empty if all are readable.
  * @property {(collection: string, key: string) => boolean} allows
  * @property {() => Promise<void>} verify Runs before each synchronization.
+ */
+
+/**
+ * @typedef {(tables: Record<string, import("./storage/interface.js").Table<unknown>>,
+ *   waiting: Promise<PendingEdit[]>) => Promise<unknown[]>} RowReader
  */
 
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
@@ -91,6 +97,11 @@ export class SyncedStore extends EventTarget {
     database.onClose = () => this.close();
   }
 
+  /** @returns {import("./storage/interface.js").Database<unknown>} */
+  get database() {
+    return this.#database;
+  }
+
   async start() {
     await this.#count();
     const { signal } = this.#stopping;
@@ -148,9 +159,10 @@ export class SyncedStore extends EventTarget {
    * @template {string} C
    * @param {C} collection
    * @param {string | string[]} keys
+   * @param {RowReader} [readRows] Reads only some of the stored rows, in any order.
    * @returns {Promise<{ items: { key: string, value: CopyValue<C> }[], lastEdit: string }>}
    */
-  async read(collection, keys) {
+  async read(collection, keys, readRows) {
     const ranges = (hasMembers = false) =>
       Array.isArray(keys)
         ? keys.map((key) =>
@@ -161,12 +173,13 @@ export class SyncedStore extends EventTarget {
       (await Promise.all(lists)).flat();
     const [rows, waiting, lastEdit = ""] = await this.#database.read(
       ["entities", "edits", "meta"],
-      ({ entities, edits, meta }) =>
-        Promise.all([
-          concat(ranges(collection === "sets").map((range) => entities.list(range))),
-          concat(ranges().map((range) => edits.list({ ...range, index: "entity" }))),
-          meta.get("lastEdit"),
-        ]),
+      ({ entities, edits, meta }) => {
+        const waiting = concat(ranges().map((range) => edits.list({ ...range, index: "entity" })));
+        const rows = readRows
+          ? [readRows({ entities, meta }, waiting)]
+          : ranges(collection === "sets").map((range) => entities.list(range));
+        return Promise.all([concat(rows), waiting, meta.get("lastEdit")]);
+      },
     );
     // Nothing updates the rows that were copied for another prefix.
     const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
@@ -259,9 +272,10 @@ export class SyncedStore extends EventTarget {
   /** @param {string} collection @param {string} key @param {unknown} value */
   async keep(collection, key, value) {
     if (!this.state.partial.includes(collection) || this.#stopping.signal.aborted) return;
-    await this.#database.write(["entities"], ({ entities }) =>
-      entities.put({ collection, key, value }),
-    );
+    await this.#database.write(["entities", "meta"], async (tables) => {
+      const putRow = await rowWriter(tables);
+      putRow({ collection, key, value });
+    });
   }
 
   /** Returns the edits that wait, the oldest first. @returns {Promise<PendingEdit[]>} */

@@ -6,6 +6,7 @@
 import { formatJson } from "../util.js";
 import { entityOf, rowKey, waitingEdits } from "./database.js";
 import { applyEdit, isMerged, isRemoval, lostFields } from "./edits.js";
+import { rowWriter } from "./rows.js";
 
 /** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
@@ -257,9 +258,10 @@ export class Uploader {
       current.set(entityOf(edit), row);
       lastEdits.set(entityOf(edit), edit);
     }
+    const putRow = await rowWriter({ entities, meta });
     for (const [entity, edit] of lastEdits) {
       if (current.get(entity)) {
-        entities.put(current.get(entity));
+        putRow(current.get(entity));
         meta.put(versions.get(entity)?.version, ownVersionKey(edit));
       } else {
         entities.delete([edit.collection, rowKey(edit)]);

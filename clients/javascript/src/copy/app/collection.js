@@ -2,16 +2,19 @@
 
 import { formatJson, path, readJson, writeJson } from "../../util.js";
 import { isObject } from "../edits.js";
+import { Indexes } from "./indexes.js";
 import { Live, report } from "./live.js";
 import { diff, literalFields } from "./patches.js";
 import { isClick } from "./read_versions.js";
 import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
+import { parseWhere } from "./where.js";
 
 /** @import { Basis } from "../prepare.js" */
 /** @import { Conflict, Edit, Fields } from "../../types.js" */
-/** @import { Row } from "./record_cache.js" */
+/** @import { Row, Subset } from "./record_cache.js" */
 /** @import { Session } from "./session.js" */
+/** @import { Comparison, Condition } from "./where.js" */
 
 /**
  * @template T
@@ -30,9 +33,16 @@ import { Selection } from "./selection.js";
  */
 /**
  * @template T
+ * @typedef {(keyof T & string) | `${keyof T & string}.${string}`} FieldPath A field, or a nested one
+ *   such as `address.city`.
+ */
+/**
+ * @template T
  * @typedef {object} Query Its functions must depend only on the records, and not change them.
+ * @property {Partial<Record<FieldPath<Stored<T>>, Comparison>>} [where] Comparisons that must all
+ *   hold. Unlike `filter`, they can use an index.
  * @property {(record: Stored<T>) => unknown} [filter]
- * @property {(keyof Stored<T> & string) | ((one: Stored<T>, other: Stored<T>) => number)} [order]
+ * @property {FieldPath<Stored<T>> | ((one: Stored<T>, other: Stored<T>) => number)} [order]
  *   A field, or a function as for `sort`. The id decides between equal records.
  * @property {boolean} [descending]
  * @property {number} [limit]
@@ -67,12 +77,16 @@ export class Collection {
   #session;
   #prefix;
   #cache;
+  #indexes;
+  /** The caches of the live queries that use an index. @type {Set<RecordCache>} */
+  #queryCaches = new Set();
 
   /** @param {Session} session @param {string} prefix */
   constructor(session, prefix) {
     this.#session = session;
     this.#prefix = prefix;
     this.#cache = new RecordCache(session, prefix);
+    this.#indexes = new Indexes(session, prefix);
   }
 
   /** @param {string} id @returns {Promise<Doc<T> | undefined>} */
@@ -83,10 +97,23 @@ export class Collection {
 
   /** @param {Query<T>} [query] @returns {Promise<Doc<T>[]>} */
   async list(query = {}) {
-    await this.#cache.load();
-    return new Selection(query)
-      .update([], [...this.#cache.rows.values()])
-      .map((row) => this.#doc(row));
+    const conditions = parseWhere(query.where);
+    const subset = this.#subset(conditions);
+    if (!subset) await this.#cache.load();
+    const rows = subset
+      ? await this.#cache.read(this.#prefix, subset.readRows)
+      : [...this.#cache.rows.values()];
+    return new Selection(query, conditions).update([], rows).map((row) => this.#doc(row));
+  }
+
+  /** Like the option `indexes` of `copy.collection`. @param {readonly FieldPath<T>[]} paths */
+  addIndexes(paths) {
+    this.#indexes.declare(paths);
+  }
+
+  /** Resolves when the declared indexes are built. Until then, queries read all records. */
+  indexesReady() {
+    return this.#indexes.build();
   }
 
   /**
@@ -95,7 +122,7 @@ export class Collection {
    * @returns {Live<readonly Doc<T>[]>}
    */
   query(query = {}) {
-    const cache = this.#cache;
+    const conditions = parseWhere(query.where);
     /** @type {WeakMap<Row, Doc<T>>} */
     const docs = new WeakMap();
     const docOf = (/** @type {Row} */ row) => {
@@ -107,20 +134,16 @@ export class Collection {
     let visible;
     /** @param {(docs: readonly Doc<T>[]) => void} set */
     const start = (set) => {
+      const subset = this.#subset(conditions);
+      const cache = subset ? new RecordCache(this.#session, this.#prefix, subset) : this.#cache;
+      if (subset) this.#queryCaches.add(cache);
       /** @type {Selection<T> | undefined} */
       let selection;
       /** @param {Row[]} removed @param {Row[]} added */
       const observer = (removed, added) => {
-        /** @type {Row[]} */
-        let rows = [];
-        try {
-          const candidates = selection ? added : [...cache.rows.values()];
-          selection ??= new Selection(query);
-          rows = selection.update(removed, candidates);
-        } catch (error) {
-          selection = undefined;
-          report(error);
-        }
+        const candidates = selection ? added : [...cache.rows.values()];
+        selection ??= new Selection(query, conditions);
+        const rows = selection.update(removed, candidates);
         if (visible?.length === rows.length && visible.every((row, index) => row === rows[index]))
           return;
         visible = rows;
@@ -129,7 +152,10 @@ export class Collection {
       cache.observers.add(observer);
       if (cache.isLoaded) observer([], []);
       else cache.load().catch((error) => this.#session.isStopped || report(error));
-      return () => cache.observers.delete(observer);
+      return () => {
+        cache.observers.delete(observer);
+        if (this.#queryCaches.delete(cache)) cache.close();
+      };
     };
     return new Live([], start, this.#session);
   }
@@ -220,9 +246,27 @@ export class Collection {
     const { maps } = this.#session.client;
     await maps[keep === "other" ? "choose" : "dismiss"](this.#key(id), conflictId);
     await this.#session.sync();
-    await this.#cache.settle();
+    await this.#settle();
     await this.get(id);
     this.#session.versions.advance("maps", this.#key(id));
+  }
+
+  /**
+   * Returns nothing if no index serves the filter, or if all records are in memory anyway.
+   * @param {Condition[]} conditions
+   * @returns {Subset | undefined}
+   */
+  #subset(conditions) {
+    if (this.#cache.isLoaded || this.#indexes.pathFor(conditions) === undefined) return undefined;
+    return {
+      conditions,
+      readRows: (tables, waiting) => this.#indexes.candidates(tables, conditions, waiting),
+    };
+  }
+
+  /** Waits until the live queries have all changes so far. */
+  async #settle() {
+    await Promise.all([this.#cache, ...this.#queryCaches].map((cache) => cache.settle()));
   }
 
   /** @param {string} id */
@@ -268,6 +312,6 @@ export class Collection {
   /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Basis} [basis] */
   async #write(id, operation, basis = {}) {
     await this.#session.write({ collection: "maps", key: this.#key(id), ...operation }, basis);
-    await this.#cache.settle();
+    await this.#settle();
   }
 }

@@ -74,13 +74,17 @@ export class LocalCopy extends EventTarget {
    * Returns the maps under `prefix` as records. Nothing checks at run time that they have type `T`.
    * @template {object} [T=Record<string, unknown>]
    * @param {string} prefix
+   * @param {{ indexes?: readonly import("./collection.js").FieldPath<NoInfer<T>>[] }} [options]
+   *   A `where` on one of the `indexes` reads only the records that can match.
    * @returns {Collection<T>}
    */
-  collection(prefix) {
+  collection(prefix, { indexes = [] } = {}) {
     this.#checkCopied("maps", prefix);
     if (!this.#collections.has(prefix))
       this.#collections.set(prefix, new Collection(this.#session, prefix));
-    return /** @type {Collection<T>} */ (this.#collections.get(prefix));
+    const collection = /** @type {Collection<T>} */ (this.#collections.get(prefix));
+    collection.addIndexes(indexes);
+    return collection;
   }
 
   /** Returns the same object for the same key. @param {string} key */

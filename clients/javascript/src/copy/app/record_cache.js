@@ -1,10 +1,16 @@
 // Holds the maps of one prefix in memory for queries. It reads them once, and then only changes.
+// The cache of a query with an index has only the maps that match.
 
 import { isSame } from "../edits.js";
 import { report } from "./live.js";
+import { matches } from "./where.js";
 
 /** @import { CopyChange, MapEntry } from "../../types.js" */
+/** @import { RowReader } from "../synced_store.js" */
 /** @import { Session } from "./session.js" */
+/** @import { Condition } from "./where.js" */
+
+/** @typedef {{ conditions: Condition[], readRows?: RowReader }} Subset */
 
 /**
  * @typedef {object} Row It never changes: a new row replaces it.
@@ -18,6 +24,7 @@ import { report } from "./live.js";
 export class RecordCache {
   #session;
   #prefix;
+  #subset;
   /** Updates run one after the other. @type {Promise<void> | undefined} */
   #updates;
   /** @type {Map<string, Row>} */
@@ -26,18 +33,29 @@ export class RecordCache {
   /** @type {Set<(removed: Row[], added: Row[]) => void>} */
   observers = new Set();
 
-  /** @param {Session} session @param {string} prefix */
-  constructor(session, prefix) {
+  /** @param {Session} session @param {string} prefix @param {Subset} [subset] */
+  constructor(session, prefix, subset = { conditions: [] }) {
     this.#session = session;
     this.#prefix = prefix;
-    session.observers.add((changes) => {
-      if (!this.#updates) return;
-      const ours = changes?.filter(
-        ({ collection, key }) => collection === "maps" && key.startsWith(prefix),
-      );
-      if (ours?.length !== 0)
-        this.#enqueue(ours).catch((error) => session.isStopped || report(error));
-    });
+    this.#subset = subset;
+    session.observers.add(this.#onChanges);
+  }
+
+  /** @param {CopyChange[]} [changes] */
+  #onChanges = (changes) => {
+    if (!this.#updates) return;
+    // A new query must not show the last user's rows while those of the next are read.
+    const [first] = this.rows.values();
+    if (first && first.database !== this.#session.database) this.isLoaded = false;
+    const ours = changes?.filter(
+      ({ collection, key }) => collection === "maps" && key.startsWith(this.#prefix),
+    );
+    if (ours?.length !== 0)
+      this.#enqueue(ours).catch((error) => this.#session.isStopped || report(error));
+  };
+
+  close() {
+    this.#session.observers.delete(this.#onChanges);
   }
 
   /** Waits until the rows have all changes so far. */
@@ -51,11 +69,15 @@ export class RecordCache {
     await this.#updates?.catch(() => {});
   }
 
-  /** Reads from the database. @param {string | string[]} keys A prefix, or some keys. */
-  async read(keys) {
+  /**
+   * Reads from the database.
+   * @param {string | string[]} keys A prefix, or some keys.
+   * @param {RowReader} [readRows]
+   */
+  async read(keys, readRows) {
     const store = await this.#session.ready;
     const { database } = this.#session;
-    const { items, lastEdit } = await store.read("maps", keys);
+    const { items, lastEdit } = await store.read("maps", keys, readRows);
     return items.map(({ key, value }) => this.#row(key, value, lastEdit, database));
   }
 
@@ -78,7 +100,8 @@ export class RecordCache {
   /** @param {CopyChange[]} [changes] */
   #enqueue(changes) {
     const { database } = this.#session;
-    const reload = async () => this.#replace([...this.rows.keys()], await this.read(this.#prefix));
+    const reload = async () =>
+      this.#replace([...this.rows.keys()], await this.read(this.#prefix, this.#subset.readRows));
     const update = async () => {
       if (!changes || database !== this.#session.database) return reload();
       const keys = [...new Set(changes.map(({ key }) => key))];
@@ -101,6 +124,8 @@ export class RecordCache {
     const stale = new Set(keys);
     const added = [];
     for (const row of rows) {
+      if (row.database !== this.#session.database) continue;
+      if (!matches(this.#subset.conditions, row.view)) continue;
       const old = this.rows.get(row.key);
       const isSameRead =
         old && old.database === row.database && old.value.version === row.value.version;

@@ -1,20 +1,12 @@
 // The rows that match a query, in its order. A change costs one filter call and a binary search.
 
+import { valueAt } from "../rows.js";
+import { report } from "./live.js";
+import { compareValues, matches } from "./where.js";
+
 /** @import { Query, Stored } from "./collection.js" */
 /** @import { Row } from "./record_cache.js" */
-
-/** Orders values of one type by `<`. Missing values come first. @param {any} one @param {any} other */
-function compareValues(one, other) {
-  const [type, otherType] = [one, other].map((value) =>
-    value === undefined || value === null
-      ? ""
-      : typeof value === "bigint"
-        ? "number"
-        : typeof value,
-  );
-  if (type !== otherType) return type < otherType ? -1 : 1;
-  return one < other ? -1 : one > other ? 1 : 0;
-}
+/** @import { Condition } from "./where.js" */
 
 /** @template T */
 export class Selection {
@@ -23,20 +15,52 @@ export class Selection {
   #matches;
   #compare;
   #limit;
+  #hasReported = false;
 
-  /** @param {Query<T>} query */
-  constructor({ filter, order, descending, limit }) {
+  /** @param {Query<T>} query @param {Condition[]} conditions Those of `query.where`. */
+  constructor({ filter, order, descending, limit }, conditions) {
     const record = (/** @type {Row} */ row) => /** @type {Stored<T>} */ (row.view);
     /** @type {(one: Stored<T>, other: Stored<T>) => number} */
     const compare =
       typeof order === "function"
-        ? order
-        : (one, other) => (order ? compareValues(one[order], other[order]) : 0);
+        ? (one, other) => this.#compareWith(order, one, other)
+        : (one, other) => (order ? compareValues(valueAt(one, order), valueAt(other, order)) : 0);
     const sign = descending ? -1 : 1;
-    this.#matches = (/** @type {Row} */ row) => !filter || filter(record(row));
+    this.#matches = (/** @type {Row} */ row) =>
+      matches(conditions, row.view) && (!filter || this.#attempt(() => filter(record(row))));
     this.#compare = (/** @type {Row} */ one, /** @type {Row} */ other) =>
       sign * (compare(record(one), record(other)) || (one.key < other.key ? -1 : 1));
     this.#limit = limit;
+  }
+
+  /**
+   * Records that `order` cannot compare with themselves come last, so the others stay in order.
+   * @param {(one: Stored<T>, other: Stored<T>) => number} order
+   * @param {Stored<T>} one
+   * @param {Stored<T>} other
+   */
+  #compareWith(order, one, other) {
+    const [isBad, isOtherBad] = [one, other].map((record) =>
+      Number.isNaN(Number(this.#attempt(() => order(record, record)))),
+    );
+    if (isBad || isOtherBad) return Number(isBad) - Number(isOtherBad);
+    return this.#attempt(() => order(one, other)) ?? 0;
+  }
+
+  /**
+   * Calls a function of the application. Anyone can store a record that makes it throw, and that
+   * must not hide the other records.
+   * @template V
+   * @param {() => V} call
+   */
+  #attempt(call) {
+    try {
+      return call();
+    } catch (error) {
+      if (!this.#hasReported) report(error);
+      this.#hasReported = true;
+      return undefined;
+    }
   }
 
   /** Returns the first rows after a change. @param {Row[]} removed @param {Row[]} added */

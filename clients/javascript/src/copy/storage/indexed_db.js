@@ -48,7 +48,7 @@ function connect(name, { version, minVersion = 0, tables }) {
         ? transaction.objectStore(name)
         : request.result.createObjectStore(name, table);
       for (const [index, keyPath] of Object.entries(table.indexes ?? {}))
-        if (!store.indexNames.contains(index)) store.createIndex(index, keyPath);
+        if (!store.indexNames.contains(index)) store.createIndex(index, keyPath, table);
     }
   };
   return resultOf(request).catch((error) => {

@@ -37,6 +37,7 @@
  * @property {boolean} [autoIncrement] A row without a key gets a number that no row ever had.
  * @property {Record<string, string | string[]>} [indexes] The key path of each index. An index
  *   leaves out the rows that lack these properties.
+ * @property {boolean} [multiEntry] An indexed property is a list of keys, and each finds the row.
  */
 
 /**
