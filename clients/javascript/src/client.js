@@ -11,7 +11,7 @@
  * ```
  *
  * If a node fails, the client goes on with the next one. It repeats only what is safe to repeat.
- * `LocalCopy` keeps data in the browser, for reads and edits without a network.
+ * `LocalCopy` keeps data on the device, for reads and edits without a network.
  *
  * @module
  */
@@ -21,6 +21,7 @@ export * from "./copy/app/collection.js";
 export { Live, LiveCounter } from "./copy/app/live.js";
 export { LocalCopy } from "./copy/app/local_copy.js";
 export { applyEdit, isMerged } from "./copy/edits.js";
+export { sqliteStorage } from "./copy/storage/sqlite.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
 export { Subscription } from "./subscription.js";

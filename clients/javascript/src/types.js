@@ -164,10 +164,12 @@
  * @typedef {{ collection: string, key: string, current?: { value: unknown, lastEdit: string } }}
  *   CopyChange Without `current`, the value must be read from the database.
  */
+/** @typedef {import("./copy/storage/interface.js").CopyStorage} CopyStorage */
+/** @typedef {import("./copy/storage/interface.js").SqliteDriver} SqliteDriver */
 /**
  * @typedef {object} CopyOptions
  * @property {string} [name] Tabs with the same name and user share a copy.
- * @property {import("./copy/storage/interface.js").CopyStorage} [storage] The default is IndexedDB.
+ * @property {CopyStorage} [storage] The default is IndexedDB. Elsewhere, use `sqliteStorage`.
  * @property {string[]} [collections] The default is all but topics.
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.

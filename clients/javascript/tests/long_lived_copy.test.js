@@ -3,6 +3,7 @@ import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
+import { indexedDbStorage } from "../src/copy/storage/indexed_db.js";
 import { Cluster, until } from "./cluster.js";
 
 /** @type {Cluster} */
@@ -25,6 +26,36 @@ async function open(context, prefix, client = admin, collection = "maps") {
   return copy;
 }
 
+/**
+ * Returns a mock that runs before each `put` of the copies that open from now on.
+ * @param {import("node:test").TestContext} context
+ */
+function observePuts(context) {
+  const onPut = context.mock.fn();
+  const { open } = indexedDbStorage;
+  context.mock.method(indexedDbStorage, "open", async (/** @type {Parameters<typeof open>} */ ...args) => {
+    const database = await open(...args);
+    const write = database.write.bind(database);
+    database.write = (names, run, durability) =>
+      write(
+        names,
+        (tables) => {
+          for (const table of Object.values(tables)) {
+            const { put } = table;
+            table.put = (row, key) => {
+              onPut();
+              put(row, key);
+            };
+          }
+          return run(tables);
+        },
+        durability,
+      );
+    return database;
+  });
+  return onPut;
+}
+
 test("a copy says that its token has ended, and follows changes again with a new one", async (context) => {
   const first = await admin.tokens.create({ role: "read" });
   const client = new Grapevine({ nodes: cluster.nodes[0].url, token: first.token });
@@ -39,8 +70,9 @@ test("a copy says that its token has ended, and follows changes again with a new
 
 test("a copy reports a full disk, keeps its records, and goes on later", async (context) => {
   await admin.maps.put("full/1", { title: "Van" });
+  const put = observePuts(context);
   const copy = await open(context, "full/");
-  const put = context.mock.method(IDBObjectStore.prototype, "put", () => {
+  put.mock.mockImplementation(() => {
     throw new DOMException("the disk is full", "QuotaExceededError");
   });
   await admin.maps.put("full/2", { title: "Bus" });
@@ -70,8 +102,9 @@ test("a copy holds more than 20,000 records", async (context) => {
 
 test("each edit of one record takes a few writes", async (context) => {
   const client = new Grapevine({ nodes: cluster.nodes[0].url, token: admin.token, rounds: 1 });
+  const put = observePuts(context);
   const copy = await open(context, "edits/", client);
-  const put = context.mock.method(IDBObjectStore.prototype, "put");
+  put.mock.resetCalls();
   const network = context.mock.method(globalThis, "fetch", () => Promise.reject(new TypeError("offline")));
   for (let number = 0; number < 100; number++)
     await copy.edit({ collection: "maps", key: "edits/1", op: "patch", patch: { number } });

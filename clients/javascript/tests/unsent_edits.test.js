@@ -3,6 +3,7 @@ import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
 import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
+import { openDatabase } from "../src/copy/database.js";
 import { Cluster, Link, ReverseProxy, until } from "./cluster.js";
 
 const DAY_MS = 86_400_000;
@@ -39,14 +40,12 @@ async function open(options = {}, nodes = link.url) {
 
 /** Makes the edits that wait older. @param {string} name @param {number[]} days The age of each edit. */
 async function age(name, days) {
-  const request = indexedDB.open(name);
-  await new Promise((resolve) => (request.onsuccess = resolve));
-  const edits = request.result.transaction("edits", "readwrite").objectStore("edits");
-  const all = edits.getAll();
-  all.onsuccess = () =>
-    all.result.forEach((edit, index) => edits.put({ ...edit, at: new Date(Date.now() - days[index] * DAY_MS).toISOString() }));
-  await new Promise((resolve) => (edits.transaction.oncomplete = resolve));
-  request.result.close();
+  const database = await openDatabase(name);
+  await database.write(["edits"], async ({ edits }) => {
+    for (const [index, edit] of (await edits.list()).entries())
+      edits.put({ ...edit, at: new Date(Date.now() - days[index] * DAY_MS).toISOString() });
+  });
+  database.close();
 }
 
 test("an edit of a map that somebody has deleted says so, also after a lost response", async () => {

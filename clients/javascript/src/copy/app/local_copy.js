@@ -1,4 +1,4 @@
-// A copy of the data in IndexedDB, for reads and edits without a network.
+// A copy of the data on the device, for reads and edits without a network.
 //
 // This folder has the parts for applications: users, typed records and live queries. The web page
 // uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
@@ -12,7 +12,7 @@ import { Session } from "./session.js";
 /** @import { CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
 
 /**
- * A copy of the cluster's data in this browser. Reads and edits work without a network. Edits are
+ * A copy of the cluster's data on this device. Reads and edits work without a network. Edits are
  * kept on the disk until a node has merged them, and take effect once, however often and through
  * whichever node they are sent. An edit that a node does not apply stays in `outcomes`.
  *
@@ -37,6 +37,12 @@ export class LocalCopy extends EventTarget {
    * @param {CopyOptions} [options]
    */
   static async open(client, options = {}) {
+    const { storage = globalThis.indexedDB } = options;
+    if (typeof storage?.open !== "function" || "prepare" in storage)
+      throw new TypeError(
+        "a local copy needs IndexedDB or SQLite: outside a browser, pass the option " +
+          '{ storage: sqliteStorage(new Database("copy.db")) }',
+      );
     if (!client.token) await client.renewToken();
     const copy = new LocalCopy(client, options);
     try {

@@ -61,7 +61,7 @@
  *   Promise<T>} write Stores all writes of `run`, or none if it throws. They are on the disk when
  *   the promise resolves. With `relaxed`, a power cut may still undo the whole transaction.
  * @property {(message?: unknown) => void} broadcast Calls `onMessage` wherever else the database is
- *   open. Another process may get the call without the message.
+ *   open. A process that has missed some messages gets one call without a message.
  * @property {(message?: unknown) => void} [onMessage]
  * @property {() => void} [onClose] Is called when somebody else deletes or upgrades the database.
  * @property {() => void} close Transactions that have begun still finish.
@@ -71,6 +71,20 @@
 /**
  * @typedef {object} CopyStorage
  * @property {<Row>(name: string, schema: Schema) => Promise<Database<Row>>} open
+ */
+
+/** @typedef {string | number | Uint8Array | null} SqliteValue */
+
+/**
+ * Both methods take the values for the `?` of the statement, and may return a promise. `all`
+ * returns an array with an object for each row.
+ * @typedef {{ all(...values: SqliteValue[]): unknown, run(...values: SqliteValue[]): unknown }}
+ *   SqliteStatement
+ */
+
+/**
+ * One connection, as `node:sqlite`, `better-sqlite3` and `libsql` have it.
+ * @typedef {{ prepare(sql: string): SqliteStatement | Promise<SqliteStatement> }} SqliteDriver
  */
 
 export {};
