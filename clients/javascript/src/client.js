@@ -18,6 +18,8 @@
 
 export { Leadership } from "./cluster.js";
 export * from "./copy/app/collection.js";
+export { attachmentsOf } from "./copy/app/files/attachment.js";
+export { LiveFile } from "./copy/app/files/live_file.js";
 export { Live, LiveCounter } from "./copy/app/live.js";
 export { LocalCopy } from "./copy/app/local_copy.js";
 export { applyEdit, isMerged } from "./copy/edits.js";

@@ -38,6 +38,7 @@
  *   it once. The default is true, except for `POST`.
  * @property {AbortSignal} [signal]
  * @property {number} [timeoutMs]
+ * @property {boolean} [isRaw] `request` returns a `Response` also for JSON.
  * @property {boolean} [withoutSession] If true, the node does not wait for earlier own writes.
  * @property {number} [skip] How many nodes after the preferred one the first attempt goes.
  * @property {string} [node] Asks only this one of `nodes`, and only once.
@@ -173,6 +174,8 @@
  * @property {string[]} [collections] The default is all but topics.
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.
+ * @property {number} [fileCacheBytes] The limit of the cache for files. The default is 256 MiB.
+ * @property {number} [maxFileBytes] The limit of one file. The default is 256 MiB.
  * @property {Promise<unknown>} [downloadAfter] Downloads wait for it.
  */
 /**
@@ -184,10 +187,28 @@
  * @property {number} waiting The number of edits that wait.
  * @property {number} unread The number of outcomes that nobody has read.
  * @property {number} failed How many of these have an edit that was not applied.
+ * @property {number} waitingFiles The number of files that wait or are uploading.
+ * @property {number} failedFiles The number of files that a node has refused.
  * @property {string} [syncedAt] When the copy last got all changes.
  * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
  *   the browser's `QuotaExceededError`. The kind `quota-exceeded` says that some edits wait for
  *   space on the nodes, while all else synchronizes.
+ */
+/**
+ * @typedef {{ file: string, size: number, type: string, sha256: string, name?: string }} Attachment
+ *   The description of a file in its record. `file` is its key, and `size` is in bytes.
+ */
+/**
+ * @typedef {object} FileStatus
+ * @property {"waiting" | "uploading" | "on_its_way" | "here" | "failed"} state
+ * @property {number} transferredBytes The progress of the upload or the download.
+ * @property {Error & { kind?: string }} [error] Why the file waits or has failed.
+ * @property {Blob} [blob] The content, if the device has it.
+ * @property {string} [url] The same for `src` or `href`. It cannot run a script in this origin.
+ */
+/**
+ * @typedef {Omit<FileStatus, "blob" | "url"> & { key: string, attachment: Attachment }} UnsentFile
+ *   `key` is that of the record.
  */
 
 export {};

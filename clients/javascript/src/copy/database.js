@@ -19,6 +19,9 @@ const SCHEMA = {
     edits: { ...QUEUE, indexes: { entity: ["collection", "key"] } },
     outcomes: QUEUE,
     meta: {},
+    files: { keyPath: "id" },
+    parts: {},
+    uploads: { keyPath: "id" },
   },
 };
 

@@ -28,6 +28,12 @@ import { Uploader } from "./upload.js";
  *   waiting: Promise<PendingEdit[]>) => Promise<unknown[]>} RowReader
  */
 
+/**
+ * @typedef {object} SideWrite More writes in the transaction of an edit.
+ * @property {string[]} tables
+ * @property {(tables: Record<string, import("./database.js").Table>) => unknown} run
+ */
+
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
 export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
@@ -71,7 +77,16 @@ export class SyncedStore extends EventTarget {
   #persistence;
   #syncSoon = () => {};
   /** @type {CopyState} */
-  state = { isOnline: true, complete: [], partial: [], waiting: 0, unread: 0, failed: 0 };
+  state = {
+    isOnline: true,
+    complete: [],
+    partial: [],
+    waiting: 0,
+    unread: 0,
+    failed: 0,
+    waitingFiles: 0,
+    failedFiles: 0,
+  };
 
   /** @param {Grapevine} client @param {Database} database @param {CopyOptions} options */
   constructor(client, database, options, access = FULL_ACCESS) {
@@ -108,6 +123,16 @@ export class SyncedStore extends EventTarget {
     // No event says that the nodes have space again.
     const sync = () => this.#queueSync().then(() => !this.#uploader.quotaError);
     if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
+  }
+
+  /** Is aborted when the store stops. */
+  get signal() {
+    return this.#stopping.signal;
+  }
+
+  /** @param {Pick<CopyState, "waitingFiles" | "failedFiles">} counts */
+  setFileCounts(counts) {
+    this.#set(counts);
   }
 
   /** Sends no more requests. Reads and edits still work. */
@@ -224,14 +249,14 @@ export class SyncedStore extends EventTarget {
 
   /**
    * @param {Edit | undefined} given
-   * @param {Basis & { replaces?: number, isDraft?: boolean }} options
+   * @param {Basis & { replaces?: number, isDraft?: boolean, sideWrite?: SideWrite }} options
    */
-  async write(given, { replaces, isDraft, ...basis }) {
+  async write(given, { replaces, isDraft, sideWrite, ...basis }) {
     const checked = replaces === undefined || given ? checkEdit(given) : undefined;
     const { waiting, failed } = this.state;
     if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
-    const names = ["entities", "edits", "outcomes", "meta"];
+    const names = ["entities", "edits", "outcomes", "meta", ...(sideWrite?.tables ?? [])];
     const result = await this.#database.write(names, async (tables) => {
       const { edits, outcomes } = tables;
       /** @type {Outcome | undefined} */
@@ -251,6 +276,7 @@ export class SyncedStore extends EventTarget {
           base: old.edit.base,
           creates: old.edit.creates,
         });
+      sideWrite?.run(tables);
       if (old) outcomes.delete(old.seq);
       const joined = await joinedCount(edits, edit);
       if (isDraft) outcomes.put({ edit, status: "draft" });

@@ -1,7 +1,8 @@
 // Typed records in a local copy. Each record is a map, so its fields merge one by one.
 
 import { formatJson, path, readJson, writeJson } from "../../util.js";
-import { isObject } from "../edits.js";
+import { isObject, memberOf } from "../edits.js";
+import { attachmentsOf, memberName, recordKey } from "./files/attachment.js";
 import { Indexes } from "./indexes.js";
 import { Live, report } from "./live.js";
 import { diff, literalFields } from "./patches.js";
@@ -10,8 +11,7 @@ import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 import { parseWhere } from "./where.js";
 
-/** @import { Basis } from "../prepare.js" */
-/** @import { Conflict, Edit, Fields } from "../../types.js" */
+/** @import { Attachment, Conflict, Edit, Fields } from "../../types.js" */
 /** @import { Row, Subset } from "./record_cache.js" */
 /** @import { Session } from "./session.js" */
 /** @import { Comparison, Condition } from "./where.js" */
@@ -208,6 +208,64 @@ export class Collection {
   }
 
   /**
+   * Adds a file to a field of an existing record. Resolves when the file and the edit are on the disk
+   * of this device.
+   * @param {string} id
+   * @param {keyof T & string} field An object with the attachments by their ids.
+   * @param {Blob} blob
+   * @param {{ name?: string }} [options] The default is the name of a `File`.
+   * @returns {Promise<Attachment>}
+   */
+  async attach(id, field, blob, { name } = {}) {
+    return this.#session.files.attach(this.#key(id), blob, name, (attachment, write) => {
+      const patch = { [field]: { [memberName(attachment)]: attachment } };
+      return this.#write(id, { op: "patch", patch }, { ...write, mustExist: true });
+    });
+  }
+
+  /**
+   * Removes a file from a record and from this device.
+   * @param {string} id
+   * @param {keyof T & string} field
+   * @param {Attachment} attachment
+   */
+  async detach(id, field, attachment) {
+    const record = await this.get(id);
+    const removals = Object.entries(memberOf(record, field) ?? {})
+      .filter(([, value]) => memberOf(value, "file") === attachment.file)
+      .map(([member]) => [member, null]);
+    if (removals.length === 0) return;
+    const patch = { [field]: Object.fromEntries(removals) };
+    // The file of another record may still be waiting for its upload.
+    const own = recordKey(attachment.file) === this.#key(id) ? attachment : undefined;
+    await this.#session.files.detach(own, (write) =>
+      this.#write(id, { op: "patch", patch }, { ...write, ...this.#reading(id, record) }),
+    );
+  }
+
+  /** Returns the same live value for the same file. @param {Attachment} attachment */
+  file(attachment) {
+    return this.#session.files.live(attachment);
+  }
+
+  /**
+   * Fetches the files of a live query ahead, in its order, as far as they fit the cache. Returns
+   * the function that ends this.
+   * @param {keyof T & string} field
+   * @param {Query<T>} [query]
+   */
+  prefetch(field, query) {
+    const { files } = this.#session;
+    const live = this.query(query);
+    const filesOf = (/** @type {Doc<T>} */ record) => attachmentsOf(record[field]);
+    const unsubscribe = live.subscribe((records) => files.prefetch(live, records.flatMap(filesOf)));
+    return () => {
+      unsubscribe();
+      files.prefetch(live);
+    };
+  }
+
+  /**
    * Asks a node for the conflicts of one record, or of all, also of deleted ones.
    * @param {string} [id]
    * @returns {Promise<DocConflict[]>}
@@ -309,7 +367,7 @@ export class Collection {
     return { ...reading, read: { ...reading.read, version: seen?.version } };
   }
 
-  /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Basis} [basis] */
+  /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Parameters<Session["write"]>[1]} [basis] */
   async #write(id, operation, basis = {}) {
     await this.#session.write({ collection: "maps", key: this.#key(id), ...operation }, basis);
     await this.#settle();

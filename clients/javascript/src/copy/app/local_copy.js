@@ -9,7 +9,7 @@ import { Session } from "./session.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
 /** @import { ReadValue } from "../prepare.js" */
-/** @import { CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
+/** @import { Attachment, CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
 
 /**
  * A copy of the cluster's data on this device. Reads and edits work without a network. Edits are
@@ -208,9 +208,21 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.ready).forget(seq);
   }
 
-  /** Discards all edits that wait, and all outcomes. */
+  /** Returns the files that wait, are uploading, or were refused. */
+  async unsentFiles() {
+    return (await this.#session.files.current()).unsent();
+  }
+
+  /** Removes a file from this device, even if it is unsent. @param {Attachment} attachment */
+  async discardFile(attachment) {
+    return (await this.#session.files.current()).discard(attachment);
+  }
+
+  /** Discards all edits that wait, all outcomes, and all unsent files. */
   async discardAll() {
-    return (await this.#session.ready).discardAll();
+    const [store, files] = await Promise.all([this.#session.ready, this.#session.files.current()]);
+    await store.discardAll();
+    for (const { attachment } of await files.unsent()) await files.discard(attachment);
   }
 
   /** Sends the edits that wait, and gets the changes of others. Rejects if no node responds. */

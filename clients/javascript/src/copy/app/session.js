@@ -8,6 +8,8 @@ import { openDatabase } from "../database.js";
 import { checkEdit, isSame } from "../edits.js";
 import { SyncedStore } from "../synced_store.js";
 import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accounts.js";
+import { FileStore } from "./files/file_store.js";
+import { Files } from "./files/files.js";
 import { ReadVersions } from "./read_versions.js";
 import { removeForbidden } from "./rights.js";
 import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
@@ -58,6 +60,8 @@ export class Session {
     this.client = client;
     this.#options = options;
     this.#target = target;
+    /** @type {Files} */
+    this.files = new Files(this, options);
     this.ready = this.#open(client.token, false);
     const { signal } = this.#closing;
     const onSameToken = () => this.#awaitsToken && !this.#isFollowing && this.#onToken();
@@ -90,7 +94,12 @@ export class Session {
       this.#signIn.mark = null;
       removal = openDatabase(this.#signIn.database, this.#options.storage).then((database) => {
         const store = new SyncedStore(this.client, database, this.#options);
-        return store[action]().finally(() => store.close());
+        const clearFiles = async () => {
+          if (action === "clear") await new FileStore(database).removeCached(() => true);
+        };
+        return store[action]()
+          .then(clearFiles)
+          .finally(() => store.close());
       });
       // The user must leave the screen even if the disk fails.
       await removal.catch(() => {});
@@ -125,6 +134,7 @@ export class Session {
   }
 
   async sync() {
+    this.files.retry();
     for (let ready; ready !== this.ready; ) {
       ready = this.ready;
       await (await ready).sync();
@@ -215,7 +225,7 @@ export class Session {
     this.database = current;
     this.#token = token;
     this.#replaceStore(store);
-    await store.start();
+    await Promise.all([store.start(), this.files.open(store, database, readable.allows)]);
     this.#target.dispatchEvent(new Event("change"));
     return store;
   }

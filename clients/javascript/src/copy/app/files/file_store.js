@@ -1,0 +1,227 @@
+// The files in the database of a user: the cache, and the queue of uploads.
+//
+// `files` has an entry for each file, and `parts` has the bytes. `uploads` has the files that were
+// attached here. Until an upload has `sentAt`, only the application can remove its file.
+
+import { uuid } from "../../../util.js";
+import { rangeOf } from "../../database.js";
+import { cacheId, partIndexes } from "./attachment.js";
+
+/** @import { Attachment } from "../../../types.js" */
+/** @import { Database, Table } from "../../database.js" */
+
+/**
+ * @typedef {object} Entry
+ * @property {string} id
+ * @property {string} file
+ * @property {number} bytes The size of the stored parts.
+ * @property {number} usedAt
+ * @property {boolean} [isComplete] All parts are stored, and have the right hash.
+ * @property {{ owner: string, at: number }} [claim] The tab that is moving a part.
+ */
+/**
+ * @typedef {object} Upload
+ * @property {string} id
+ * @property {Attachment} attachment
+ * @property {number[]} missing The parts that no node has acknowledged.
+ * @property {number} [sentAt] When a node first listed all parts.
+ * @property {boolean} [isInDoubt] The last check has missed some parts.
+ * @property {{ from: number, ms: number }} [pause] Before the next check.
+ * @property {{ kind: string, status: number, message: string }} [refusal]
+ */
+
+export const FILE_TABLES = ["files", "parts", "uploads"];
+/** A claim only avoids double work, so it may end while its tab is still sending. */
+const CLAIM_MS = 15_000;
+/** Another tab may still be fetching a file that got a part this recently. */
+const ACTIVE_DOWNLOAD_MS = 60_000;
+/** Each file counts as at least this size, which limits the number of entries. */
+const MIN_ENTRY_BYTES = 4_096;
+
+/** @param {number} size */
+export const cacheCost = (size) => Math.max(size, MIN_ENTRY_BYTES);
+
+/** @param {Record<string, Table>} tables @param {Attachment} attachment @param {Uint8Array[]} content */
+export function addUpload({ files, parts, uploads }, attachment, content) {
+  const id = cacheId(attachment);
+  const { file, size } = attachment;
+  files.put({ id, file, bytes: size, usedAt: Date.now(), isComplete: true });
+  uploads.put({ id, attachment, missing: partIndexes(size) });
+  for (const [index, part] of content.entries()) parts.put(part, [id, index]);
+}
+
+/** @param {Record<string, Table>} tables @param {string} id */
+export function removeFile({ files, parts, uploads }, id) {
+  files.delete(id);
+  uploads.delete(id);
+  parts.clear(rangeOf(id));
+}
+
+export class FileStore {
+  #database;
+  #owner = uuid();
+  #openedAt = Date.now();
+
+  /** @param {Database} database */
+  constructor(database) {
+    this.#database = database;
+  }
+
+  /** @param {string} id @returns {Promise<{ entry?: Entry, upload?: Upload }>} */
+  get(id) {
+    return this.#database.read(["files", "uploads"], async ({ files, uploads }) => ({
+      entry: await files.get(id),
+      upload: await uploads.get(id),
+    }));
+  }
+
+  /** @returns {Promise<Upload[]>} */
+  uploads() {
+    return this.#database.read(["uploads"], ({ uploads }) => uploads.list());
+  }
+
+  /** Returns those of `ids` whose files are complete. @param {string[]} ids */
+  async complete(ids) {
+    if (ids.length === 0) return [];
+    const entries = await this.#database.read(["files"], ({ files }) =>
+      Promise.all(ids.map((id) => files.get(id))),
+    );
+    return ids.filter((_, index) => entries[index]?.isComplete);
+  }
+
+  /**
+   * @param {string} id
+   * @param {number} index
+   * @returns {Promise<Uint8Array<ArrayBuffer> | undefined>}
+   */
+  part(id, index) {
+    return this.#database.read(["parts"], ({ parts }) => parts.get([id, index]));
+  }
+
+  /** Returns nothing unless the file is complete. @param {Attachment} attachment */
+  async read(attachment) {
+    const id = cacheId(attachment);
+    const content = await this.#database.read(["files", "parts"], async ({ files, parts }) =>
+      (await files.get(id))?.isComplete ? parts.list(rangeOf(id)) : undefined,
+    );
+    // A full disk must not prevent reading.
+    await this.#updateEntry(id, { usedAt: Date.now() }).catch(() => {});
+    return content && new Blob(content, { type: attachment.type });
+  }
+
+  /** Returns false if another tab is moving a part of the file. @param {Attachment} attachment */
+  claim(attachment) {
+    const id = cacheId(attachment);
+    return this.#write(async ({ files }) => {
+      const at = Date.now();
+      /** @type {Entry} */
+      const entry = (await files.get(id)) ?? { id, file: attachment.file, bytes: 0, usedAt: at };
+      // An older claim is most likely from this page before a reload.
+      const claimedAt = entry.claim?.at ?? 0;
+      if (claimedAt > this.#openedAt && Math.abs(at - claimedAt) < CLAIM_MS) return false;
+      files.put({ ...entry, claim: { owner: this.#owner, at } });
+      return true;
+    });
+  }
+
+  /** @param {string} id */
+  release(id) {
+    return this.#write(async ({ files }) => {
+      const { claim, ...entry } = (await files.get(id)) ?? {};
+      if (claim?.owner !== this.#owner) return;
+      if (entry.bytes || entry.isComplete) files.put(entry);
+      else files.delete(id);
+    });
+  }
+
+  /** Stores the next part of a download. @param {string} id @param {number} index @param {Uint8Array} part */
+  append(id, index, part) {
+    return this.#write(async ({ files, parts }) => {
+      const entry = await files.get(id);
+      // Another tab may have stored this part, or removed the file.
+      if (!entry || partIndexes(entry.bytes).length !== index) return;
+      parts.put(part, [id, index]);
+      files.put({ ...entry, bytes: entry.bytes + part.length, usedAt: Date.now() });
+    });
+  }
+
+  /** @param {string} id @param {number} size */
+  markComplete(id, size) {
+    return this.#write(async ({ files }) => {
+      const entry = await files.get(id);
+      if (entry?.bytes === size) files.put({ ...entry, isComplete: true });
+    });
+  }
+
+  /** Without `changes`, the upload ends. @param {string} id @param {Partial<Upload>} [changes] */
+  updateUpload(id, changes) {
+    return this.#write(async ({ uploads }) => {
+      const upload = await uploads.get(id);
+      if (upload && changes) uploads.put({ ...upload, ...changes });
+      else if (upload?.sentAt) uploads.delete(id);
+    });
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    return this.#write((tables) => removeFile(tables, id));
+  }
+
+  /** @param {(entry: Entry) => boolean} isUnwanted */
+  removeCached(isUnwanted) {
+    return this.#evict((entries) => entries.filter(isUnwanted), "strict");
+  }
+
+  /**
+   * Evicts files until the cache fits, the least recently used first. Files that are unsent or in
+   * use stay, and do not count.
+   * @param {number} maxBytes
+   * @param {import("./downloads.js").Interests} interests
+   */
+  trim(maxBytes, { inUse, ahead }) {
+    const isActive = (/** @type {Entry} */ { id, isComplete, usedAt }) =>
+      inUse.has(id) || (!isComplete && Math.abs(Date.now() - usedAt) < ACTIVE_DOWNLOAD_MS);
+    return this.#evict((entries) => {
+      const priority = (/** @type {Entry} */ { id }) => Number(ahead.has(id));
+      const candidates = entries.filter((entry) => !isActive(entry));
+      candidates.sort((one, other) => priority(other) - priority(one) || other.usedAt - one.usedAt);
+      let freeBytes = maxBytes;
+      return candidates.filter(({ bytes }) => {
+        if (cacheCost(bytes) > freeBytes) return true;
+        freeBytes -= cacheCost(bytes);
+        return false;
+      });
+    }, "relaxed");
+  }
+
+  /**
+   * @param {(entries: Entry[]) => Entry[]} select It never gets an unsent file.
+   * @param {"strict" | "relaxed"} durability
+   */
+  #evict(select, durability) {
+    return this.#write(async (tables) => {
+      const uploads = await tables.uploads.list();
+      const unsent = new Set(uploads.filter(({ sentAt }) => !sentAt).map(({ id }) => id));
+      const entries = (await tables.files.list()).filter(({ id }) => !unsent.has(id));
+      for (const { id } of select(entries)) removeFile(tables, id);
+    }, durability);
+  }
+
+  /** @param {string} id @param {Partial<Entry>} changes */
+  #updateEntry(id, changes) {
+    return this.#write(async ({ files }) => {
+      const entry = await files.get(id);
+      if (entry) files.put({ ...entry, ...changes });
+    });
+  }
+
+  /**
+   * Progress needs no sync of the disk: after a power cut, a part is only moved again.
+   * @template T
+   * @param {(tables: Record<string, Table>) => T | Promise<T>} run
+   * @param {"strict" | "relaxed"} [durability]
+   */
+  #write(run, durability = "relaxed") {
+    return this.#database.write(FILE_TABLES, run, durability);
+  }
+}

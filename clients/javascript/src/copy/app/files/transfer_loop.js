@@ -1,0 +1,159 @@
+// Moves files in one direction, one part at a time, so that records always get their share of a
+// slow link. It chooses the next file, and pauses after errors.
+
+import { GrapevineError } from "../../../error.js";
+import { sleep } from "../../../util.js";
+
+/** @import { Attachment } from "../../../types.js" */
+/** @import { FileStore } from "./file_store.js" */
+
+/**
+ * @typedef {{ id: string, attachment: Attachment, rank: number, delayMs?: number }} Transfer The
+ *   lowest `rank` goes first. With a positive `delayMs`, it is not due yet.
+ */
+/**
+ * @typedef {object} Direction
+ * @property {() => Promise<Transfer[]>} transfers
+ * @property {(transfer: Transfer) => Promise<void>} step Moves one part, or checks the file.
+ */
+
+const MIN_PAUSE_MS = 250;
+const MAX_PAUSE_MS = 15_000;
+/** Each new try after a refusal can cost a whole part on a metered link. */
+const MIN_REFUSAL_PAUSE_MS = 10_000;
+const MAX_REFUSAL_PAUSE_MS = 600_000;
+/** While another tab works on a file, this one looks again after this time. */
+const CLAIM_POLL_MS = 1_000;
+/** After so many errors in a row, other files go first: a firewall may block just this one. */
+const TRIES_PER_TURN = 3;
+
+/** True if a repeat would soon give the same error. @param {unknown} error */
+export function isRefusal(error) {
+  if (!(error instanceof GrapevineError)) return false;
+  return error.kind === "corrupt" || [400, 403, 409, 413, 422].includes(error.status);
+}
+
+export class TransferLoop {
+  #store;
+  #direction;
+  #events;
+  /** @type {Map<string, { error: Error, count: number, retryAt: number }>} */
+  #failures = new Map();
+  /** The errors in a row that concern all files, such as a missing network. */
+  #outages = 0;
+  #resumeAt = 0;
+  #pause = new AbortController();
+
+  /**
+   * @param {FileStore} store
+   * @param {Direction} direction
+   * @param {{ onStart: (id: string) => void, onEnd: (id: string) => Promise<void> }} events Of steps.
+   */
+  constructor(store, direction, events) {
+    this.#store = store;
+    this.#direction = direction;
+    this.#events = events;
+  }
+
+  /** Returns the error of the last step, if it failed. @param {string} id */
+  errorOf(id) {
+    return this.#failures.get(id)?.error;
+  }
+
+  get isInterrupted() {
+    return this.#outages > 0;
+  }
+
+  /** Call it when the list of transfers has changed. */
+  wake() {
+    this.#pause.abort();
+  }
+
+  /** Call it when a node can be reached again. */
+  resume() {
+    if (!this.isInterrupted) return;
+    this.#resumeAt = 0;
+    this.wake();
+  }
+
+  /** Ends all pauses. */
+  retry() {
+    for (const failure of this.#failures.values()) failure.retryAt = 0;
+    this.#resumeAt = 0;
+    this.wake();
+  }
+
+  /** Forgets the last error of a file. @param {string} id */
+  reset(id) {
+    this.#failures.delete(id);
+  }
+
+  /** @param {AbortSignal} signal */
+  async run(signal) {
+    signal.addEventListener("abort", () => this.wake());
+    while (!signal.aborted) {
+      this.#pause = new AbortController();
+      // A storage that fails here fails for the records too, and the copy's state reports that.
+      const pauseMs = await this.#next().catch(() => MAX_PAUSE_MS);
+      if (pauseMs > 0)
+        await sleep(Math.min(pauseMs, MAX_REFUSAL_PAUSE_MS), this.#pause.signal).catch(() => {});
+    }
+  }
+
+  /** Makes a step if it can. Returns the pause until the next one. */
+  async #next() {
+    const now = performance.now();
+    if (now < this.#resumeAt) return this.#resumeAt - now;
+    const transfers = await this.#direction.transfers();
+    const ids = new Set(transfers.map(({ id }) => id));
+    for (const id of this.#failures.keys()) if (!ids.has(id)) this.reset(id);
+    const turn = (/** @type {Transfer} */ { id }) =>
+      Math.floor((this.#failures.get(id)?.count ?? 0) / TRIES_PER_TURN);
+    transfers.sort((one, other) => turn(one) - turn(other) || one.rank - other.rank);
+    let pauseMs = Infinity;
+    for (const transfer of transfers) {
+      const retryAt = this.#failures.get(transfer.id)?.retryAt ?? 0;
+      const delayMs = Math.max(retryAt - now, transfer.delayMs ?? 0);
+      if (delayMs <= 0 && (await this.#step(transfer))) return 0;
+      pauseMs = Math.min(pauseMs, delayMs > 0 ? delayMs : CLAIM_POLL_MS);
+    }
+    return pauseMs;
+  }
+
+  /** Returns false if another tab works on the file. @param {Transfer} transfer */
+  async #step(transfer) {
+    const { id, attachment } = transfer;
+    try {
+      if (!(await this.#store.claim(attachment))) return false;
+      this.#events.onStart(id);
+      await this.#direction.step(transfer).finally(() => this.#store.release(id));
+      this.#outages = 0;
+      this.reset(id);
+    } catch (error) {
+      this.#fail(id, /** @type {Error} */ (error));
+    }
+    await this.#events.onEnd(id);
+    return true;
+  }
+
+  /** @param {string} id @param {Error} error */
+  #fail(id, error) {
+    const { kind } = /** @type {GrapevineError} */ (error);
+    const last = this.#failures.get(id);
+    const count = last && isRefusal(last.error) === isRefusal(error) ? last.count : 0;
+    const backoff = (/** @type {number} */ tries, min = MIN_PAUSE_MS, max = MAX_PAUSE_MS) =>
+      Math.min(min * 2 ** tries, max);
+    const failure = { error, count: count + 1, retryAt: performance.now() };
+    this.#failures.set(id, failure);
+    if (kind !== "not-found" && !isRefusal(error)) {
+      this.#resumeAt = performance.now() + backoff(this.#outages++);
+      return;
+    }
+    this.#outages = 0;
+    if (kind === "not-found") failure.retryAt += backoff(count);
+    else if (kind === "corrupt") failure.retryAt = Infinity;
+    else
+      failure.retryAt +=
+        backoff(count, MIN_REFUSAL_PAUSE_MS, MAX_REFUSAL_PAUSE_MS) * this.#failures.size;
+  }
+}
