@@ -1,7 +1,8 @@
-// One inspection: its ticks, its note, and its conflicts.
+// One inspection: its ticks, its photos, its note, and its conflicts.
 import type { Doc, DocConflict } from "grapevine-client";
 import { useEffect, useState } from "react";
 import { copy, type Inspection, inspections, useLive } from "./data.ts";
+import { Photos } from "./photos.tsx";
 
 type Props = { inspection: Doc<Inspection> };
 
@@ -22,6 +23,7 @@ export function Card({ inspection }: Props) {
           ))}
         </fieldset>
       ))}
+      <Photos inspection={inspection} />
       <Note inspection={inspection} />
       {inspection._conflicts > 0 && <Conflicts inspection={inspection} />}
     </article>

@@ -1,11 +1,12 @@
 // The data of the application, in a local copy that synchronizes by itself.
-import { Grapevine, type Live, LocalCopy } from "grapevine-client";
+import { type Attachment, Grapevine, type Live, LocalCopy } from "grapevine-client";
 import { useSyncExternalStore } from "react";
 
 export type Inspection = {
   vehicle: string;
   note: string;
   checks: { [group: string]: { [item: string]: boolean } };
+  photos?: { [id: string]: Attachment };
 };
 
 export const user = new URLSearchParams(location.search).get("user") === "bob" ? "bob" : "ann";

@@ -77,8 +77,16 @@ async function waitForText(page, text) {
 /** @param {Page} page @param {string} note */
 const waitForNote = (page, note) => until(async () => (await page.getByLabel("Note").inputValue()) === note, note);
 
+/** Waits until the browser has decoded a photo. @param {Page} page @param {string} name */
+function waitForPhoto(page, name) {
+  const isDecoded = (/** @type {HTMLImageElement[]} */ images) => images[0]?.naturalWidth > 0;
+  return until(() => page.getByAltText(name).evaluateAll(isDecoded), `${name} is visible`, 60);
+}
+
 test("the tutorial quotes the code of the checklist", async () => {
-  const files = ["src/data.ts", "src/card.tsx", "grapevine.toml"].map((name) => readFile(join(example, name), "utf8"));
+  const files = ["src/data.ts", "src/card.tsx", "src/photos.tsx", "grapevine.toml"].map((name) =>
+    readFile(join(example, name), "utf8"),
+  );
   const code = (await Promise.all(files)).join();
   for (const block of [...blocks("ts"), ...blocks("toml")]) assert.ok(code.includes(block), block);
 });
@@ -119,10 +127,15 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
     await press(page, "Use one");
     await page.getByLabel("Note").fill(note);
     await press(page, "Save");
-    await waitForText(page, "Offline, 3 to send");
+    await page
+      .getByLabel("Add a photo")
+      .setInputFiles({ name: `${item}.png`, mimeType: "image/png", buffer: await page.screenshot() });
+    await waitForText(page, "Offline, 4 to send");
     await page.reload();
+    await waitForPhoto(page, `${item}.png`);
+    await waitForText(page, "Waiting");
     await waitForText(page, "Spare bulbs used: 1");
-    assert.match(await page.getByRole("status").innerText(), /^(Connecting|Offline), 3 to send$/);
+    assert.match(await page.getByRole("status").innerText(), /^(Connecting|Offline), 4 to send$/);
     await waitForNote(page, note);
     assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), [item]);
   }
@@ -134,6 +147,7 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
   for (const { page } of devices) {
     for (const text of ["Spare bulbs used: 2", "Ready to drive", "Needs a new hose"]) await waitForText(page, text);
     assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), ["Coolant", "Oil"]);
+    for (const { item } of devices) await waitForPhoto(page, `${item}.png`);
     assert.deepEqual(await barriers(page), []);
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
   }
