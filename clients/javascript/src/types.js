@@ -146,13 +146,17 @@
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
  *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean,
- *   mergedMs?: number, overQuota?: string }} PendingEdit `name` is that of the contact before the
- *   edit. With `overQuota`, the edit waits for space on the nodes, and the text says why.
+ *   mergedMs?: number, overQuota?: string, blocked?: string,
+ *   group?: { id: string, index: number, size: number } }} PendingEdit `name` is that of the contact
+ *   before the edit. With `overQuota`, the edit waits for space on the nodes. With `blocked`, it does
+ *   not reach a node, although other requests do. Both texts say why.
  */
 /**
  * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: unknown,
- *   path?: string[], at?: string | null }[], deleted?: boolean, why?: string }} Outcome What became
- *   of an edit that was not simply applied. `deleted` says that somebody else had deleted the map.
+ *   path?: string[], at?: string | null }[], deleted?: boolean, why?: string,
+ *   mayHaveHappened?: boolean }} Outcome The result of an edit that was not simply applied. `deleted`
+ *   says that somebody else had deleted the map. With `mayHaveHappened`, an earlier request may have
+ *   stored this refused group.
  */
 /** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
 /**

@@ -84,7 +84,7 @@ const EMPTY_CONTACT = {
  */
 export function checkEdit(given) {
   /** @type {PendingEdit} */
-  const { seq, id, at, version, base, creates, not_after, name, isSent, overQuota, ...edit } =
+  const { seq, id, at, version, base, creates, not_after, name, isSent, overQuota, blocked, group, ...edit } =
     readJson(writeJson(given));
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
@@ -143,6 +143,9 @@ export const isRemoval = ({ op }) => op === "remove" || op === "delete";
 export function isMerged({ status }) {
   return status === "applied" || status === "already_there";
 }
+
+/** True for a status that all edits of a group share. @param {{ status: string }} outcome */
+export const isRefused = ({ status }) => ["rejected", "too_old", "over_quota"].includes(status);
 
 /**
  * Returns the entries and the parts of the name that `patch` changes, as `contact` has them.

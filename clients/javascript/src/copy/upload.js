@@ -3,10 +3,11 @@
 // After a reload or a lost session, the copy may reach a node that lacks its last merged edits. So
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
-import { formatJson } from "../util.js";
 import { entityOf, rowKey, waitingEdits } from "./database.js";
-import { applyEdit, isMerged, isRemoval, lostFields } from "./edits.js";
 import { rowWriter } from "./rows.js";
+import { applyEdit, isMerged, isRefused, isRemoval, lostFields } from "./edits.js";
+import { fitting, isSuspended, jsonBytes, predecessors, readUnits, unitsOf } from "./queue.js";
+import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
 /** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
@@ -14,17 +15,16 @@ import { rowWriter } from "./rows.js";
 /** @import { Edit, PendingEdit } from "../types.js" */
 
 /** @typedef {{ merged: PendingEdit[], failed: PendingEdit[] }} SentEdits */
-/** @typedef {{ skipped: number }} QueueCursor The edits up to this `seq` exceed the quota. */
+/** @typedef {{ skipped: number }} QueueCursor The edits up to this `seq` are suspended. */
 
-/** A request takes this many edits, and about this many characters. */
-const MAX_EDITS = 500;
-const MAX_EDITS_CHARS = 2_000_000;
+/** A smaller request does not fail because of its size. */
+const MIN_BLOCKED_BYTES = 16_000;
 /** From this number of edits on, a ping is cheaper than a request that fails. */
 const MIN_PROBED_EDITS = 20;
-/** Merged edits are retained for this time, up to this number and about this many characters. */
+/** Merged edits are retained for this time, up to this number and about this many bytes. */
 const MAX_RECENT_MS = 86_400_000;
 const MAX_RECENT = 500;
-const MAX_RECENT_CHARS = 250_000;
+const MAX_RECENT_BYTES = 250_000;
 /** Maximum number of outcomes of merged edits that are retained until somebody has read them. */
 const MAX_MERGED_OUTCOMES = 200;
 
@@ -38,7 +38,11 @@ export class Uploader {
   #client;
   #database;
   #signal;
-  #maxEdits = MAX_EDITS;
+  #size = new TransferSize();
+  /** The number of requests without a result, in the current upload of a batch. */
+  #lostResponses = 0;
+  /** The results of `lostFields` survive a break of the line. @type {Map<string, object>} */
+  #lostFields = new Map();
   /** @type {{ error: GrapevineError, retryAt: number } | undefined} */
   #suspension;
 
@@ -51,28 +55,43 @@ export class Uploader {
 
   /**
    * Rejects if no node responds and a failed request would do harm. Counts that were sent cannot be
-   * joined any more, even if the request failed.
+   * joined any more, even if the request failed, and a group "may have been applied".
    */
   async probe() {
     const first = await this.#database.read(["edits"], ({ edits }) =>
       edits.list({}, MIN_PROBED_EDITS),
     );
-    if (first.length === MIN_PROBED_EDITS || first.some((edit) => edit.collection === "counters"))
+    if (first.length === MIN_PROBED_EDITS || first.some((edit) => edit.group || edit.collection === "counters"))
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
-  /** Says why some edits wait for space, if any do. */
+  /**
+   * Throws `error`, unless a node responds and only `batch` seems unable to reach it: the batch is
+   * too large for the line, or a firewall dislikes it.
+   * @param {unknown} error
+   * @param {PendingEdit[]} batch
+   */
+  async #requireBlocked(error, batch) {
+    const { kind } = /** @type {GrapevineError} */ (error);
+    const bytes = jsonBytes(batch);
+    if (kind !== "unreachable" || (!isFromFirewall(error) && bytes < MIN_BLOCKED_BYTES))
+      throw error;
+    this.#size.shrink(bytes);
+    await this.#merge([]);
+  }
+
+  /** Says why some edits are suspended, if any are. */
   get quotaError() {
     return this.#suspension?.error;
   }
 
-  /** Ends the pause of the edits that exceeded the quota. */
+  /** Ends the pause of the suspended edits. */
   endQuotaPause() {
     if (this.#suspension) this.#suspension.retryAt = 0;
   }
 
   /**
-   * Sends the edits that wait. Those that exceeded the quota come last, if their pause is over.
+   * Sends the edits that wait. Suspended ones come last, if their pause is over.
    * @param {(sent: SentEdits) => Promise<void>} onSent Is called after each request.
    */
   async sendAll(onSent) {
@@ -102,37 +121,63 @@ export class Uploader {
   async #send(cursor) {
     const { batch, recent } = await this.#database.write(["edits", "meta"], async (tables) => {
       const { edits: queue, meta } = tables;
-      const batch = fitting(await nextEdits(queue, cursor, this.#maxEdits), MAX_EDITS_CHARS);
-      for (const { overQuota, ...edit } of batch)
-        if (!edit.isSent || overQuota) queue.put({ ...edit, isSent: true });
+      const { bytes } = this.#size;
+      const batch = fitting(await nextEdits(queue, cursor, bytes), bytes);
+      for (const { overQuota, blocked, ...edit } of batch)
+        if (!edit.isSent || overQuota || blocked) queue.put({ ...edit, isSent: true });
       return { batch, recent: batch.length ? await readRecent(meta) : [] };
     });
     if (batch.length === 0) {
-      this.#maxEdits = MAX_EDITS;
+      this.#size.grow(0, false);
       return undefined;
     }
     let results;
+    this.#lostResponses = 0;
     try {
+      const start = performance.now();
       results = await this.#mergeAfter(recent, batch);
+      // A small request says nothing about the speed of the line.
+      this.#size.grow(performance.now() - start, jsonBytes(batch) > INITIAL_BYTES / 2);
     } catch (error) {
-      if (!isRefusal(error)) throw error;
-      // One edit must not hold up the others.
-      this.#maxEdits = 1;
-      if (batch.length > 1) return this.#send(cursor);
-      results = [{ status: "rejected", why: /** @type {Error} */ (error).message }];
+      const { message } = /** @type {GrapevineError} */ (error);
+      if (isRefusal(error)) this.#size.shrink(jsonBytes(batch));
+      else await this.#requireBlocked(error, batch);
+      // One unit must not hold up the others.
+      if (unitsOf(batch).length > 1) return this.#send(cursor);
+      if (!isRefusal(error)) {
+        // If a node has the count, the next download would show it twice.
+        if (!isFromFirewall(error) && batch.some(({ collection }) => collection === "counters"))
+          throw error;
+        await (await loadOverQuota()).suspend(
+          this.#database,
+          batch.map((edit) => ({ ...edit, isSent: true, overQuota: undefined, blocked: message })),
+        );
+        return this.#send(cursor);
+      }
+      this.#lostResponses--;
+      results = batch.map(() => ({ status: "rejected", why: message }));
     }
     for (const [index, result] of results.entries()) {
-      if (result.status === "already_there")
-        Object.assign(result, await lostFields(this.#client, batch[index]));
+      const { id, group, isSent } = batch[index];
+      if (group && isRefused(result) && (isSent || this.#lostResponses)) {
+        result.mayHaveHappened = true;
+        result.why = `${result.why ?? result.status}; the group was sent before, and may have been applied`;
+      }
+      if (result.status === "already_there") {
+        if (!this.#lostFields.has(id)) this.#lostFields.set(id, await lostFields(this.#client, batch[index]));
+        Object.assign(result, this.#lostFields.get(id));
+      }
       if (result.leaves_out_later) result.later = [];
     }
     this.#signal.throwIfAborted();
     await this.#database.write(["entities", "edits", "outcomes", "meta"], (tables) =>
       this.#storeResults(tables, batch, results),
     );
-    const refused = batch.flatMap((edit, index) =>
-      isOverQuota(results[index]) ? { ...edit, overQuota: results[index].why } : [],
-    );
+    this.#lostFields.clear();
+    const refused = batch.flatMap(({ blocked, ...edit }, index) => {
+      const { why, mayHaveHappened = !edit.group } = results[index];
+      return isOverQuota(results[index]) ? { ...edit, overQuota: why, isSent: mayHaveHappened } : [];
+    });
     if (refused.length) await (await loadOverQuota()).suspend(this.#database, refused);
     return {
       merged: batch.filter((_, index) => isMerged(results[index])),
@@ -148,11 +193,19 @@ export class Uploader {
     const [downloaded = 0, recent] = await this.#database.read(["meta"], ({ meta }) =>
       Promise.all([meta.get("downloaded"), readRecent(meta)]),
     );
-    const merged = recent.filter(({ seq }) => seq > downloaded);
-    try {
-      if (merged.length) await this.#mergeAfter(recent.slice(0, -merged.length), merged);
-    } catch (error) {
-      if (!isRefusal(error)) throw error;
+    // Suspended edits are merged after later ones, so `recent` is not sorted.
+    let start = recent.findIndex(({ seq }) => seq === downloaded) + 1;
+    while (start < recent.length) {
+      const batch = fitting(recent.slice(start), this.#size.bytes);
+      try {
+        await this.#mergeAfter(recent.slice(0, start), batch);
+      } catch (error) {
+        if (!isRefusal(error)) {
+          await this.#requireBlocked(error, batch);
+          if (unitsOf(batch).length > 1) continue;
+        }
+      }
+      start += batch.length;
     }
   }
 
@@ -177,27 +230,33 @@ export class Uploader {
   async #mergeAfter(recent, batch) {
     const lastIds = new Map(recent.map((edit) => [entityOf(edit), edit.id]));
     const chained = batch.map((edit) => {
-      const follows = lastIds.get(entityOf(edit));
+      const follows = edit.collection === "counters" ? undefined : lastIds.get(entityOf(edit));
       if (follows) lastIds.set(entityOf(edit), edit.id);
       return { ...edit, follows };
     });
     const results = await this.#merge(chained);
     const behind = batch.filter((_, index) => results[index].status === "behind");
     if (behind.length === 0) return results;
-    const entities = new Set(behind.map(entityOf));
-    const missing = recent.filter((edit) => entities.has(entityOf(edit)));
+    let missing = predecessors(recent, behind);
+    const all = [...missing, ...behind];
+    if (missing.length && fitting(all, INITIAL_BYTES).length < all.length) {
+      await this.#merge(missing);
+      missing = [];
+    }
     const rest = (await this.#merge([...missing, ...behind])).slice(missing.length);
     return results.map((result) => (result.status === "behind" ? rest.shift() : result));
   }
 
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
-    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, ...edit }) => edit);
+    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, blocked, ...edit }) => ({ ...edit, group: edit.group?.id }));
+    const countAttempt = () => this.#lostResponses++;
     let sent = new Date();
     const json = {
       // Each attempt reads the clock. A node would take an old `now` for a slow clock, and give the
       // edits a later time than they have.
       get now() {
+        countAttempt();
         sent = new Date();
         return sent.toISOString();
       },
@@ -206,6 +265,7 @@ export class Uploader {
     const call = { json, repeatable: true, signal: this.#signal };
     /** @type {{ now: string, results: unknown[] }} */
     const { now, results } = await this.#client.request("POST", "/v1/merge", call);
+    this.#lostResponses--;
     this.#signal.throwIfAborted();
     // The node has read its clock at some time between the request and the response.
     const [min, max] = [Date.now(), sent.getTime()].map((ms) => Date.parse(now) - ms);
@@ -233,22 +293,23 @@ export class Uploader {
     /** @type {Map<string, PendingEdit>} */
     const lastEdits = new Map();
     const [queued, rows] = await Promise.all([
-      pending.keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 }),
+      pending.keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 }).then((keys) => new Set(keys)),
       Promise.all(batch.map((edit) => entities.get([edit.collection, rowKey(edit)]))),
     ]);
+    const mergedMs = Date.now();
     const current = new Map(batch.map((edit, index) => [entityOf(edit), rows[index]]));
     for (const [index, result] of results.entries()) {
       const edit = batch[index];
       const { collection } = edit;
       if (isOverQuota(result)) continue;
       // Another tab may have sent it too.
-      if (!queued.includes(edit.seq)) continue;
+      if (!queued.has(edit.seq)) continue;
       pending.delete(edit.seq);
-      const { status, later, why, version, deleted } = result;
+      const { status, later, why, version, deleted, mayHaveHappened } = result;
       if (later || deleted || !isMerged(result))
-        outcomes.put({ edit, status, later, why, ...(deleted && { deleted }) });
+        outcomes.put({ edit, status, later, why, ...(deleted && { deleted }), ...(mayHaveHappened && { mayHaveHappened }) });
       if (!isMerged(result)) continue;
-      if (collection !== "counters") recent.push({ ...edit, mergedMs: Date.now() });
+      if (collection !== "counters" || edit.group) recent.push({ ...edit, mergedMs });
       if (version) versions.set(entityOf(edit), { edit, version });
       const key = rowKey(edit);
       const stored = current.get(entityOf(edit));
@@ -277,7 +338,7 @@ export class Uploader {
     for (const [entity, { edit, version }] of versions)
       for (const next of waiting.get(entity) ?? [])
         if (next.version === edit.version) pending.put({ ...next, version });
-    meta.put(fitting(recent.slice(-MAX_RECENT).reverse(), MAX_RECENT_CHARS).reverse(), "recent");
+    meta.put(fitting(recent.reverse(), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
     if (results.some(({ later }) => later)) {
       const merged = (await outcomes.list()).filter(isMerged);
       for (const { seq } of merged.slice(0, -MAX_MERGED_OUTCOMES)) outcomes.delete(seq);
@@ -289,23 +350,23 @@ export class Uploader {
 const isOverQuota = ({ status }) => status === "over_quota";
 
 /**
- * Returns the next edits to send. It skips those that exceeded the quota, unless their entity has a
- * new edit.
+ * Returns the next units to send. It skips suspended ones, unless a new edit must follow them.
  * @param {Table} queue
  * @param {QueueCursor} cursor
- * @param {number} count
+ * @param {number} maxBytes
  * @returns {Promise<PendingEdit[]>}
  */
-async function nextEdits(queue, cursor, count) {
-  const edits = await queue.list({ from: cursor.skipped + 1 }, count);
-  const ready = edits.filter((edit) => !edit.overQuota);
-  if (edits[0]?.overQuota) {
-    cursor.skipped = ready.length ? ready[0].seq - 1 : edits.at(-1).seq;
-    return nextEdits(queue, cursor, count);
+async function nextEdits(queue, cursor, maxBytes) {
+  const edits = await readUnits(queue, cursor.skipped, maxBytes);
+  const ready = edits.filter((edit) => !isSuspended(edit));
+  if (isSuspended(edits[0])) {
+    cursor.skipped = ready.length ? ready[0].seq - 1 : edits[edits.length - 1].seq;
+    return nextEdits(queue, cursor, maxBytes);
   }
-  if (!cursor.skipped && ready.length === edits.length) return edits;
-  const all = [...(await waitingEdits(queue, ready)).values()].flat();
-  return all.sort((one, other) => one.seq - other.seq).slice(0, count);
+  const end = edits.findIndex(isSuspended);
+  const next = end < 0 ? edits : edits.slice(0, end);
+  if (!cursor.skipped || next.length === 0) return next;
+  return [...predecessors(await queue.list({ to: cursor.skipped + 1 }), next), ...next];
 }
 
 /**
@@ -330,24 +391,18 @@ export async function mergedEdits(meta, edit) {
 async function readRecent(meta) {
   /** @type {PendingEdit[]} */
   const recent = (await meta.get("recent")) ?? [];
-  return recent.filter(({ mergedMs = 0 }) => Date.now() - mergedMs < MAX_RECENT_MS);
-}
-
-/**
- * Returns the first edit, and as many more as fit.
- * @param {PendingEdit[]} edits
- * @param {number} maxChars
- */
-function fitting(edits, maxChars) {
-  let chars = 0;
-  return edits.filter((edit, index) => {
-    chars += formatJson(edit).length;
-    return chars < maxChars || index === 0;
-  });
+  const oldestMs = Date.now() - MAX_RECENT_MS;
+  return recent.filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
 }
 
 /** True if a node will never accept the request. @param {unknown} error */
 function isRefusal(error) {
   const { status, field } = /** @type {GrapevineError} */ (error);
   return [400, 403, 413, 422].includes(status) && field !== "Origin";
+}
+
+/** True if a proxy has refused to forward the request. @param {unknown} error */
+function isFromFirewall(error) {
+  const { proxyStatus } = /** @type {GrapevineError} */ (error);
+  return proxyStatus > 0 && proxyStatus < 500;
 }

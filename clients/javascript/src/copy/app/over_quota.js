@@ -1,4 +1,5 @@
-// Edits that exceed the quota. They stay in the queue, so the copy still shows them.
+// Suspended edits: those that exceed the quota, or that a line or a firewall does not let through.
+// They stay in the queue, so the copy still shows them.
 //
 // The edits of one entity must arrive in order, so later ones wait too. But a later edit may delete
 // the entity or make it smaller. So the waiting edits are joined, and the result gets a new try.
@@ -7,6 +8,8 @@ import { GrapevineError } from "../../error.js";
 import { formatJson } from "../../util.js";
 import { entityOf, waitingEdits } from "../database.js";
 import { hasMembers, isRemoval, literal, memberOf, mergePatch, putFields } from "../edits.js";
+import { isSuspended, jsonBytes, orderedEntities, unitsOf } from "../queue.js";
+import { INITIAL_BYTES } from "../transfer_size.js";
 
 /** @import { Database } from "../database.js" */
 /** @import { PendingEdit } from "../../types.js" */
@@ -17,18 +20,35 @@ const MAX_PAUSE_MS = 600_000;
 const RETRY_CHARS_PER_MS = 20;
 
 /**
- * Joins the edits of each entity in `refused`. If there is nothing to join, it suspends them.
+ * Suspends the units in `refused`, and those that must follow them. But if the edits of an entity
+ * exceed the quota and can be joined, the result gets a new try.
  * @param {Database} database
- * @param {PendingEdit[]} refused Each has its reason in `overQuota`.
+ * @param {PendingEdit[]} refused Each has its reason in `overQuota` or `blocked`.
  */
 export async function suspend(database, refused) {
   await database.write(["edits"], async ({ edits: queue }) => {
-    const reasons = new Map(refused.toReversed().map((edit) => [entityOf(edit), edit.overQuota]));
-    for (const [entity, edits] of await waitingEdits(queue, refused)) {
+    const refusals = new Map(refused.map((edit) => [edit.seq, edit]));
+    const joinable = refused.filter((edit) => edit.overQuota && !edit.group);
+    for (const all of (await waitingEdits(queue, joinable)).values()) {
+      const firstGroup = all.findIndex((edit) => edit.group);
+      const edits = firstGroup < 0 ? all : all.slice(0, firstGroup);
       const joined = joinAll(edits);
-      const overQuota = joined.length === edits.length ? reasons.get(entity) : undefined;
-      for (const { seq } of edits) queue.delete(seq);
-      for (const edit of joined) queue.put({ ...edit, overQuota });
+      if (joined.length === edits.length) continue;
+      for (const { seq } of edits) {
+        queue.delete(seq);
+        refusals.delete(seq);
+      }
+      for (const { overQuota, blocked, ...edit } of joined) queue.put(edit);
+    }
+    /** @type {Map<string, PendingEdit>} */
+    const causes = new Map();
+    for (const unit of unitsOf(await queue.list({ from: refused[0].seq }))) {
+      const refusal = refusals.get(unit[0].seq);
+      const cause = refusal ?? unit.map((edit) => causes.get(entityOf(edit))).find(Boolean);
+      if (!cause) continue;
+      for (const entity of orderedEntities(unit)) causes.set(entity, cause);
+      const { overQuota, blocked } = cause;
+      for (const edit of unit) queue.put({ ...edit, overQuota, blocked, isSent: (refusal ?? edit).isSent });
     }
   });
 }
@@ -36,7 +56,7 @@ export async function suspend(database, refused) {
 /** Lets the next upload send all suspended edits. @param {Database} database */
 export async function resume(database) {
   await database.write(["edits"], async ({ edits: queue }) => {
-    for (const { overQuota, ...edit } of await queue.list()) if (overQuota) queue.put(edit);
+    for (const { overQuota, blocked, ...edit } of await queue.list()) if (overQuota || blocked) queue.put(edit);
   });
 }
 
@@ -46,11 +66,11 @@ export async function resume(database) {
  */
 export async function readSuspension(database) {
   const queue = await database.read(["edits"], ({ edits }) => edits.list());
-  const edits = queue.filter((edit) => edit.overQuota);
+  const edits = queue.filter(isSuspended);
   if (edits.length === 0) return undefined;
   const chars = edits.reduce((sum, edit) => sum + formatJson(edit).length, 0);
   return {
-    error: new GrapevineError(edits[0].overQuota, { kind: "quota-exceeded", status: 403 }),
+    error: edits[0].blocked ? new GrapevineError(edits[0].blocked, { kind: "blocked" }) : new GrapevineError(edits[0].overQuota, { kind: "quota-exceeded", status: 403 }),
     retryAt: performance.now() + Math.min(MIN_PAUSE_MS + chars / RETRY_CHARS_PER_MS, MAX_PAUSE_MS),
   };
 }
@@ -61,9 +81,12 @@ function joinAll(edits) {
   if (lastRemoval >= 0) return edits.slice(lastRemoval);
   const result = edits.slice(0, 1);
   for (const edit of edits.slice(1)) {
-    const joined = join(result[result.length - 1], edit);
-    if (joined) result.pop();
-    result.push(joined ?? edit);
+    const last = result[result.length - 1];
+    const joined = join(last, edit);
+    // The sum of several large edits could be too large for the line, or for any node.
+    const fits = joined && jsonBytes(joined) <= Math.max(jsonBytes(last), jsonBytes(edit), INITIAL_BYTES);
+    if (fits) result.pop();
+    result.push(fits ? joined : edit);
   }
   return result;
 }
