@@ -29,3 +29,5 @@ export { Grapevine } from "./grapevine.js";
 export { Subscription } from "./subscription.js";
 export * from "./types.js";
 export { throttle, uuid } from "./util.js";
+
+/** @typedef {import("./copy/app/batch.js").Batch} Batch */

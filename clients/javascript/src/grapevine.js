@@ -251,7 +251,10 @@ export class Grapevine {
    */
   request(method, path, call = {}) {
     return this.#send(method, path, call, async (response, onProgress) => {
-      const body = await readBody(response, onProgress);
+      const body = await readBody(response, onProgress).catch((error) => {
+        call.onInterrupted?.();
+        throw error;
+      });
       if (!call.isRaw && response.headers.get("Content-Type")?.includes("json"))
         return readJson(await new Response(body).text());
       return /** @type {T} */ (response.status === 204 ? undefined : new Response(body, response));

@@ -40,6 +40,7 @@
  * @property {number} [timeoutMs]
  * @property {boolean} [isRaw] `request` returns a `Response` also for JSON.
  * @property {boolean} [withoutSession] If true, the node does not wait for earlier own writes.
+ * @property {() => void} [onInterrupted] Called when a response breaks off, before any retry.
  * @property {number} [skip] How many nodes after the preferred one the first attempt goes.
  * @property {string} [node] Asks only this one of `nodes`, and only once.
  */
@@ -180,6 +181,7 @@
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.
  * @property {number} [fileCacheBytes] The limit of the cache for files. The default is 256 MiB.
  * @property {number} [maxFileBytes] The limit of one file. The default is 256 MiB.
+ * @property {number} [maxEditBytes] A larger edit or batch is refused. The default is 8 MiB.
  * @property {Promise<unknown>} [downloadAfter] Downloads wait for it.
  */
 /**

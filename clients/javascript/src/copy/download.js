@@ -6,6 +6,7 @@
 // If the cluster may have lost writes, a full read sets aside the rows that it would destroy.
 
 import { prefixRange, rangeOf, rowKey } from "./database.js";
+import { isSuspended } from "./queue.js";
 import { rowWriter } from "./rows.js";
 
 /** @import { Database, Table } from "./database.js" */
@@ -74,8 +75,8 @@ export async function download(client, database, scope, { signal, onChange, uplo
       ]);
       // Another tab has sent edits, and has no results yet. If the page contains these edits, the
       // copy would apply them a second time.
-      const next = waiting?.overQuota
-        ? (await edits.list()).find((edit) => !edit.overQuota)
+      const next = isSuspended(waiting)
+        ? (await edits.list()).find((edit) => !isSuspended(edit))
         : waiting;
       if (page?.items.length && next?.isSent) return "upload";
       // Another tab has stored a newer page, or has cleared the copy.

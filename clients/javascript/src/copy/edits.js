@@ -84,8 +84,21 @@ const EMPTY_CONTACT = {
  */
 export function checkEdit(given) {
   /** @type {PendingEdit} */
-  const { seq, id, at, version, base, creates, not_after, name, isSent, overQuota, blocked, group, ...edit } =
-    readJson(writeJson(given));
+  const {
+    seq,
+    id,
+    at,
+    version,
+    base,
+    creates,
+    not_after,
+    name,
+    isSent,
+    overQuota,
+    blocked,
+    group,
+    ...edit
+  } = readJson(writeJson(given));
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
   if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
@@ -100,7 +113,7 @@ export function checkEdit(given) {
  * @param {string} [last]
  */
 export function nextEditId(last) {
-  const [high, low] = [uuid(), uuid()].map((random) => random.slice(24));
+  const [high, low] = last ? [] : [uuid(), uuid()].map((random) => random.slice(24));
   const copy =
     last?.slice(0, 24) ??
     `${high.slice(0, 8)}-${high.slice(8)}-8${low.slice(0, 3)}-8${low.slice(3, 6)}-`;

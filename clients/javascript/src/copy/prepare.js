@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "../error.js";
 import { editsOf, rowKey } from "./database.js";
-import { applyEdit, baseOf, createdPaths, nextEditId, overlaps } from "./edits.js";
+import { applyEdit, baseOf, createdPaths, overlaps } from "./edits.js";
 import { rowWriter } from "./rows.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
@@ -25,25 +25,24 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
  * @param {Record<string, Table>} tables
  * @param {Edit} edit
  * @param {Basis} basis
- * @param {{ isCopied: boolean, keepsRead: boolean }} copy
+ * @param {{ id: string, lastId?: string, isCopied: boolean, keepsRead: boolean,
+ *   readWaiting: () => Promise<PendingEdit[]> }} context `lastId` is that of the last stored edit.
  * @returns {Promise<Omit<PendingEdit, "seq"> | undefined>}
  */
-export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCopied, keepsRead }) {
+export async function prepareEdit({ entities, meta }, edit, basis, context) {
+  const { id, lastId, isCopied, keepsRead, readWaiting } = context;
   const { collection, key } = edit;
   const { read, seen, lastEdit, patchFrom, mustExist } = basis;
   const needsValue = collection === "contacts" || edit.op === "patch";
-  const [stored, lastId, waiting] = await Promise.all([
+  const [stored, waiting] = await Promise.all([
     entities.get([collection, rowKey(edit)]),
-    meta.get("lastEdit"),
-    needsValue ? editsOf(edits, [collection, key]) : [],
+    needsValue ? readWaiting() : [],
   ]);
   const isFromCopy = lastEdit !== undefined;
   if (read?.version && !stored && keepsRead && !isFromCopy) {
     const putRow = await rowWriter({ entities, meta });
     putRow({ collection, key, value: read });
   }
-  const id = nextEditId(lastId);
-  meta.put(id, "lastEdit");
   const now = new Date();
   let version = (read ?? seen ?? stored?.value)?.version;
   // A person knows their own edits, also after the nodes have forgotten who made them.
@@ -94,6 +93,6 @@ export async function prepareEdit({ entities, edits, meta }, edit, basis, { isCo
 export async function joinedCount(edits, { collection, key, op, by = 1 }) {
   if (collection !== "counters") return undefined;
   const last = (await editsOf(edits, [collection, key])).at(-1);
-  const sum = last && !last.isSent && last.op === op && (last.by ?? 1) + by;
+  const sum = last && !last.isSent && !last.group && last.op === op && (last.by ?? 1) + by;
   return Number.isSafeInteger(sum) ? { by: sum, seq: last.seq } : undefined;
 }

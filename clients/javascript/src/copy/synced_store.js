@@ -5,7 +5,8 @@ import { uuid } from "../util.js";
 import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
 import { checkPosition, download, readProgress } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
-import { joinedCount, prepareEdit } from "./prepare.js";
+import { enqueue, takeOutcomes } from "./enqueue.js";
+import { unitRange } from "./queue.js";
 import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
 import { Uploader } from "./upload.js";
@@ -61,6 +62,7 @@ export class SyncedStore extends EventTarget {
   #scopes;
   #access;
   #downloadAfter;
+  #maxEditBytes;
   #uploader;
   /** Ends the synchronization. */
   #stopping = new AbortController();
@@ -103,6 +105,7 @@ export class SyncedStore extends EventTarget {
     this.#scopes = collections.flatMap((collection) =>
       prefixes.map((prefix) => ({ collection, prefix, maxEntities, access })),
     );
+    this.#maxEditBytes = options.maxEditBytes;
     this.#downloadAfter = options.downloadAfter;
     database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
@@ -252,47 +255,43 @@ export class SyncedStore extends EventTarget {
    * @param {Basis & { replaces?: number, isDraft?: boolean, sideWrite?: SideWrite }} options
    */
   async write(given, { replaces, isDraft, sideWrite, ...basis }) {
-    const checked = replaces === undefined || given ? checkEdit(given) : undefined;
+    const edits = replaces === undefined || given ? [{ edit: checkEdit(given), basis }] : [];
+    return this.writeAll(edits, { replaces, isDraft, sideWrite });
+  }
+
+  /**
+   * Stores an edit, or several as a group. Returns the id of the first.
+   * @param {import("./enqueue.js").NewEdit[]} given
+   * @param {{ replaces?: number, isDraft?: boolean, sideWrite?: SideWrite }} options
+   */
+  async writeAll(given, { sideWrite, ...options } = {}) {
     const { waiting, failed } = this.state;
-    if (replaces === undefined && waiting + failed >= MAX_UNSENT_EDITS)
+    if (options.replaces === undefined && waiting + failed + given.length > MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
     const names = ["entities", "edits", "outcomes", "meta", ...(sideWrite?.tables ?? [])];
-    const result = await this.#database.write(names, async (tables) => {
-      const { edits, outcomes } = tables;
-      /** @type {Outcome | undefined} */
-      const old = replaces === undefined ? undefined : await outcomes.get(replaces);
-      const source = checked ?? (old && checkEdit(old.edit));
-      if (!source) return undefined;
-      const { collection, key } = source;
-      const edit = await prepareEdit(tables, source, basis, {
-        isCopied: this.state.complete.includes(collection) && this.#hasPrefixOf(key),
+    const { edits, isAppended } = await this.#database.write(names, async (tables) => {
+      const result = await enqueue(tables, given, {
+        ...options,
+        isCopied: ({ collection, key }) =>
+          this.state.complete.includes(collection) && this.#hasPrefixOf(key),
         keepsRead: !this.#stopping.signal.aborted,
+        maxEditBytes: this.#maxEditBytes,
       });
-      if (!edit) return undefined;
-      // The person has not seen what others wrote since, so that must not be replaced silently.
-      if (old && !checked && old.status !== "gone")
-        Object.assign(edit, {
-          version: old.edit.version,
-          base: old.edit.base,
-          creates: old.edit.creates,
-        });
-      sideWrite?.run(tables);
-      if (old) outcomes.delete(old.seq);
-      const joined = await joinedCount(edits, edit);
-      if (isDraft) outcomes.put({ edit, status: "draft" });
-      else edits.put({ ...edit, ...joined });
-      return { ...edit, isAppended: !old && !isDraft && !joined };
+      if (result.edits.length) sideWrite?.run(tables);
+      return result;
     });
-    if (!result) return undefined;
-    const { collection, key, id, isAppended } = result;
+    if (edits.length === 0) return undefined;
     // Only this device has the edit, so the browser should not evict the copy.
     this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
     // Counting in the database takes longer with each edit that waits.
-    const counts = isAppended ? { waiting: this.state.waiting + 1 } : undefined;
-    await this.#changed([{ collection, key }], counts);
+    const counts = isAppended ? { waiting: this.state.waiting + edits.length } : undefined;
+    await this.#changed(
+      edits.map(({ collection, key }) => ({ collection, key })),
+      counts,
+    );
     if (this.state.isOnline) this.#queueSync().catch(() => {});
     else this.#syncSoon();
-    return id;
+    return edits[0].id;
   }
 
   /** @param {string} collection @param {string} key @param {unknown} value */
@@ -309,9 +308,11 @@ export class SyncedStore extends EventTarget {
     return this.#database.read(["edits"], ({ edits }) => edits.list());
   }
 
-  /** Drops an edit that waits. @param {number} seq */
+  /** Drops an edit that waits, with its group. @param {number} seq */
   async drop(seq) {
-    await this.#database.write(["edits"], ({ edits }) => edits.delete(seq));
+    await this.#database.write(["edits"], async ({ edits }) =>
+      edits.clear(unitRange(seq, await edits.get(seq))),
+    );
     await this.#changed();
   }
 
@@ -320,9 +321,9 @@ export class SyncedStore extends EventTarget {
     return this.#database.read(["outcomes"], ({ outcomes }) => outcomes.list());
   }
 
-  /** Forgets an outcome, and so discards its edit. @param {number} seq */
+  /** Forgets an outcome, and so discards its edit or its refused group. @param {number} seq */
   async forget(seq) {
-    await this.#database.write(["outcomes"], ({ outcomes }) => outcomes.delete(seq));
+    await this.#database.write(["outcomes"], ({ outcomes }) => takeOutcomes(outcomes, seq));
     await this.#changed([]);
   }
 

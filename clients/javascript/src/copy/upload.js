@@ -4,9 +4,9 @@
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
 import { entityOf, rowKey, waitingEdits } from "./database.js";
-import { rowWriter } from "./rows.js";
 import { applyEdit, isMerged, isRefused, isRemoval, lostFields } from "./edits.js";
 import { fitting, isSuspended, jsonBytes, predecessors, readUnits, unitsOf } from "./queue.js";
+import { rowWriter } from "./rows.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
 /** @import { Database, Table } from "./database.js" */
@@ -61,7 +61,10 @@ export class Uploader {
     const first = await this.#database.read(["edits"], ({ edits }) =>
       edits.list({}, MIN_PROBED_EDITS),
     );
-    if (first.length === MIN_PROBED_EDITS || first.some((edit) => edit.group || edit.collection === "counters"))
+    if (
+      first.length === MIN_PROBED_EDITS ||
+      first.some((edit) => edit.group || edit.collection === "counters")
+    )
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
@@ -146,8 +149,7 @@ export class Uploader {
       if (unitsOf(batch).length > 1) return this.#send(cursor);
       if (!isRefusal(error)) {
         // If a node has the count, the next download would show it twice.
-        if (!isFromFirewall(error) && batch.some(({ collection }) => collection === "counters"))
-          throw error;
+        if (!proxyStatus && batch.some(({ collection }) => collection === "counters")) throw error;
         await (await loadOverQuota()).suspend(
           this.#database,
           batch.map((edit) => ({ ...edit, isSent: true, overQuota: undefined, blocked: message })),
@@ -164,7 +166,8 @@ export class Uploader {
         result.why = `${result.why ?? result.status}; the group was sent before, and may have been applied`;
       }
       if (result.status === "already_there") {
-        if (!this.#lostFields.has(id)) this.#lostFields.set(id, await lostFields(this.#client, batch[index]));
+        if (!this.#lostFields.has(id))
+          this.#lostFields.set(id, await lostFields(this.#client, batch[index]));
         Object.assign(result, this.#lostFields.get(id));
       }
       if (result.leaves_out_later) result.later = [];
@@ -176,7 +179,9 @@ export class Uploader {
     this.#lostFields.clear();
     const refused = batch.flatMap(({ blocked, ...edit }, index) => {
       const { why, mayHaveHappened = !edit.group } = results[index];
-      return isOverQuota(results[index]) ? { ...edit, overQuota: why, isSent: mayHaveHappened } : [];
+      return isOverQuota(results[index])
+        ? { ...edit, overQuota: why, isSent: mayHaveHappened }
+        : [];
     });
     if (refused.length) await (await loadOverQuota()).suspend(this.#database, refused);
     return {
@@ -249,7 +254,10 @@ export class Uploader {
 
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
-    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, blocked, ...edit }) => ({ ...edit, group: edit.group?.id }));
+    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, blocked, ...edit }) => ({
+      ...edit,
+      group: edit.group?.id,
+    }));
     const countAttempt = () => this.#lostResponses++;
     let sent = new Date();
     const json = {
@@ -293,7 +301,9 @@ export class Uploader {
     /** @type {Map<string, PendingEdit>} */
     const lastEdits = new Map();
     const [queued, rows] = await Promise.all([
-      pending.keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 }).then((keys) => new Set(keys)),
+      pending
+        .keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 })
+        .then((keys) => new Set(keys)),
       Promise.all(batch.map((edit) => entities.get([edit.collection, rowKey(edit)]))),
     ]);
     const mergedMs = Date.now();
@@ -307,7 +317,14 @@ export class Uploader {
       pending.delete(edit.seq);
       const { status, later, why, version, deleted, mayHaveHappened } = result;
       if (later || deleted || !isMerged(result))
-        outcomes.put({ edit, status, later, why, ...(deleted && { deleted }), ...(mayHaveHappened && { mayHaveHappened }) });
+        outcomes.put({
+          edit,
+          status,
+          later,
+          why,
+          ...(deleted && { deleted }),
+          ...(mayHaveHappened && { mayHaveHappened }),
+        });
       if (!isMerged(result)) continue;
       if (collection !== "counters" || edit.group) recent.push({ ...edit, mergedMs });
       if (version) versions.set(entityOf(edit), { edit, version });
@@ -384,7 +401,9 @@ export async function readClockOffset(meta) {
  * @param {Edit} edit
  */
 export async function mergedEdits(meta, edit) {
-  return (await readRecent(meta)).filter((other) => entityOf(other) === entityOf(edit));
+  return (await readRecent(meta)).filter(
+    (other) => other.key === edit.key && entityOf(other) === entityOf(edit),
+  );
 }
 
 /** Returns the last merged edits, the oldest first. @param {Table} meta */

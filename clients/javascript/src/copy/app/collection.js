@@ -11,6 +11,7 @@ import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 import { parseWhere } from "./where.js";
 
+/** @import { Basis } from "../prepare.js" */
 /** @import { Attachment, Conflict, Edit, Fields } from "../../types.js" */
 /** @import { Row, Subset } from "./record_cache.js" */
 /** @import { Session } from "./session.js" */
@@ -47,6 +48,12 @@ import { parseWhere } from "./where.js";
  * @property {boolean} [descending]
  * @property {number} [limit]
  */
+/**
+ * @template {object} T
+ * @typedef {{ [Name in "put" | "update" | "delete"]: (...args: Parameters<Collection<T>[Name]>) =>
+ *   void }} BatchCollection The edits of a collection in `copy.batch`.
+ */
+/** @typedef {[id: string, operation: Omit<Edit, "collection" | "key">, basis?: Basis]} RecordEdit */
 /** @typedef {{ value: unknown, at: string | null }} ConflictValue */
 /**
  * @typedef {{ id: string, conflictId: string, path: string[], shown: ConflictValue,
@@ -176,14 +183,19 @@ export class Collection {
    * @param {[id: string, value: T] | [doc: Doc<T>]} args
    */
   async put(...args) {
+    return this.#write(...this.#putEdit(args));
+  }
+
+  /** @param {[id: string, value: T] | [doc: Doc<T>]} args @returns {RecordEdit} */
+  #putEdit(args) {
     const [id, record] = args.length === 1 ? [args[0]._id, args[0]] : args;
     const fields = fieldsOf(record);
     if (Object.keys(fields).length === 0) throw new TypeError("a record needs at least one field");
     // Stored fields with names such as `_id` are hidden, so the person has not removed them.
     const patchFrom = (/** @type {Fields} */ known = {}) => diff(fieldsOf(known), fields);
     const reading = this.#reading(id, record, patchFrom);
-    if (!reading) return this.#write(id, { op: "put", fields: literalFields(fields) });
-    return this.#write(id, { op: "patch", patch: {} }, { ...reading, patchFrom });
+    if (!reading) return [id, { op: "put", fields: literalFields(fields) }];
+    return [id, { op: "patch", patch: {} }, { ...reading, patchFrom }];
   }
 
   /**
@@ -195,11 +207,13 @@ export class Collection {
    *   count from the last reading, and other values from the first.
    */
   async update(id, patch, read) {
-    return this.#write(
-      id,
-      { op: "patch", patch: fieldsOf(patch) },
-      { ...this.#reading(id, read ?? patch, () => patch), mustExist: true },
-    );
+    return this.#write(...this.#updateEdit(id, patch, read));
+  }
+
+  /** @param {string} id @param {Patch<T>} patch @param {Doc<T>} [read] @returns {RecordEdit} */
+  #updateEdit(id, patch, read) {
+    const basis = { ...this.#reading(id, read ?? patch, () => patch), mustExist: true };
+    return [id, { op: "patch", patch: fieldsOf(patch) }, basis];
   }
 
   /** @param {string} id @param {Doc<T>} [read] The default is the last reading. */
@@ -262,6 +276,24 @@ export class Collection {
     return () => {
       unsubscribe();
       files.prefetch(live);
+    };
+  }
+
+  /**
+   * Use `copy.batch`.
+   * @template {object} R
+   * @param {Collection<R>} collection
+   * @param {(edit: Edit, basis?: Basis) => void} add
+   * @returns {BatchCollection<R> & { settle: () => Promise<void> }}
+   */
+  static inBatch(collection, add) {
+    const collect = (/** @type {RecordEdit} */ [id, operation, basis]) =>
+      add({ collection: "maps", key: collection.#key(id), ...operation }, basis);
+    return {
+      put: (...args) => collect(collection.#putEdit(args)),
+      update: (id, patch, read) => collect(collection.#updateEdit(id, patch, read)),
+      delete: (id, read) => collect([id, { op: "remove" }, collection.#reading(id, read)]),
+      settle: () => collection.#settle(),
     };
   }
 

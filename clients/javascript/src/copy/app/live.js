@@ -67,6 +67,11 @@ export class Live {
   }
 }
 
+/** @param {string} key @param {number} by It may be negative. */
+export function countEdit(key, by) {
+  return { collection: "counters", key, op: by < 0 ? "decrement" : "increment", by: Math.abs(by) };
+}
+
 /**
  * A counter in a copy. The counts of all devices add up.
  * @extends {Live<number | bigint>}
@@ -100,9 +105,7 @@ export class LiveCounter extends Live {
 
   /** `by` is a whole number, and may be negative. */
   async increment(by = 1) {
-    if (by === 0) return;
-    const op = by < 0 ? "decrement" : "increment";
-    await this.#session.write({ collection: "counters", key: this.#key, op, by: Math.abs(by) }, {});
+    if (by !== 0) await this.#session.write(countEdit(this.#key, by), {});
   }
 
   decrement(by = 1) {

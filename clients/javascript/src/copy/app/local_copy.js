@@ -3,6 +3,7 @@
 // This folder has the parts for applications: users, typed records and live queries. The web page
 // uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
 
+import { runBatch } from "./batch.js";
 import { Collection } from "./collection.js";
 import { Live, LiveCounter } from "./live.js";
 import { Session } from "./session.js";
@@ -151,8 +152,18 @@ export class LocalCopy extends EventTarget {
   }
 
   /**
+   * Stores up to 1,000 edits as a group: this device, and later a node, takes all of them or none.
+   * If `build` throws, nothing is stored. Reads do not see the edits until this resolves.
+   * @param {(batch: import("./batch.js").Batch) => unknown} build It may be asynchronous.
+   * @returns {Promise<void>}
+   */
+  batch(build) {
+    return runBatch(this.#session, this, build);
+  }
+
+  /**
    * Sends the edit of an outcome again, as an edit of now, or a corrected edit in its place.
-   * Returns its id; undefined if another tab was first.
+   * A refused group is sent again whole. Returns the first id; undefined if another tab was first.
    * @param {number} seq
    * @param {Edit} [edit]
    * @param {ReadValue} [read]
@@ -185,7 +196,7 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.ready).edits();
   }
 
-  /** Drops an edit that waits. @param {number} seq */
+  /** Drops an edit that waits, with its group. @param {number} seq */
   async drop(seq) {
     return (await this.#session.ready).drop(seq);
   }
@@ -203,7 +214,7 @@ export class LocalCopy extends EventTarget {
     return (await this.outcomes()).filter(({ status }) => status === "set_aside");
   }
 
-  /** Forgets an outcome, and so discards its edit. @param {number} seq */
+  /** Forgets an outcome, and so discards its edit or its refused group. @param {number} seq */
   async forget(seq) {
     return (await this.#session.ready).forget(seq);
   }

@@ -48,7 +48,8 @@ export async function suspend(database, refused) {
       if (!cause) continue;
       for (const entity of orderedEntities(unit)) causes.set(entity, cause);
       const { overQuota, blocked } = cause;
-      for (const edit of unit) queue.put({ ...edit, overQuota, blocked, isSent: (refusal ?? edit).isSent });
+      for (const edit of unit)
+        queue.put({ ...edit, overQuota, blocked, isSent: (refusal ?? edit).isSent });
     }
   });
 }
@@ -56,7 +57,8 @@ export async function suspend(database, refused) {
 /** Lets the next upload send all suspended edits. @param {Database} database */
 export async function resume(database) {
   await database.write(["edits"], async ({ edits: queue }) => {
-    for (const { overQuota, blocked, ...edit } of await queue.list()) if (overQuota || blocked) queue.put(edit);
+    for (const { overQuota, blocked, ...edit } of await queue.list())
+      if (overQuota || blocked) queue.put(edit);
   });
 }
 
@@ -70,7 +72,9 @@ export async function readSuspension(database) {
   if (edits.length === 0) return undefined;
   const chars = edits.reduce((sum, edit) => sum + formatJson(edit).length, 0);
   return {
-    error: edits[0].blocked ? new GrapevineError(edits[0].blocked, { kind: "blocked" }) : new GrapevineError(edits[0].overQuota, { kind: "quota-exceeded", status: 403 }),
+    error: edits[0].blocked
+      ? new GrapevineError(edits[0].blocked, { kind: "blocked" })
+      : new GrapevineError(edits[0].overQuota, { kind: "quota-exceeded", status: 403 }),
     retryAt: performance.now() + Math.min(MIN_PAUSE_MS + chars / RETRY_CHARS_PER_MS, MAX_PAUSE_MS),
   };
 }
@@ -84,7 +88,8 @@ function joinAll(edits) {
     const last = result[result.length - 1];
     const joined = join(last, edit);
     // The sum of several large edits could be too large for the line, or for any node.
-    const fits = joined && jsonBytes(joined) <= Math.max(jsonBytes(last), jsonBytes(edit), INITIAL_BYTES);
+    const fits =
+      joined && jsonBytes(joined) <= Math.max(jsonBytes(last), jsonBytes(edit), INITIAL_BYTES);
     if (fits) result.pop();
     result.push(fits ? joined : edit);
   }

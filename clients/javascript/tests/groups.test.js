@@ -1,0 +1,161 @@
+// The edits of a batch stay together, on the device and on a node.
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { Grapevine, uuid } from "../src/client.js";
+import { Cluster, until } from "./cluster.js";
+import { openDevice, untilSynced } from "./device.js";
+
+/** @import { Batch } from "../src/client.js" */
+
+/** @type {Cluster} */
+let cluster;
+/** @type {Grapevine} */
+let admin;
+
+before(async () => {
+  cluster = await Cluster.start(1);
+  admin = new Grapevine({ nodes: cluster.nodes[0].url });
+  admin.token = (await admin.tokens.createFirst()).token;
+});
+after(() => cluster.close());
+
+/** Returns the device of a new user, who has the record `old`. @param {import("node:test").TestContext} t */
+async function newUser(t) {
+  const prefix = `${uuid()}/`;
+  const { token } = await admin.tokens.create({ rights: [{ role: "write", prefix }] });
+  await admin.maps.put(`${prefix}old`, { text: "old" });
+  const device = await openDevice(t, cluster.nodes[0], { token, prefix });
+  /** Replaces the record `old`, and counts that. @param {string} key */
+  const move = (key, text = "moved") =>
+    device.copy.batch((batch) => {
+      batch.collection(device.notes).delete("old");
+      batch.edit({ collection: "maps", key, op: "put", fields: { text } });
+      batch.counter(`${prefix}moves`).increment();
+    });
+  return {
+    ...device,
+    prefix,
+    move,
+    moves: device.copy.counter(`${prefix}moves`),
+    stored: async (/** @type {string} */ id) => (await admin.maps.get(prefix + id))?.text,
+    setQuota: (/** @type {number} */ bytes) => admin.request("PUT", "/v1/admin/users/quota", { json: { prefix, bytes } }),
+  };
+}
+
+test("each edit of a batch builds on those before it", async (t) => {
+  const { copy, notes, prefix, read, stored } = await newUser(t);
+  const live = notes.query();
+  t.after(live.subscribe(() => {}));
+  await copy.batch(async (batch) => {
+    const records = batch.collection(notes);
+    records.put({ ...(await read("old")), text: "changed" });
+    records.put("new", { text: "first", checks: { horn: true } });
+    records.update("new", { text: "second", checks: { oil: true } });
+  });
+  assert.deepEqual(
+    live.getSnapshot().map(({ text }) => text),
+    ["second", "changed"],
+  );
+  await copy.sync();
+  assert.deepEqual(await admin.maps.get(`${prefix}new`), { text: "second", checks: { horn: true, oil: true } });
+  assert.deepEqual([await stored("old"), await notes.conflicts(), await copy.outcomes()], ["changed", [], []]);
+});
+
+test("a batch with an error stores nothing", async (t) => {
+  const { copy, notes, ids } = await newUser(t);
+  /** @type {[(batch: Batch) => unknown, RegExp][]} */
+  const mistakes = [
+    [() => Promise.reject(new Error("cancelled")), /cancelled/],
+    [(batch) => batch.collection(notes).update("old", { rank: 1 }), /is deleted/],
+    [(batch) => batch.collection(notes).put("a", { text: "", rank: NaN }), /JSON/],
+    [(batch) => Array.from({ length: 1_000 }, () => batch.collection(notes).delete("a")), /at most 1000/],
+    [(batch) => [..."ab"].map((id) => batch.collection(notes).put(id, { text: "é".repeat(2_200_000) })), /bytes/],
+    [(batch) => batch.edit({ collection: "kv", key: `a/~files/${uuid()}/000000`, op: "put", text: "" }), /files/],
+  ];
+  for (const [mistake, message] of mistakes) {
+    await assert.rejects(
+      copy.batch((batch) => {
+        batch.collection(notes).delete("old");
+        return mistake(batch);
+      }),
+      message,
+    );
+    assert.deepEqual([await ids(), await copy.edits()], [["old"], []]);
+  }
+});
+
+test("a refused group changes nothing, and is sent again or forgotten whole", async (t) => {
+  const { copy, prefix, move, moves, ids, stored } = await newUser(t);
+  for (const key of ["forbidden/1", "forbidden/2"]) await move(key);
+  await copy.sync();
+  const outcomes = await copy.outcomes();
+  assert.deepEqual(
+    outcomes.map(({ status, mayHaveHappened }) => [status, mayHaveHappened]),
+    Array(6).fill(["rejected", undefined]),
+  );
+  assert.deepEqual([await ids(), await stored("old"), await moves.get()], [["old"], "old", 0]);
+  await copy.forget(outcomes[4].seq);
+  await copy.resend(outcomes[1].seq, { ...outcomes[1].edit, key: `${prefix}new` });
+  await copy.sync();
+  assert.deepEqual([await ids(), await stored("new"), await moves.get(), await copy.outcomes()], [["new"], "moved", 1, []]);
+});
+
+test("a group is dropped whole, and no count is joined with it", async (t) => {
+  const { copy, link, prefix, move, moves, ids } = await newUser(t);
+  link.set("partitioned");
+  await assert.rejects(copy.sync());
+  await moves.increment(10);
+  await move(`${prefix}new`);
+  await moves.increment(100);
+  await copy.drop((await copy.edits())[2].seq);
+  assert.deepEqual([await ids(), await moves.get()], [["old"], 110]);
+});
+
+test("after a lost response, a group counts once, and a refusal says that it may have been applied", async (t) => {
+  const { copy, prefix, move, moves } = await newUser(t);
+  const realFetch = fetch;
+  let losses = 0;
+  t.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init) => {
+    const response = await realFetch(url, init);
+    if (String(url).endsWith("/v1/merge") && losses-- > 0) throw new TypeError("the response is lost");
+    return response;
+  });
+  for (const key of ["forbidden/1", `${prefix}new`]) {
+    losses = 1;
+    await move(key);
+    await untilSynced(copy);
+  }
+  const [{ why = "", mayHaveHappened }, ...others] = await copy.outcomes();
+  assert.match(why, /may have been applied/);
+  assert.deepEqual([mayHaveHappened, others.length, await moves.get()], [true, 2, 1]);
+});
+
+test("a group over the quota waits whole, and only the edits of its records wait with it", async (t) => {
+  const { copy, notes, prefix, move, moves, stored, setQuota } = await newUser(t);
+  await setQuota(20_000);
+  await move(`${prefix}new`, "x".repeat(300_000));
+  await copy.sync();
+  await copy.batch((batch) => ["old", "second"].map((id) => batch.collection(notes).put(id, { text: "later" })));
+  await notes.update("second", { text: "last" });
+  await notes.put("free", { text: "free" });
+  await moves.increment();
+  await copy.sync();
+  const texts = () => Promise.all(["old", "second", "free"].map(stored));
+  assert.deepEqual([copy.state.waiting, await texts()], [6, ["old", undefined, "free"]]);
+  await setQuota(1_000_000);
+  await until(() => copy.sync().then(() => copy.state.waiting === 0), "all edits are sent");
+  assert.deepEqual([await texts(), await moves.get(), await copy.outcomes()], [["later", "last", "free"], 2, []]);
+});
+
+test("a group of 1,000 edits behind another edit goes into one request", async (t) => {
+  const { copy, link, notes, stored } = await newUser(t);
+  link.set("partitioned");
+  await notes.put("single", { text: "single" });
+  await copy.batch((batch) => {
+    for (let id = 0; id < 999; id++) batch.collection(notes).put(`${id}`, { text: "x".repeat(300) });
+    batch.edit({ collection: "maps", key: "forbidden/1", op: "remove" });
+  });
+  link.set("open");
+  await untilSynced(copy);
+  assert.deepEqual([await stored("single"), await stored("0"), copy.state.failed], ["single", undefined, 1_000]);
+});
