@@ -41,10 +41,20 @@ export function runSyncLoop(client, scopes, sync, signal) {
     wake();
     if (signal.aborted) return;
     hasStream = true;
-    subscriptions = filters.map((filter) =>
-      client.watch(filter, onChange, { onState: soon, onGap: soon, onError }),
+    let wasConnected = false;
+    const onState = (/** @type {boolean} */ isConnected) => {
+      // An old subscription would read its backlog. The copy downloads those changes anyway, and
+      // on a bad line a large backlog never ends.
+      if (wasConnected && !isConnected && subscriptions === current) watchSoon();
+      wasConnected ||= isConnected;
+      soon();
+    };
+    const current = filters.map((filter) =>
+      client.watch(filter, onChange, { onState, onGap: soon, onError }),
     );
+    subscriptions = current;
   };
+  const watchSoon = throttle(watch, CHANGES_PAUSE_MS);
   const run = async () => {
     for (let backoffMs = MIN_RETRY_MS; !signal.aborted; ) {
       pause = new AbortController();
