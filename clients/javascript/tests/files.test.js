@@ -248,9 +248,10 @@ test("a refused attach stores nothing, and detach ends an upload", async (t) => 
   await assert.rejects(ann.orders.attach("x".repeat(970), "photos", photo()), /too long/);
   assert.deepEqual([await ann.copy.edits(), await ann.copy.unsentFiles()], [[], []]);
   await ann.orders.detach("1", "photos", await ann.attach());
+  assert.deepEqual(await ann.copy.unsentFiles(), []);
   ann.link.set("open");
   await ann.sent();
-  assert.deepEqual([await ann.photos(), ann.moved], [[], []]);
+  assert.deepEqual(await ann.photos(), []);
 });
 
 test("detaching the last file keeps one that somebody else attaches meanwhile", async (t) => {
@@ -281,6 +282,18 @@ test("a file that exceeds the quota waits with its reason, while others pass", a
   assert.deepEqual([key, attachment, state, error?.kind], [`${prefix}1`, large, "waiting", "quota-exceeded"]);
   await setQuota(500_000);
   await ann.sent();
+});
+
+test("detaching a file that exceeds the quota frees the space of its first parts", async (t) => {
+  const { prefix, open } = await newTeam(t);
+  await admin.request("PUT", "/v1/admin/users/quota", { json: { prefix, bytes: 1.5 * PART_BYTES } });
+  const ann = await open();
+  const large = await ann.attach(photo(2 * PART_BYTES));
+  await until(async () => (await ann.copy.unsentFiles())[0].error?.kind === "quota-exceeded", "the quota is full");
+  await ann.orders.detach("1", "photos", large);
+  await ann.attach(photo(PART_BYTES));
+  await ann.sent();
+  assert.deepEqual(ann.moved, ["PUT 0", "DELETE 0", "PUT 0"]);
 });
 
 test("a user who leaves a team loses its cached files, and keeps an unsent one as failed", async (t) => {

@@ -277,7 +277,7 @@ export class SyncedStore extends EventTarget {
         keepsRead: !this.#stopping.signal.aborted,
         maxEditBytes: this.#maxEditBytes,
       });
-      if (result.edits.length) sideWrite?.run(tables);
+      if (result.edits.length) await sideWrite?.run(tables);
       return result;
     });
     if (edits.length === 0) return undefined;

@@ -24,6 +24,7 @@ import { cacheId, partIndexes } from "./attachment.js";
  * @property {string} id
  * @property {Attachment} attachment
  * @property {number[]} missing The parts that no node has acknowledged.
+ * @property {boolean} [isDiscarded] Then `missing` has the parts that a node must still delete.
  * @property {number} [sentAt] When a node first listed all parts.
  * @property {boolean} [isInDoubt] The last check has missed some parts.
  * @property {{ from: number, ms: number }} [pause] Before the next check.
@@ -38,6 +39,9 @@ const ACTIVE_DOWNLOAD_MS = 60_000;
 /** Each file counts as at least this size, which limits the number of entries. */
 const MIN_ENTRY_BYTES = 4_096;
 
+/** @param {Upload} upload */
+export const isUnsent = ({ sentAt, isDiscarded }) => !sentAt && !isDiscarded;
+
 /** @param {number} size */
 export const cacheCost = (size) => Math.max(size, MIN_ENTRY_BYTES);
 
@@ -51,10 +55,27 @@ export function addUpload({ files, parts, uploads }, attachment, content) {
 }
 
 /** @param {Record<string, Table>} tables @param {string} id */
-export function removeFile({ files, parts, uploads }, id) {
+function removeFile({ files, parts, uploads }, id) {
   files.delete(id);
   uploads.delete(id);
   parts.clear(rangeOf(id));
+}
+
+/**
+ * The first parts of a file that exceeds the quota have filled that quota. So the nodes must delete
+ * them too.
+ * @param {Record<string, Table>} tables
+ * @param {string} id
+ */
+export async function discardFile(tables, id) {
+  /** @type {Upload | undefined} */
+  const upload = await tables.uploads.get(id);
+  if (upload?.isDiscarded) return;
+  removeFile(tables, id);
+  if (upload?.refusal?.kind !== "quota-exceeded") return;
+  const { attachment } = upload;
+  const missing = partIndexes(attachment.size).filter((index) => !upload.missing.includes(index));
+  if (missing.length) tables.uploads.put({ id, attachment, missing, isDiscarded: true });
 }
 
 export class FileStore {
@@ -153,18 +174,24 @@ export class FileStore {
     });
   }
 
-  /** Without `changes`, the upload ends. @param {string} id @param {Partial<Upload>} [changes] */
-  updateUpload(id, changes) {
+  /** Without `changes`, the upload ends. @param {Upload} before @param {Partial<Upload>} [changes] */
+  updateUpload({ id, isDiscarded }, changes) {
     return this.#write(async ({ uploads }) => {
       const upload = await uploads.get(id);
-      if (upload && changes) uploads.put({ ...upload, ...changes });
-      else if (upload?.sentAt) uploads.delete(id);
+      if (!upload || upload.isDiscarded !== isDiscarded) return;
+      if (changes) uploads.put({ ...upload, ...changes });
+      else if (!isUnsent(upload)) uploads.delete(id);
     });
   }
 
   /** @param {string} id */
   remove(id) {
     return this.#write((tables) => removeFile(tables, id));
+  }
+
+  /** @param {string} id */
+  discard(id) {
+    return this.#write((tables) => discardFile(tables, id), "strict");
   }
 
   /** @param {(entry: Entry) => boolean} isUnwanted */
@@ -201,7 +228,7 @@ export class FileStore {
   #evict(select, durability) {
     return this.#write(async (tables) => {
       const uploads = await tables.uploads.list();
-      const unsent = new Set(uploads.filter(({ sentAt }) => !sentAt).map(({ id }) => id));
+      const unsent = new Set(uploads.filter(isUnsent).map(({ id }) => id));
       const entries = (await tables.files.list()).filter(({ id }) => !unsent.has(id));
       for (const { id } of select(entries)) removeFile(tables, id);
     }, durability);

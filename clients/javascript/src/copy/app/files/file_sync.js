@@ -5,7 +5,7 @@ import { formatJson } from "../../../util.js";
 import { isObject } from "../../edits.js";
 import { cacheId, memberName, partSize, recordKey } from "./attachment.js";
 import { Downloads } from "./downloads.js";
-import { FileStore } from "./file_store.js";
+import { FileStore, isUnsent } from "./file_store.js";
 import { isRefusal, TransferLoop } from "./transfer_loop.js";
 import { Uploads } from "./uploads.js";
 
@@ -110,7 +110,7 @@ export class FileSync {
   async status(attachment) {
     const id = cacheId(attachment);
     const { entry, upload } = await this.#store.get(id);
-    if (upload && !upload.sentAt)
+    if (upload && isUnsent(upload))
       return { ...this.#uploadStatus(upload, Boolean(entry?.claim)), hasContent: true };
     const transferredBytes = entry?.bytes ?? 0;
     if (entry?.isComplete) return { state: "here", transferredBytes, hasContent: true };
@@ -128,7 +128,7 @@ export class FileSync {
 
   /** @returns {Promise<UnsentFile[]>} */
   async unsent() {
-    const uploads = (await this.#store.uploads()).filter(({ sentAt }) => !sentAt);
+    const uploads = (await this.#store.uploads()).filter(isUnsent);
     return uploads.map((upload) => ({
       key: recordKey(upload.attachment.file),
       attachment: upload.attachment,
@@ -138,8 +138,13 @@ export class FileSync {
 
   /** @param {Attachment} attachment */
   async discard(attachment) {
-    await this.#store.remove(cacheId(attachment));
+    await this.#store.discard(cacheId(attachment));
     await this.changed(cacheId(attachment));
+  }
+
+  /** Evicts all files that a node has, except those in use. */
+  freeSpace() {
+    return this.#store.trim(0, this.#context.interests);
   }
 
   /** The calls of one moment share one pass. If it fails, the next pass does its work. */
@@ -167,7 +172,8 @@ export class FileSync {
   async #onStep(id) {
     this.#updateConnection();
     const { entry, upload } = await this.#store.get(id);
-    if (upload ? upload.sentAt : entry?.isComplete) await this.trim();
+    if (!entry) return this.#context.notify(id);
+    if (upload ? upload.sentAt : entry.isComplete) await this.trim();
     await this.changed(id);
   }
 
@@ -186,6 +192,13 @@ export class FileSync {
     const { state } = this.#records;
     if (state.waitingFiles !== waitingFiles || state.failedFiles !== failedFiles)
       this.#records.setFileCounts({ waitingFiles, failedFiles });
+    // A discarded file must not wait for the end of the pause after its refusal.
+    if (
+      id &&
+      isRefusal(this.#uploadLoop.errorOf(id)) &&
+      !unsent.some(({ attachment }) => cacheId(attachment) === id)
+    )
+      this.#uploadLoop.reset(id);
     for (const loop of this.#loops) loop.wake();
     this.#context.notify(id);
   }

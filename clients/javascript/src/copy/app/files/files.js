@@ -2,7 +2,7 @@
 
 import { setBounded } from "../../../util.js";
 import { cacheId, parseAttachment, sizeError, splitBlob } from "./attachment.js";
-import { addUpload, cacheCost, FILE_TABLES, removeFile } from "./file_store.js";
+import { addUpload, cacheCost, discardFile, FILE_TABLES } from "./file_store.js";
 import { FileSync } from "./file_sync.js";
 import { LiveFile } from "./live_file.js";
 
@@ -87,7 +87,14 @@ export class Files {
     const { attachment, parts } = await splitBlob(key, blob, name);
     /** @type {SideWrite["run"]} */
     const run = (tables) => addUpload(tables, attachment, parts);
-    await editRecord(attachment, { database, sideWrite: { tables: FILE_TABLES, run } });
+    const write = () =>
+      editRecord(attachment, { database, sideWrite: { tables: FILE_TABLES, run } });
+    await write().catch(async (error) => {
+      if (error?.name !== "QuotaExceededError") throw error;
+      // The disk is full. Cached files can be fetched again, but this one cannot.
+      await this.#sync?.freeSpace();
+      await write();
+    });
     await this.#sync?.changed(cacheId(attachment));
     return attachment;
   }
@@ -99,7 +106,7 @@ export class Files {
   async detach(attachment, editRecord) {
     const id = attachment && cacheId(attachment);
     /** @type {SideWrite["run"]} */
-    const run = (tables) => id && removeFile(tables, id);
+    const run = (tables) => id && discardFile(tables, id);
     await editRecord({ sideWrite: { tables: FILE_TABLES, run } });
     if (id) await this.#sync?.changed(id);
   }

@@ -22,6 +22,8 @@ const MAX_PAUSE_MS = 15_000;
 /** Each new try after a refusal can cost a whole part on a metered link. */
 const MIN_REFUSAL_PAUSE_MS = 10_000;
 const MAX_REFUSAL_PAUSE_MS = 600_000;
+/** With more files whose parts have not reached the node, each is polled less often. */
+const POLLS_PER_PAUSE = 30;
 /** While another tab works on a file, this one looks again after this time. */
 const CLAIM_POLL_MS = 1_000;
 /** After so many errors in a row, other files go first: a firewall may block just this one. */
@@ -150,7 +152,8 @@ export class TransferLoop {
       return;
     }
     this.#outages = 0;
-    if (kind === "not-found") failure.retryAt += backoff(count);
+    if (kind === "not-found")
+      failure.retryAt += backoff(count) * Math.ceil(this.#failures.size / POLLS_PER_PAUSE);
     else if (kind === "corrupt") failure.retryAt = Infinity;
     else
       failure.retryAt +=

@@ -7,6 +7,7 @@
 import { GrapevineError } from "../../../error.js";
 import { path } from "../../../util.js";
 import { BINARY_TYPE, partIndexes, partKey, partSize } from "./attachment.js";
+import { isUnsent } from "./file_store.js";
 import { isRefusal } from "./transfer_loop.js";
 
 /** @import { Grapevine } from "../../../grapevine.js" */
@@ -56,22 +57,28 @@ export class Uploads {
     if (!upload) return;
     try {
       const changes = await (upload.missing.length ? this.#send(upload) : this.#check(upload));
-      await this.#store.updateUpload(id, changes && { ...changes, refusal: undefined });
+      await this.#store.updateUpload(upload, changes && { ...changes, refusal: undefined });
     } catch (error) {
       if (!isRefusal(error)) throw error;
-      if (upload.sentAt) return this.#store.updateUpload(id, undefined);
+      if (!isUnsent(upload)) return this.#store.updateUpload(upload, undefined);
       const { kind, status, message } = /** @type {GrapevineError} */ (error);
-      await this.#store.updateUpload(id, { refusal: { kind, status, message } });
+      await this.#store.updateUpload(upload, { refusal: { kind, status, message } });
       throw error;
     }
   }
 
   /** @param {Upload} upload */
-  async #send({ id, attachment, missing: [index, ...missing] }) {
+  async #send({ id, attachment, missing: [index, ...missing], isDiscarded }) {
+    const url = path("kv", partKey(attachment.file, index));
+    if (isDiscarded) {
+      await this.#client.request("DELETE", url, this.#call).catch((error) => {
+        if (error.kind !== "not-found") throw error;
+      });
+      return missing.length ? { missing } : undefined;
+    }
     const body = await this.#store.part(id, index);
     if (!body) throw new GrapevineError("the device has lost a part", { kind: "corrupt" });
     const call = { ...this.#call, body, headers: { "Content-Type": BINARY_TYPE } };
-    const url = path("kv", partKey(attachment.file, index));
     await this.#client.request("PUT", url, call);
     return { missing };
   }
