@@ -120,8 +120,10 @@ impl Service {
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
         if let Destination::Local = destination {
+            let mut awaited: Vec<&OfflineEdit> = edits.iter().map(|(_, edit)| edit).collect();
+            awaited.retain(|edit| !has_read_unclaimed(edit, &self.store.snapshot()));
             let missing =
-                |snapshot: &Snapshot| edits.iter().map(|(_, edit)| lacking(edit, snapshot)).sum();
+                |snapshot: &Snapshot| awaited.iter().map(|edit| lacking(edit, snapshot)).sum();
             let _not_here = self.wait_until(caller, missing).await;
         }
         let window = self.offline_window()?;
@@ -265,6 +267,22 @@ fn read_edits(
         }
     }
     (results, edits)
+}
+
+/// Returns true if the entity has the writes that the client had read, although the vector lacks
+/// some. Behind a backlog of files, their claim can take hours.
+fn has_read_unclaimed(edit: &OfflineEdit, snapshot: &Snapshot) -> bool {
+    let partition = snapshot.state().partition(edit.target.partition());
+    if partition.unclaimed == 0 || lacking(edit, snapshot) == 0 {
+        return false;
+    }
+    let Ok(Some(entity)) = snapshot.entity(&edit.target) else {
+        return false;
+    };
+    let last_dots = entity.last_dots();
+    let mut stored = partition.vector.clone();
+    stored.join(&last_dots.iter().map(|dot| (dot.replica, dot.seq)).collect());
+    edit.version.lacking(&stored) == 0
 }
 
 /// Counts the writes that the client had read before `edit` and that this node does not have yet.
