@@ -28,6 +28,7 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
  * @param {{ id: string, lastId?: string, isCopied: boolean, keepsRead: boolean,
  *   readWaiting: () => Promise<PendingEdit[]> }} context `lastId` is that of the last stored edit.
  * @returns {Promise<Omit<PendingEdit, "seq"> | undefined>}
+ * @internal
  */
 export async function prepareEdit({ entities, meta }, edit, basis, context) {
   const { id, lastId, isCopied, keepsRead, readWaiting } = context;
@@ -89,6 +90,7 @@ export async function prepareEdit({ entities, meta }, edit, basis, context) {
  * @param {Table} edits
  * @param {Edit} edit
  * @returns {Promise<{ by: number, seq: number } | undefined>}
+ * @internal
  */
 export async function joinedCount(edits, { collection, key, op, by = 1 }) {
   if (collection !== "counters") return undefined;

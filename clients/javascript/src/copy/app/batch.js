@@ -26,6 +26,7 @@ const FILE_PART = /\/~files\/[\da-f-]{36}\/\d{6}$/;
  * @param {{ collection: <T extends object>(prefix: string) => Collection<T>,
  *   counter: (key: string) => unknown }} copy Its methods throw for keys that are not copied.
  * @param {(batch: Batch) => unknown} build
+ * @internal
  */
 export async function runBatch(session, copy, build) {
   await session.writableStore();

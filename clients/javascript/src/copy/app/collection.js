@@ -88,7 +88,7 @@ export class Collection {
   /** The caches of the live queries that use an index. @type {Set<RecordCache>} */
   #queryCaches = new Set();
 
-  /** @param {Session} session @param {string} prefix */
+  /** @param {Session} session @param {string} prefix @internal */
   constructor(session, prefix) {
     this.#session = session;
     this.#prefix = prefix;

@@ -29,6 +29,7 @@ export class Live {
    * @param {V} initial
    * @param {(set: (value: V) => void) => () => void} start Returns the function that stops it.
    * @param {Session} [session] With it, the value of one user is hidden from the next.
+   * @internal
    */
   constructor(initial, start, session) {
     this.#session = session;
@@ -80,7 +81,7 @@ export class LiveCounter extends Live {
   #session;
   #key;
 
-  /** @param {Session} session @param {string} key */
+  /** @param {Session} session @param {string} key @internal */
   constructor(session, key) {
     /** @param {(value: number | bigint) => void} set */
     const start = (set) => {

@@ -80,7 +80,7 @@ function follow(session, attachment, set) {
  * @extends {Live<FileStatus>}
  */
 export class LiveFile extends Live {
-  /** @param {Session} session @param {Attachment | Error} source */
+  /** @param {Session} session @param {Attachment | Error} source @internal */
   constructor(session, source) {
     /** @param {(status: FileStatus) => void} set */
     const start = (set) => {
