@@ -31,9 +31,16 @@ const TABLES = ["entities", "meta", "edits", "outcomes"];
  * @param {Database} database
  * @param {Scope} scope
  * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
- *   upload: () => Promise<void> }} options `upload` sends all edits that wait.
+ *   upload: () => Promise<void>,
+ *   loadRecovery: import("./synced_store.js").LoadRecovery }} options
+ *   `upload` sends all edits that wait.
  */
-export async function download(client, database, scope, { signal, onChange, upload }) {
+export async function download(
+  client,
+  database,
+  scope,
+  { loadRecovery, signal, onChange, upload },
+) {
   const { collection, prefix, maxEntities } = scope;
   /** @type {(since?: string) => Promise<ChangesPage>} */
   const request = (since) =>
@@ -52,7 +59,7 @@ export async function download(client, database, scope, { signal, onChange, uplo
       progress.mayBeLost ??= !["valid", "none"].includes(
         await checkPosition(client, database, [scope], signal),
       );
-    const setAside = progress.mayBeLost ? (await import("./app/set_aside.js")).setAside : undefined;
+    const setAside = progress.mayBeLost ? (await loadRecovery()).setAside : undefined;
     const response =
       prefetched && prefetched.since === since ? prefetched.response : request(since);
     prefetched = undefined;

@@ -35,6 +35,9 @@ import { Uploader } from "./upload.js";
  * @property {(tables: Record<string, import("./database.js").Table>) => unknown} run
  */
 
+/** @typedef {() => Promise<typeof import("./app/recovery.js")>} LoadRecovery */
+/** @typedef {CopyOptions & { loadRecovery: LoadRecovery }} StoreOptions */
+
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
 export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
@@ -63,6 +66,7 @@ export class SyncedStore extends EventTarget {
   #access;
   #downloadAfter;
   #maxEditBytes;
+  #loadRecovery;
   #uploader;
   /** Ends the synchronization. */
   #stopping = new AbortController();
@@ -90,7 +94,7 @@ export class SyncedStore extends EventTarget {
     failedFiles: 0,
   };
 
-  /** @param {Grapevine} client @param {Database} database @param {CopyOptions} options */
+  /** @param {Grapevine} client @param {Database} database @param {StoreOptions} options */
   constructor(client, database, options, access = FULL_ACCESS) {
     super();
     const { collections = COLLECTIONS, prefix = "", maxEntities = Infinity } = options;
@@ -99,7 +103,8 @@ export class SyncedStore extends EventTarget {
     );
     this.#client = client;
     this.#database = database;
-    this.#uploader = new Uploader(client, database, this.#stopping.signal);
+    this.#uploader = new Uploader(client, database, this.#stopping.signal, options.loadRecovery);
+    this.#loadRecovery = options.loadRecovery;
     this.#collections = collections;
     this.#access = access;
     this.#scopes = collections.flatMap((collection) =>
@@ -363,7 +368,12 @@ export class SyncedStore extends EventTarget {
       const upload = () => this.#uploader.sendAll((sent) => this.#onSent(sent));
       await upload();
       await this.#downloadAfter;
-      const options = { signal, upload, onChange: this.#changed.bind(this) };
+      const options = {
+        signal,
+        upload,
+        onChange: this.#changed.bind(this),
+        loadRecovery: this.#loadRecovery,
+      };
       const downloads = this.#scopes.map((scope) =>
         download(this.#client, this.#database, scope, options),
       );

@@ -9,6 +9,7 @@ import { fitting, isSuspended, jsonBytes, predecessors, readUnits, unitsOf } fro
 import { rowWriter } from "./rows.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
+/** @import { LoadRecovery } from "./synced_store.js" */
 /** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
 /** @import { Grapevine } from "../grapevine.js" */
@@ -28,8 +29,6 @@ const MAX_RECENT_BYTES = 250_000;
 /** Maximum number of outcomes of merged edits that are retained until somebody has read them. */
 const MAX_MERGED_OUTCOMES = 200;
 
-const loadOverQuota = () => import("./app/over_quota.js");
-
 /** In `meta`, the version after the last own edit of an entity. @param {Edit} edit */
 export const ownVersionKey = (edit) => ["own", entityOf(edit)];
 
@@ -38,6 +37,7 @@ export class Uploader {
   #client;
   #database;
   #signal;
+  #loadRecovery;
   #size = new TransferSize();
   /** The number of requests without a result, in the current upload of a batch. */
   #lostResponses = 0;
@@ -46,11 +46,17 @@ export class Uploader {
   /** @type {{ error: GrapevineError, retryAt: number } | undefined} */
   #suspension;
 
-  /** @param {Grapevine} client @param {Database} database @param {AbortSignal} signal */
-  constructor(client, database, signal) {
+  /**
+   * @param {Grapevine} client
+   * @param {Database} database
+   * @param {AbortSignal} signal
+   * @param {LoadRecovery} loadRecovery
+   */
+  constructor(client, database, signal, loadRecovery) {
     this.#client = client;
     this.#database = database;
     this.#signal = signal;
+    this.#loadRecovery = loadRecovery;
   }
 
   /**
@@ -109,7 +115,7 @@ export class Uploader {
     const hasSuspendedEdits = await sendQueue();
     if (!hasSuspendedEdits) this.#suspension = undefined;
     else if (performance.now() >= (this.#suspension?.retryAt ?? 0)) {
-      const { readSuspension, resume } = await loadOverQuota();
+      const { readSuspension, resume } = await this.#loadRecovery();
       await resume(this.#database);
       await sendQueue();
       this.#suspension = await readSuspension(this.#database);
@@ -149,8 +155,9 @@ export class Uploader {
       if (unitsOf(batch).length > 1) return this.#send(cursor);
       if (!isRefusal(error)) {
         // If a node has the count, the next download would show it twice.
-        if (!proxyStatus && batch.some(({ collection }) => collection === "counters")) throw error;
-        await (await loadOverQuota()).suspend(
+        if (!isFromFirewall(error) && batch.some(({ collection }) => collection === "counters"))
+          throw error;
+        await (await this.#loadRecovery()).suspend(
           this.#database,
           batch.map((edit) => ({ ...edit, isSent: true, overQuota: undefined, blocked: message })),
         );
@@ -183,7 +190,7 @@ export class Uploader {
         ? { ...edit, overQuota: why, isSent: mayHaveHappened }
         : [];
     });
-    if (refused.length) await (await loadOverQuota()).suspend(this.#database, refused);
+    if (refused.length) await (await this.#loadRecovery()).suspend(this.#database, refused);
     return {
       merged: batch.filter((_, index) => isMerged(results[index])),
       failed: batch.filter((_, index) => !isMerged(results[index]) && !isOverQuota(results[index])),

@@ -88,7 +88,12 @@ async function openStore(downloadAfter, isSignedOut) {
   database = (isSignedOut && localStorage.getItem(scoped("database"))) || (await databaseOf(grapevine.token, rights));
   if (!database) return undefined;
   localStorage.setItem(scoped("database"), database);
-  const store = new SyncedStore(grapevine, await openDatabase(database), { maxEntities: MAX_COPIED, downloadAfter });
+  const loadRecovery = () => import("../../../../clients/javascript/src/copy/app/recovery.js");
+  const store = new SyncedStore(grapevine, await openDatabase(database), {
+    maxEntities: MAX_COPIED,
+    downloadAfter,
+    loadRecovery,
+  });
   if (isSignedOut) store.stop();
   await store.start();
   return store;

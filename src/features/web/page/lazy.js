@@ -30,6 +30,7 @@ const NESTED = [
   "vendor/qr",
   "../client/copy/app/patches",
   "../client/copy/app/over_quota",
+  "../client/copy/app/recovery",
   "../client/copy/app/set_aside",
 ];
 /** The paths of the modules that are loaded on demand. */

@@ -11,6 +11,7 @@ import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accoun
 import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
 import { ReadVersions } from "./read_versions.js";
+import * as recovery from "./recovery.js";
 import { removeForbidden } from "./rights.js";
 import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
 
@@ -58,7 +59,7 @@ export class Session {
   /** @param {Grapevine} client @param {CopyOptions} options @param {EventTarget} target */
   constructor(client, options, target) {
     this.client = client;
-    this.#options = options;
+    this.#options = { ...options, loadRecovery: async () => recovery };
     this.#target = target;
     /** @type {Files} */
     this.files = new Files(this, options);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cp, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import { test } from "node:test";
@@ -100,6 +100,9 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
     await rm(cwd, { recursive: true, maxRetries: 3 });
   });
   await start();
+  // The service worker finds only the files that the page names.
+  const html = await readFile(join(cwd, "dist/index.html"), "utf8");
+  for (const name of await readdir(join(cwd, "dist/assets"))) assert.ok(html.includes(name), name);
   const devices = [
     { ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 620 })), item: "Oil", note: "Ready to drive" },
     {
