@@ -66,7 +66,7 @@ export async function readProblem(node, response) {
     .catch(() => ({}));
   const { status } = response;
   if (typeof problem?.type !== "string" || !problem.type.startsWith(PROBLEM_PREFIX)) {
-    const message = `${node} did not respond: a proxy responded with status ${status}`;
+    const message = `${node} did not respond: a proxy responded with ${status}, without Grapevine-Api`;
     const error = new GrapevineError(message, { kind: "unreachable", node });
     return Object.assign(error, { proxyStatus: status });
   }

@@ -420,7 +420,8 @@ export class Grapevine {
         cache,
         credentials: "omit",
       });
-      const problem = response.ok ? undefined : await readProblem(node, response);
+      const isSuccess = response.ok && response.headers.has("Grapevine-Api");
+      const problem = isSuccess ? undefined : await readProblem(node, response);
       if (problem?.proxyStatus) {
         problem.mayHaveHappened = path !== "/ping";
         throw problem;

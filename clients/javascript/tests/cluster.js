@@ -263,6 +263,7 @@ export class ReverseProxy {
   /** `open`; `silent`: takes requests and never responds; or the status of its own error page. @type {string | number} */
   #state = "open";
   #server = http.createServer();
+  page = { type: "text/html", text: "<h1>Error</h1>" };
 
   /** @param {string} address */
   static async to(address) {
@@ -270,7 +271,7 @@ export class ReverseProxy {
     proxy.#server.on("request", (request, response) => {
       const { method, headers, url } = request;
       if (typeof proxy.#state === "number")
-        response.writeHead(proxy.#state, { "Content-Type": "text/html" }).end("<h1>Error</h1>");
+        response.writeHead(proxy.#state, { "Content-Type": proxy.page.type }).end(proxy.page.text);
       if (proxy.#state !== "open") return;
       const upstream = http.request(`http://${address}${url}`, { method, headers }, (answer) =>
         answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),

@@ -11,7 +11,7 @@ await copy.sync();
 let request;
 globalThis.fetch = async (url, options) => {
   // A copy sends counts only after a node has responded.
-  if (String(url).endsWith("/healthz")) return Response.json({});
+  if (String(url).endsWith("/healthz")) return Response.json({}, { headers: { "Grapevine-Api": "1" } });
   if (options?.body) request = JSON.parse(String(options.body));
   throw new TypeError("the network is down");
 };

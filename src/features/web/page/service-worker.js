@@ -20,6 +20,11 @@ self.addEventListener("fetch", (event) => {
   if (pathname === PAGE) event.respondWith(page(event.request));
 });
 
+// A proxy, a firewall or a captive portal may respond with a page of its own.
+function isFromNode({ ok, headers }) {
+  return ok && headers.has("Grapevine-Api");
+}
+
 async function file(request) {
   return (await caches.match(request)) ?? fetch(request);
 }
@@ -28,8 +33,7 @@ async function page(request) {
   const cached = await caches.match(PAGE);
   if (!cached) return fetch(request);
   const late = new Promise((resolve) => setTimeout(resolve, TIMEOUT_MS, cached));
-  // A proxy responds with an error while its node is away.
-  const fresh = fetch(request).then((response) => (response.status < 500 ? response : cached));
+  const fresh = fetch(request).then((response) => (isFromNode(response) ? response : cached));
   return Promise.race([fresh, late]).catch(() => cached);
 }
 
@@ -40,7 +44,7 @@ async function keep(version, files) {
   if (!(await caches.match(PAGE, { cacheName }))) {
     const responses = await Promise.all(files.map((name) => fetch(name)));
     const [html, ...parts] = responses;
-    const isWhole = responses.every(({ ok, headers }) => ok && !headers.get("Cache-Control")?.includes("no-store"));
+    const isWhole = responses.every((part) => isFromNode(part) && !part.headers.get("Cache-Control")?.includes("no-store"));
     // Another version may have started meanwhile. The next visit keeps that one.
     if (!isWhole || !(await html.clone().text()).includes(`/web/${version}/`)) return;
     const cache = await caches.open(cacheName);

@@ -182,7 +182,7 @@ test("an edit of an object in a map leaves a colleague's part of it alone", asyn
   await context.close();
 });
 
-for (const state of /** @type {const} */ ([502, "silent"])) {
+for (const state of /** @type {const} */ ([502, 401, 200, "silent"])) {
   test(`behind a proxy that is ${state}, the page shows its copy at once, and says that it is offline`, async (t) => {
     await grapevine.contacts.put("fay", { name: "Fay Moe", note: "from the copy" });
     const proxy = await ReverseProxy.to(cluster.nodes[0].http);
@@ -200,7 +200,7 @@ for (const state of /** @type {const} */ ([502, "silent"])) {
     await page.getByRole("option").filter({ hasText: "Fay Moe" }).click();
     await page.getByText("from the copy").waitFor();
     assert.equal(hasTimedOut, false);
-    if (state === 502) await page.reload();
+    if (state !== "silent") await page.reload();
     await page.getByText("Offline", { exact: true }).waitFor({ timeout: 30_000 });
     await page.getByRole("option").filter({ hasText: "Fay Moe" }).waitFor();
     await page.getByRole("link", { name: "Edit" }).click();

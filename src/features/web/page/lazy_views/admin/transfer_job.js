@@ -95,7 +95,8 @@ export function upload(file) {
     });
     const { status, responseText } = request;
     if (status === 0) throw new GrapevineError(`${node} did not respond`, { kind: "unreachable" });
-    if (status !== 200) throw await readProblem(node, new Response(responseText, { status }));
+    if (status !== 200 || !request.getResponseHeader("Grapevine-Api"))
+      throw await readProblem(node, new Response(responseText, { status }));
     // A file that was saved earlier does not tell the other site of this import.
     publish("bundle");
     // The copy in this browser may need a while to notice a large import.
