@@ -5,8 +5,10 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
+import { openDatabase } from "../src/copy/database.js";
+import { indexedDbStorage as storage } from "../src/copy/storage/indexed_db.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice } from "./device.js";
+import { openDevice, untilSynced } from "./device.js";
 
 const ISSUER = "https://login.example";
 const { publicKey, privateKey } = generateKeyPairSync("ed25519");
@@ -31,6 +33,7 @@ before(async () => {
     "--jwt-audience=app",
     `--jwt-keys=${keys}`,
     "--jwt-write=users/{sub}/",
+    "--jwt-write=crews/{teams}/",
     "--jwt-read=teams/{teams}/",
   ]);
 });
@@ -85,7 +88,7 @@ for (const [kind, tokenOf] of Object.entries(KINDS))
   });
 
 for (const tokenOf of [jwt, named])
-  test(`wider rights fetch older records, and narrower rights hide them: ${tokenOf.name}`, async (context) => {
+  test(`wider rights fetch older records, and narrower rights remove them: ${tokenOf.name}`, async (context) => {
     const name = uuid();
     await admin.maps.put("users/ann/deleted", { text: "x" });
     const { copy, client, ids } = await openDevice(context, node, { name, token: await tokenOf("ann") });
@@ -130,4 +133,129 @@ test("edits without an owner go to the first user who has their keys", async (co
   offline.copy.close();
   for (const user of ["bob", "cy"]) (await openDevice(context, node, { name, token: await jwt(user) })).copy.close();
   assert.deepEqual(await admin.maps.get("users/cy/1"), { text: "waits" });
+});
+
+/** Returns the copied data on the disk, as text. @param {string} name */
+async function storedText(name) {
+  const database = await openDatabase(name, storage);
+  const rows = await database.read(["entities", "meta"], ({ entities, meta }) =>
+    Promise.all([entities.list(), meta.list(), meta.keys()]),
+  );
+  database.close();
+  return JSON.stringify(rows);
+}
+
+for (const action of /** @type {const} */ (["clear", "delete"]))
+  for (const tokenOf of [jwt, named])
+    test(`after ${action}(), all tabs switch to the next user: ${tokenOf.name}`, async (context) => {
+      const [name, first, next] = [uuid(), uuid(), uuid()];
+      await admin.maps.put(`users/${first}/1`, { text: "private" });
+      let token = await tokenOf(first);
+      const open = () => openDevice(context, node, { name, token: () => token });
+      const tabs = [await open(), await open()];
+      const [one, other] = tabs;
+      const live = other.notes.query();
+      live.subscribe(() => {});
+      for (const { link } of tabs) link.set("partitioned");
+      await one.notes.put(`users/${first}/2`, { text: "unsent" });
+      await until(() => live.getSnapshot().length === 2, "the other tab has both records");
+      await one.ids();
+      await one.copy[action]();
+      /** @type {unknown[]} */
+      const visible = [];
+      one.notes.query().subscribe((records) => visible.push(...records))();
+      assert.deepEqual(visible, []);
+      await until(() => live.getSnapshot().length === 0, "the other tab is empty");
+      for (const { copy, notes, link, ids } of tabs) {
+        await assert.rejects(notes.put("users/late", { text: "x" }), { kind: "signed-out" });
+        link.set("open");
+        await copy.sync();
+        assert.deepEqual([await ids(), await copy.edits()], [[], []]);
+      }
+      assert.doesNotMatch(await storedText(name), /private/);
+
+      token = await tokenOf(next);
+      await one.client.renewToken();
+      await until(() => other.client.token === token, "the other tab has the next token");
+      await untilSynced(other.copy);
+      await other.notes.put(`users/${next}/1`, { text: "next" });
+      for (const { copy, ids } of tabs) {
+        await untilSynced(copy);
+        assert.deepEqual([await ids(), copy.state.waiting, await copy.outcomes()], [[`users/${next}/1`], 0, []]);
+      }
+      token = await tokenOf(first);
+      await one.client.renewToken();
+      await until(() => other.client.token === token, "the other tab has the first user again");
+      await untilSynced(other.copy);
+      assert.deepEqual(await admin.maps.get(`users/${first}/2`), action === "clear" ? { text: "unsent" } : undefined);
+    });
+
+test("a tab that has not heard of a sign-out stores nothing", async (context) => {
+  const [name, token] = [uuid(), await jwt("ann")];
+  /** @type {typeof storage} */
+  const silent = { open: async (name, schema) => Object.assign(await storage.open(name, schema), { broadcast() {} }) };
+  const one = await openDevice(context, node, { name, token, storage: silent });
+  const other = await openDevice(context, node, { name, token });
+  await one.copy.clear();
+  await other.copy.sync();
+  assert.deepEqual(await other.ids(), []);
+  assert.doesNotMatch(await storedText(name), /users\/ann/);
+});
+
+test("a tab whose token function still gives the last user stays signed out", async (context) => {
+  const name = uuid();
+  const one = await openDevice(context, node, { name, token: await jwt("ann") });
+  const other = await openDevice(context, node, { name, token: () => jwt("ann") });
+  const { token } = other.client;
+  const clearing = one.copy.clear();
+  one.client.token = await jwt("bob");
+  await clearing;
+  await until(() => other.client.token !== token, "the other tab has called its function");
+  for (const { copy } of [one, other]) await copy.sync();
+  assert.deepEqual([await one.ids(), await other.ids()], [["users/bob/1"], []]);
+});
+
+test("a user who signs in with the same token is back in all tabs", async (context) => {
+  const options = { name: uuid(), token: await jwt("bob") };
+  const tabs = [await openDevice(context, node, options), await openDevice(context, node, options)];
+  await tabs[0].copy.clear();
+  tabs[0].client.token = options.token;
+  for (const { ids } of tabs) await until(async () => (await ids()).length === 1, "the tab has the record");
+});
+
+test("an edit with an empty token is refused, and clear() still finds the last user", async (context) => {
+  const name = uuid();
+  const used = await openDevice(context, node, { name, token: await jwt("ann") });
+  used.client.token = "";
+  const refused = await openDevice(context, node, { isOffline: true });
+  refused.link.set("open");
+  await assert.rejects(refused.copy.sync(), { status: 401 });
+  const reloaded = await openDevice(context, node, { name, isOffline: true });
+  const fresh = await openDevice(context, node, { token: () => "", isOffline: true });
+  for (const { copy, notes } of [used, refused, reloaded, fresh]) {
+    await assert.rejects(notes.put("users/ann/2", { text: "x" }), { kind: "signed-out" });
+    await assert.rejects(copy.counter("users/ann/count").increment(), { kind: "signed-out" });
+  }
+  await used.copy.clear();
+  assert.doesNotMatch(await storedText(name), /users\/ann/);
+});
+
+test("the records of a former team leave the disk, and its waiting edits stay listed", async (context) => {
+  const name = uuid();
+  const { copy, client, notes, link, ids } = await openDevice(context, node, { name, token: await jwt("dee", ["red"]) });
+  await notes.put("crews/red/1", { text: "private" });
+  await copy.sync();
+  link.set("partitioned");
+  await notes.update("crews/red/1", { rank: 1 });
+  client.token = await jwt("dee");
+  link.set("open");
+  await untilSynced(copy);
+  assert.doesNotMatch(await storedText(name), /private|crews\/red/);
+  assert.deepEqual(
+    (await copy.outcomes()).map(({ status, edit }) => [status, edit.patch]),
+    [["rejected", { rank: 1 }]],
+  );
+  client.token = await jwt("dee", ["red"]);
+  await copy.sync();
+  assert.deepEqual(await ids(), ["crews/red/1"]);
 });

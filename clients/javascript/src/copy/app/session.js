@@ -154,13 +154,13 @@ export class Session {
 
   /**
    * Another tab has a new user or new rights, so the token function may have them too.
-   * @param {SignIn & { previous?: string }} announcement
+   * @param {Partial<SignIn> & { previous?: string }} announcement Another process sends none.
    */
-  async #follow({ database, mark, previous }) {
+  async #follow({ database, mark, previous } = {}) {
     await this.ready;
     const ours = this.#signIn;
     if (this.isStopped) return;
-    if (ours?.database === database && ours.mark !== mark)
+    if (ours && ours.database === database && ours.mark !== mark)
       this.#reopen(true, () => Object.assign(ours, { mark }));
     else if (this.database && this.database !== previous) return;
     this.#isFollowing = true;
@@ -199,7 +199,7 @@ export class Session {
       assignment = await assignDatabase(name, token, identity, storage);
     }
     this.#registry ??= Object.assign(await openRegistry(name, storage), {
-      onMessage: (/** @type {any} */ data) => data && this.#follow(data).catch(console.error),
+      onMessage: (/** @type {any} */ data) => this.#follow(data).catch(console.error),
     });
     const readable = readableKeys(assignment?.rights);
     const own = assignment && (await this.#openSignedIn(assignment, isFollower));
