@@ -1,12 +1,14 @@
 // A local copy attaches files to records, sends them by parts, and caches the files of others.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { after, before, test } from "node:test";
-import { attachmentsOf, Grapevine, uuid } from "../src/client.js";
+import { attachmentsOf, Grapevine, sqliteStorage, uuid } from "../src/client.js";
 import { PART_BYTES, partKey } from "../src/copy/app/files/attachment.js";
 import { Sha256 } from "../src/copy/app/files/sha256.js";
-import { Cluster, until } from "./cluster.js";
+import { Cluster, program, until } from "./cluster.js";
 import { openDevice, untilSynced } from "./device.js";
+import { Database, temporaryPath } from "./sqlite.js";
 
 /** @import { TestContext } from "node:test" */
 /** @import { Attachment, Collection } from "../src/client.js" */
@@ -226,6 +228,34 @@ test("the cache evicts the least recently used file, and never one that waits", 
   const states = [];
   for (const attachment of [a, b, c, large]) states.push((await bob.status(attachment)).state);
   assert.deepEqual(states, ["here", "on_its_way", "here", "on_its_way"]);
+});
+
+test("a full disk evicts the cache for a new file, and otherwise refuses the file with its edit", async (t) => {
+  const driver = new Database(temporaryPath());
+  const ann = await (await newTeam(t)).open({ storage: sqliteStorage(driver) });
+  await ann.attach(photo(PART_BYTES));
+  await ann.sent();
+  ann.link.set("partitioned");
+  const [pages] = Object.values(driver.prepare("PRAGMA page_count").all()[0] ?? {});
+  driver.exec(`PRAGMA max_page_count = ${Number(pages) + 10}`);
+  const unsent = await ann.attach(photo(PART_BYTES));
+  await assert.rejects(ann.attach(photo(PART_BYTES)), { name: "QuotaExceededError" });
+  assert.equal((await ann.photos()).length, 2);
+  assert.equal((await ann.status(unsent)).blob?.size, PART_BYTES);
+});
+
+test("a copy and the command line read each other's files", async (t) => {
+  const { prefix, token, open } = await newTeam(t);
+  const ann = await open();
+  const env = { ...process.env, GRAPEVINE_NODE: admin.nodes[0], GRAPEVINE_TOKEN: token };
+  const blob = photo(PART_BYTES + 1);
+  const ours = await ann.attach(blob);
+  await ann.sent();
+  const input = execFileSync(program, ["file", "get", ours.file, "-"], { env });
+  execFileSync(program, ["file", "attach", `${prefix}1`, "photos", "-"], { env, input });
+  await untilSynced(ann.copy);
+  const [theirs] = (await ann.photos()).filter(({ file }) => file !== ours.file);
+  await assertSame(await ann.orders.file(theirs).blob(), blob);
 });
 
 test("prefetch fetches the files that fit the cache, also later ones", async (t) => {

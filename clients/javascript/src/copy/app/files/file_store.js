@@ -45,7 +45,11 @@ export const isUnsent = ({ sentAt, isDiscarded }) => !sentAt && !isDiscarded;
 /** @param {number} size */
 export const cacheCost = (size) => Math.max(size, MIN_ENTRY_BYTES);
 
-/** @param {Record<string, Table>} tables @param {Attachment} attachment @param {Uint8Array[]} content */
+/**
+ * @param {Record<string, Table>} tables
+ * @param {Attachment} attachment
+ * @param {Uint8Array[]} content
+ */
 export function addUpload({ files, parts, uploads }, attachment, content) {
   const id = cacheId(attachment);
   const { file, size } = attachment;
@@ -155,7 +159,12 @@ export class FileStore {
     });
   }
 
-  /** Stores the next part of a download. @param {string} id @param {number} index @param {Uint8Array} part */
+  /**
+   * Stores the next part of a download.
+   * @param {string} id
+   * @param {number} index
+   * @param {Uint8Array} part
+   */
   append(id, index, part) {
     return this.#write(async ({ files, parts }) => {
       const entry = await files.get(id);
@@ -174,7 +183,11 @@ export class FileStore {
     });
   }
 
-  /** Without `changes`, the upload ends. @param {Upload} before @param {Partial<Upload>} [changes] */
+  /**
+   * Without `changes`, the upload ends.
+   * @param {Upload} before
+   * @param {Partial<Upload>} [changes]
+   */
   updateUpload({ id, isDiscarded }, changes) {
     return this.#write(async ({ uploads }) => {
       const upload = await uploads.get(id);

@@ -60,7 +60,9 @@ export class FileSync {
     this.#downloadLoop = new TransferLoop(store, this.#downloads, events);
   }
 
-  /** @param {(collection: string, key: string) => boolean} allows The keys that the user may read. */
+  /**
+   * @param {(collection: string, key: string) => boolean} allows The keys that the user may read.
+   */
   async start(allows) {
     const { signal } = this.#records;
     const { onMessage } = this.#database;

@@ -1,4 +1,4 @@
-// The files of a copy. It remembers which files the application needs, while tokens and users change.
+// The files of a copy. It remembers which ones the application needs, across tokens and users.
 
 import { setBounded } from "../../../util.js";
 import { cacheId, parseAttachment, sizeError, splitBlob } from "./attachment.js";

@@ -49,7 +49,7 @@ export class TransferLoop {
   /**
    * @param {FileStore} store
    * @param {Direction} direction
-   * @param {{ onStart: (id: string) => void, onEnd: (id: string) => Promise<void> }} events Of steps.
+   * @param {{ onStart: (id: string) => void, onEnd: (id: string) => Promise<void> }} events
    */
   constructor(store, direction, events) {
     this.#store = store;
