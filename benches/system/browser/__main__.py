@@ -32,6 +32,7 @@ from ..common import (
 from ..peers.merge import batches, start_couchdb
 
 SITES = 100
+MAX_BATCH = 1_000
 TIMEOUT_S = 1_800
 
 
@@ -123,6 +124,8 @@ def main():
     options = parse_with_parts(parser, COLUMNS)
     if options.records < max(options.edits, SITES):
         parser.error(f"--records must be at least --edits, and at least {SITES}")
+    if options.edits > MAX_BATCH:
+        parser.error(f"--edits must be at most {MAX_BATCH}, the size of a batch")
     titles = [COLUMNS[part][0] for part in options.parts]
     has_peers = options.parts != ["grapevine"]
     for program in [options.chromium] + ([options.couchdb] if has_peers else []):

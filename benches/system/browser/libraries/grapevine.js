@@ -16,9 +16,11 @@ export function createStore(url) {
     async edit(ids, check) {
       for (const id of ids) await inspections.update(id, { checks: { [check]: true } });
     },
-    async editBatch(ids, check) {
-      for (const id of ids) await inspections.update(id, { checks: { [check]: true } });
-    },
+    editBatch: (ids, check) =>
+      copy.batch((batch) => {
+        const records = batch.collection(inspections);
+        for (const id of ids) records.update(id, { checks: { [check]: true } });
+      }),
     all: () => inspections.list(),
     scan: (site) => inspections.list({ filter: (record) => record.site === site }),
     list: (site) => inspections.list({ where: { site } }),
