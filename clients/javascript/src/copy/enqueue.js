@@ -1,8 +1,8 @@
 // Adds one unit to the queue: an edit, or a group.
 
-import { editsOf, entityOf } from "./database.js";
+import { editsOf, entityOf, rowKey } from "./database.js";
 import { checkEdit, isRefused, nextEditId } from "./edits.js";
-import { joinedCount, prepareEdit } from "./prepare.js";
+import { joinedCount, needsValue, prepareEdit } from "./prepare.js";
 import { jsonBytes, unitRange } from "./queue.js";
 
 /** @import { Table } from "./database.js" */
@@ -82,9 +82,15 @@ export async function takeOutcomes(outcomes, seq) {
  * @param {EnqueueOptions} options
  */
 async function prepareAll({ entities, edits: queue, meta }, given, { isCopied, keepsRead }) {
-  const [lastId, hasWaiting] = await Promise.all([
+  const hasWaiting = given.length === 1 || (await queue.lastKey());
+  const [lastId, rows, queued] = await Promise.all([
     meta.get("lastEdit"),
-    given.length === 1 || queue.lastKey(),
+    Promise.all(given.map(({ edit }) => entities.get([edit.collection, rowKey(edit)]))),
+    Promise.all(
+      given.map(({ edit }) =>
+        hasWaiting && needsValue(edit) ? editsOf(queue, [edit.collection, edit.key]) : [],
+      ),
+    ),
   ]);
   const reads = new Map();
   /** @type {Table["get"]} */
@@ -93,14 +99,17 @@ async function prepareAll({ entities, edits: queue, meta }, given, { isCopied, k
   /** @type {Map<string, Promise<PendingEdit[]>>} */
   const earlierEdits = new Map();
   let lastNewId = lastId;
-  const results = given.map(({ edit, basis, original }) => {
+  const results = given.map(({ edit, basis, original }, index) => {
     lastNewId = nextEditId(lastNewId);
-    const context = { id: lastNewId, lastId, isCopied: isCopied(edit), keepsRead };
+    const context = {
+      id: lastNewId,
+      lastId,
+      isCopied: isCopied(edit),
+      keepsRead,
+      stored: rows[index],
+    };
     const earlier = earlierEdits.get(entityOf(edit)) ?? Promise.resolve([]);
-    const readWaiting = async () =>
-      (
-        await Promise.all([hasWaiting ? editsOf(queue, [edit.collection, edit.key]) : [], earlier])
-      ).flat();
+    const readWaiting = async () => [...queued[index], ...(await earlier)];
     const result = prepareEdit(tables, edit, basis, { ...context, readWaiting }).then((prepared) =>
       prepared ? [/** @type {PendingEdit} */ ({ ...prepared, ...original })] : [],
     );

@@ -1,7 +1,7 @@
 // Prepares an edit for the queue: its id, its time, and the version that the person had read.
 
 import { GrapevineError } from "../error.js";
-import { editsOf, rowKey } from "./database.js";
+import { editsOf } from "./database.js";
 import { applyEdit, baseOf, createdPaths, overlaps } from "./edits.js";
 import { rowWriter } from "./rows.js";
 import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
@@ -20,12 +20,15 @@ import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
  *   fields that the person knows: those of `read`, with the own edits since.
  */
 
+/** True if an edit depends on the earlier edits of its entity. @param {Edit} edit */
+export const needsValue = ({ collection, op }) => collection === "contacts" || op === "patch";
+
 /**
  * Returns nothing if `patchFrom` finds no change.
  * @param {Record<string, Table>} tables
  * @param {Edit} edit
  * @param {Basis} basis
- * @param {{ id: string, lastId?: string, isCopied: boolean, keepsRead: boolean,
+ * @param {{ id: string, lastId?: string, isCopied: boolean, keepsRead: boolean, stored: unknown,
  *   readWaiting: () => Promise<PendingEdit[]> }} context `lastId` is that of the last stored edit.
  * @returns {Promise<Omit<PendingEdit, "seq"> | undefined>}
  * @internal
@@ -34,11 +37,9 @@ export async function prepareEdit({ entities, meta }, edit, basis, context) {
   const { id, lastId, isCopied, keepsRead, readWaiting } = context;
   const { collection, key } = edit;
   const { read, seen, lastEdit, patchFrom, mustExist } = basis;
-  const needsValue = collection === "contacts" || edit.op === "patch";
-  const [stored, waiting] = await Promise.all([
-    entities.get([collection, rowKey(edit)]),
-    needsValue ? readWaiting() : [],
-  ]);
+  /** @type {any} */
+  const stored = context.stored;
+  const waiting = needsValue(edit) ? await readWaiting() : [];
   const isFromCopy = lastEdit !== undefined;
   if (read?.version && !stored && keepsRead && !isFromCopy) {
     const putRow = await rowWriter({ entities, meta });
@@ -52,7 +53,7 @@ export async function prepareEdit({ entities, meta }, edit, basis, context) {
   // Only times order the values of a key, so a slow request must not make this one later.
   if (collection === "kv")
     return { ...prepared, not_after: now.getTime() + (await readClockOffset(meta)) };
-  if (!needsValue) return prepared;
+  if (!needsValue(edit)) return prepared;
   if (collection === "contacts") {
     const contact = read ?? waiting.reduce(applyEdit, stored?.value);
     return { ...prepared, name: contact?.name, base: baseOf(contact, edit.patch) };
