@@ -72,7 +72,9 @@ export async function waitingEdits(queue, edits) {
   const keys = new Map(
     edits.map(({ collection, key }) => [`${collection} ${key}`, [collection, key]]),
   );
-  const reads = [...keys.values()].map((key) => editsOf(queue, key));
+  // One request is cheaper than one for each key.
+  const isShort = (await queue.keys({}, keys.size + 1)).length <= keys.size;
+  const reads = isShort ? [queue.list()] : [...keys.values()].map((key) => editsOf(queue, key));
   for (const edit of (await Promise.all(reads)).flat()) byEntity.get(entityOf(edit))?.push(edit);
   return byEntity;
 }

@@ -76,16 +76,17 @@ export async function download(
     signal.throwIfAborted();
     const result = await database.write(TABLES, async (tables) => {
       const { meta, edits } = tables;
-      const [[waiting], lastEdit = ""] = await Promise.all([
+      const [[waiting], lastEdit = "", lastSent = 0] = await Promise.all([
         edits.list({}, 1),
         meta.get("lastEdit"),
+        meta.get("lastSent"),
       ]);
       // Another tab has sent edits, and has no results yet. If the page contains these edits, the
       // copy would apply them a second time.
       const next = isSuspended(waiting)
         ? (await edits.list()).find((edit) => !isSuspended(edit))
         : waiting;
-      if (page?.items.length && next?.isSent) return "upload";
+      if (page?.items.length && next?.seq <= lastSent) return "upload";
       // Another tab has stored a newer page, or has cleared the copy.
       if ((await readProgress(meta, scope)).since !== since) return "retry";
       // A removed member that is long, or no text, has no name in the list.

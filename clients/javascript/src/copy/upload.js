@@ -67,10 +67,7 @@ export class Uploader {
     const first = await this.#database.read(["edits"], ({ edits }) =>
       edits.list({}, MIN_PROBED_EDITS),
     );
-    if (
-      first.length === MIN_PROBED_EDITS ||
-      first.some((edit) => edit.group || edit.collection === "counters")
-    )
+    if (first.length === MIN_PROBED_EDITS || first.some(tracksSending))
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
@@ -133,7 +130,13 @@ export class Uploader {
       const { bytes } = this.#size;
       const batch = fitting(await nextEdits(queue, cursor, bytes), bytes);
       for (const { overQuota, blocked, ...edit } of batch)
-        if (!edit.isSent || overQuota || blocked) queue.put({ ...edit, isSent: true });
+        if (overQuota || blocked || (!edit.isSent && tracksSending(edit)))
+          queue.put({ ...edit, isSent: true });
+      if (batch.length)
+        meta.put(
+          Math.max((await meta.get("lastSent")) ?? 0, batch[batch.length - 1].seq),
+          "lastSent",
+        );
       return { batch, recent: batch.length ? await readRecent(meta) : [] };
     });
     if (batch.length === 0) {
@@ -307,12 +310,12 @@ export class Uploader {
     const versions = new Map();
     /** @type {Map<string, PendingEdit>} */
     const lastEdits = new Map();
+    const range = { from: batch[0].seq, to: batch[batch.length - 1].seq + 1 };
     const [queued, rows] = await Promise.all([
-      pending
-        .keys({ from: batch[0].seq, to: batch[batch.length - 1].seq + 1 })
-        .then((keys) => new Set(keys)),
+      pending.keys(range).then((keys) => new Set(keys)),
       Promise.all(batch.map((edit) => entities.get([edit.collection, rowKey(edit)]))),
     ]);
+    const finished = [];
     const mergedMs = Date.now();
     const current = new Map(batch.map((edit, index) => [entityOf(edit), rows[index]]));
     for (const [index, result] of results.entries()) {
@@ -321,7 +324,7 @@ export class Uploader {
       if (isOverQuota(result)) continue;
       // Another tab may have sent it too.
       if (!queued.has(edit.seq)) continue;
-      pending.delete(edit.seq);
+      finished.push(edit.seq);
       const { status, later, why, version, deleted, mayHaveHappened } = result;
       if (later || deleted || !isMerged(result))
         outcomes.put({
@@ -343,6 +346,10 @@ export class Uploader {
       current.set(entityOf(edit), row);
       lastEdits.set(entityOf(edit), edit);
     }
+    if (finished.length === queued.size) pending.clear(range);
+    else for (const seq of finished) pending.delete(seq);
+    // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
+    if (!(await pending.lastKey())) pending.clear();
     const putRow = await rowWriter({ entities, meta });
     for (const [entity, edit] of lastEdits) {
       if (current.get(entity)) {
@@ -354,7 +361,6 @@ export class Uploader {
       }
     }
     // Later edits of the same entity were made with these in view.
-    if (!(await pending.lastKey())) versions.clear();
     const waiting = await waitingEdits(
       pending,
       [...versions.values()].map(({ edit }) => edit),
@@ -369,6 +375,13 @@ export class Uploader {
     }
   }
 }
+
+/**
+ * Counts and groups need their own `isSent`. For the others, "lastSent" in `meta` is exact enough,
+ * and saves a write for each.
+ * @param {PendingEdit} edit
+ */
+const tracksSending = (edit) => edit.group || edit.collection === "counters";
 
 /** @param {{ status: string }} result */
 const isOverQuota = ({ status }) => status === "over_quota";
