@@ -159,6 +159,7 @@ export interface Schemas {
   Duration: Duration;
   Email: Email;
   EmailBody: EmailBody;
+  EntityClock: EntityClock;
   ExportBody: ExportBody;
   FieldChange: FieldChange;
   FieldNumber: FieldNumber;
@@ -221,12 +222,15 @@ export interface Schemas {
   Page_TopicSettings: Page_TopicSettings;
   Page_Value: Page_Value;
   PartitionSize: PartitionSize;
+  PathWrite: PathWrite;
   Phone: Phone;
   PhoneBody: PhoneBody;
   Photo: Photo;
   PostalAddress: PostalAddress;
   PrefixInfo: PrefixInfo;
   Problem: Problem;
+  PruneFilesBody: PruneFilesBody;
+  PruneFilesReport: PruneFilesReport;
   PurgeBody: PurgeBody;
   PurgeReport: PurgeReport;
   QuotaBody: QuotaBody;
@@ -601,6 +605,10 @@ export interface CardReport {
  */
 export interface Change {
   /**
+   * Only in `/v1/changes` with `allow_behind`.
+   */
+  clock?: EntityClock;
+  /**
    * The collection: `contacts`, `counters`, `kv`, `maps`, `sets` or `topics`.
    */
   collection: string;
@@ -633,6 +641,10 @@ export interface Change {
  * A page of changes.
  */
 export interface ChangesPage {
+  /**
+   * Only from a node that is behind: the positions whose writes it lacks, separated by commas.
+   */
+  awaited?: string;
   /**
    * The changed entities.
    */
@@ -1257,6 +1269,31 @@ export interface EmailBody {
    * The label, such as `home` or `work`.
    */
   label?: string | null;
+}
+/**
+ * The writes to an entity that a node has. It shows which of two values is newer.
+ */
+export interface EntityClock {
+  /**
+   * In `maps`, from a node that is behind: the writes to each value.
+   */
+  paths?: PathWrite[];
+  /**
+   * In `counters`: the sum of the counts of each writer, as digits.
+   */
+  sums?: {
+    [k: string]: string;
+  };
+  /**
+   * In `kv`: the time of the value or the deletion, in milliseconds since 1970.
+   */
+  time_ms?: number;
+  /**
+   * A vector clock: the number of the last write of each writer.
+   */
+  writes: {
+    [k: string]: number;
+  };
 }
 /**
  * The selection of data for a bundle.
@@ -2067,7 +2104,8 @@ export interface MembersBody {
 export interface MergeBody {
   /**
    * At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that
-   * operation. `version` is the version that the client had read.
+   * operation. `version` is the version that the client had read. Edits that follow each other
+   * and have the same string as `group` are stored together, or not at all.
    *
    * @maxItems 1000
    */
@@ -2539,6 +2577,23 @@ export interface PartitionSize {
   partition: number;
 }
 /**
+ * A write that has set or removed one value of a map.
+ */
+export interface PathWrite {
+  /**
+   * The field, and the names that lead from it to a nested value.
+   */
+  path: string[];
+  /**
+   * The number of the write.
+   */
+  seq: number;
+  /**
+   * The writer, as in `writes`.
+   */
+  writer: string;
+}
+/**
  * A phone number of a contact.
  */
 export interface Phone {
@@ -2708,6 +2763,36 @@ export interface Problem {
     | "urn:problem-type:grapevine:not-reached"
     | "urn:problem-type:grapevine:behind"
     | "urn:problem-type:grapevine:gone";
+}
+/**
+ * The unused files to delete.
+ */
+export interface PruneFilesBody {
+  /**
+   * Counts the files, and deletes nothing.
+   */
+  dry_run?: boolean;
+  /**
+   * Only files whose newest part has at least this age, in seconds; 30 days by default.
+   */
+  older_than?: Duration;
+  /**
+   * Only files whose keys begin with this text. Records under all prefixes can name them.
+   */
+  prefix?: string;
+}
+/**
+ * The files that were deleted, or that a dry run has found.
+ */
+export interface PruneFilesReport {
+  /**
+   * Their total size.
+   */
+  bytes: number;
+  /**
+   * The number of files, including incomplete ones.
+   */
+  files: number;
 }
 /**
  * The data to purge. Give one of the fields.

@@ -323,6 +323,7 @@ export class Grapevine {
       ;
       round++, backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS)
     ) {
+      /** @type {GrapevineError | undefined} */
       let lastError;
       let isBehind = false;
       const nodes = call.node ? [call.node] : this.nodes;
@@ -353,7 +354,8 @@ export class Grapevine {
           if (!error.isTemporary || error.isThrottled || (isWrite && !repeatable)) throw error;
           inDoubt ||= isWrite;
           isBehind ||= error.kind === "behind" && error.field === "Grapevine-Token";
-          lastError = error;
+          // The caller can go on with a node that is behind.
+          if (lastError?.kind !== "behind") lastError = error;
         }
       }
       if (isBehind && this.onSessionLost) {

@@ -187,6 +187,8 @@
 /**
  * @typedef {object} CopyState
  * @property {boolean} isOnline Whether a node responded last time. True until the first attempt.
+ * @property {boolean} isBehind True while the copy goes on with a node that lacks writes which
+ *   another node had.
  * @property {string[]} complete The collections that were copied to their end.
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
  *   copy then has only those that were given to `keep`, or edited.

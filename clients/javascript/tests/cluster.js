@@ -66,6 +66,8 @@ export class Playground {
   /** @type {string[]} */
   urls = [];
   #url = "";
+  /** Needed once the cluster has access tokens. @type {Record<string, string>} */
+  headers = {};
   close = async () => {};
 
   /** @param {string[]} settings */
@@ -95,13 +97,14 @@ export class Playground {
   /** Connects all nodes, and waits until they agree. */
   async heal() {
     await this.#control("heal");
+    const { headers } = this;
     for (const url of this.urls)
-      await until(async () => (await fetch(`${url}/v1/cluster/convergence?wait=5s`)).ok, "the nodes agree", 60);
+      await until(async () => (await fetch(`${url}/v1/cluster/convergence?wait=5s`, { headers })).ok, "the nodes agree", 60);
   }
 
   /** @param {string} action */
   async #control(action) {
-    const response = await fetch(new URL(`/dev/${action}`, this.#url), { method: "POST" });
+    const response = await fetch(new URL(`/dev/${action}`, this.#url), { method: "POST", headers: this.headers });
     /** @type {{ url: string }[]} */
     const nodes = await response.json();
     this.urls = nodes.map(({ url }) => url);

@@ -3,9 +3,10 @@
 import { GrapevineError } from "../error.js";
 import { uuid } from "../util.js";
 import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
-import { checkPosition, download, readProgress } from "./download.js";
+import { download } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
 import { enqueue, takeOutcomes } from "./enqueue.js";
+import { readProgress } from "./progress.js";
 import { unitRange } from "./queue.js";
 import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
@@ -85,6 +86,7 @@ export class SyncedStore extends EventTarget {
   /** @type {CopyState} */
   state = {
     isOnline: true,
+    isBehind: false,
     complete: [],
     partial: [],
     waiting: 0,
@@ -128,8 +130,9 @@ export class SyncedStore extends EventTarget {
   async start() {
     await this.#count();
     const { signal } = this.#stopping;
-    // No event says that the nodes have space again.
-    const sync = () => this.#queueSync().then(() => !this.#uploader.quotaError);
+    // No event says that the nodes have space again, or have got the missing writes.
+    const sync = () =>
+      this.#queueSync().then(() => !this.#uploader.quotaError && !this.state.isBehind);
     if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
   }
 
@@ -357,20 +360,27 @@ export class SyncedStore extends EventTarget {
   }
 
   /** @returns {Promise<void>} */
-  async #sync() {
+  async #sync(mayEndSession = true) {
     const { signal } = this.#stopping;
     try {
       signal.throwIfAborted();
       await this.#access.verify();
       signal.throwIfAborted();
       if (!this.state.isOnline) await this.#uploader.probe();
-      await this.#uploader.repeatSinceDownload();
+      await this.#uploader.repeatMerged();
       const upload = () => this.#uploader.sendAll((sent) => this.#onSent(sent));
       await upload();
       await this.#downloadAfter;
+      /** @type {Promise<boolean> | undefined} */
+      let repetition;
+      const repeat = () => {
+        repetition ??= this.#uploader.repeatMerged(true);
+        return repetition;
+      };
       const options = {
         signal,
         upload,
+        repeat,
         onChange: this.#changed.bind(this),
         loadRecovery: this.#loadRecovery,
       };
@@ -391,14 +401,10 @@ export class SyncedStore extends EventTarget {
     } catch (error) {
       if (signal.aborted) return;
       const { kind, field } = /** @type {GrapevineError} */ (error);
-      const isBehind = kind === "behind" && field === "Grapevine-Token";
-      // After a restore, the session waits for writes that no node will ever get.
-      if (
-        isBehind &&
-        (await checkPosition(this.#client, this.#database, this.#scopes, signal)) === "gone"
-      ) {
+      // The node with the last writes may never return. The copy sends its own edits again.
+      if (kind === "behind" && field === "Grapevine-Token" && mayEndSession) {
         this.#client.newSession();
-        return this.#sync();
+        return this.#sync(false);
       }
       const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
       const isDiskFull = /** @type {Error} */ (error).name === "QuotaExceededError";
@@ -445,9 +451,12 @@ export class SyncedStore extends EventTarget {
       if (outcomeKeys !== this.#outcomeKeys)
         failed = unread - (await outcomes.list()).filter(isMerged).length;
       this.#outcomeKeys = outcomeKeys;
-      const areComplete = progress.map(({ isComplete }) => isComplete);
+      const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
+      const isBehind = progress.some(({ detour }) => detour);
+      // The loop must begin to poll.
+      if (isBehind && !this.state.isBehind) this.#syncSoon();
       const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-      this.#set({ waiting, unread, failed, complete });
+      this.#set({ waiting, unread, failed, complete, isBehind });
     });
   }
 

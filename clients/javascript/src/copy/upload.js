@@ -202,14 +202,15 @@ export class Uploader {
 
   /**
    * Sends the merged edits again that no download has followed. Otherwise the next download could
-   * come from a node without them, and bring back older values.
+   * come from a node without them, and bring back older values. Returns true if any are retained.
+   * @param {boolean} [all] Also sends those that a download has followed.
    */
-  async repeatSinceDownload() {
+  async repeatMerged(all) {
     const [downloaded = 0, recent] = await this.#database.read(["meta"], ({ meta }) =>
       Promise.all([meta.get("downloaded"), readRecent(meta)]),
     );
     // Suspended edits are merged after later ones, so `recent` is not sorted.
-    let start = recent.findIndex(({ seq }) => seq === downloaded) + 1;
+    let start = all ? 0 : recent.findIndex(({ seq }) => seq === downloaded) + 1;
     while (start < recent.length) {
       const batch = fitting(recent.slice(start), this.#size.bytes);
       try {
@@ -222,6 +223,7 @@ export class Uploader {
       }
       start += batch.length;
     }
+    return recent.length > 0;
   }
 
   /** Records that the positions of the copy include all merged edits. */
@@ -340,7 +342,8 @@ export class Uploader {
       if (version) versions.set(entityOf(edit), { edit, version });
       const key = rowKey(edit);
       const stored = current.get(entityOf(edit));
-      const edited = deleted ? undefined : applyEdit(stored?.value, edit);
+      // The node may only lack the record. The next download compares the clocks.
+      const edited = deleted && !stored?.clock ? undefined : applyEdit(stored?.value, edit);
       const value = edited && { ...edited, ...(version && { version }) };
       const row = value && { ...stored, collection, key, value };
       current.set(entityOf(edit), row);

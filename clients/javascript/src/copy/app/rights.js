@@ -21,7 +21,7 @@ export async function removeForbidden(database, { id, allows }) {
   const hasChanged = await database.write(["entities", "meta", "outcomes"], async (tables) => {
     const { entities, meta, outcomes } = tables;
     // Another tab may have downloaded with an older token since the last time.
-    const hadOtherRights = await retirePositions(meta, id);
+    const hadOtherRights = await retirePositions(meta, { id, allows });
     if (!hadOtherRights && (await meta.get("rights")) === id) return false;
     meta.put(id, "rights");
     for (const [collection, key] of /** @type {string[][]} */ (await entities.keys()))
@@ -43,15 +43,18 @@ export async function removeForbidden(database, { id, allows }) {
  * The positions of other rights count on the removed rows. One stays under another key, because it
  * shows if the cluster has lost writes. Returns true if there were any.
  * @param {Table} meta
- * @param {string} id
+ * @param {Omit<Access, "verify">} access
  */
-async function retirePositions(meta, id) {
+async function retirePositions(meta, { id, allows }) {
   const lists = await Promise.all(COLLECTIONS.map((name) => meta.keys(rangeOf(name))));
   const keys = /** @type {string[][]} */ (lists.flat()).filter(
     ([, , rights]) => rights !== id && rights !== FORMER_RIGHTS,
   );
   for (const key of keys) {
-    meta.put(await meta.get(key), [key[0], key[1], FORMER_RIGHTS]);
+    /** @type {import("../progress.js").Progress} */
+    const progress = await meta.get(key);
+    const deletions = progress.deletions?.filter(([row]) => allows(key[0], row));
+    meta.put({ ...progress, deletions }, [key[0], key[1], FORMER_RIGHTS]);
     meta.delete(key);
   }
   return keys.length > 0;

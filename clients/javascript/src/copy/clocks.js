@@ -1,0 +1,65 @@
+// Keeps a change from replacing newer data. `docs/design/requests.md` explains the rules.
+
+import { exactInteger } from "../util.js";
+import { memberOf, mergePatch } from "./edits.js";
+
+/** @import { EntityClock } from "../api.js" */
+/** @import { Counter, MapEntry } from "../types.js" */
+
+/** @typedef {EntityClock & { isCombined?: boolean }} Clock */
+/** @typedef {{ value?: unknown, clock?: Clock }} RowState A deleted row has no value. */
+
+/** Returns the writers of which `one` has more. @param {Clock} one @param {Clock} other */
+const writersAhead = (one, other) =>
+  Object.keys(one.writes).filter((writer) => one.writes[writer] > (other.writes[writer] ?? 0));
+
+/** True if the states have no writer in common. @param {RowState} one @param {RowState} other */
+export const isUnrelated = (one, other) =>
+  one.clock && !Object.keys(one.clock.writes).some((writer) => other.clock?.writes[writer]);
+
+/**
+ * Returns the state of a row after a change.
+ * @param {string} collection
+ * @param {RowState} ours
+ * @param {RowState} theirs
+ * @param {boolean} isBehind True if the node says that it lacks writes.
+ * @returns {RowState}
+ */
+export function newerState(collection, ours, theirs, isBehind) {
+  if (!ours.clock || !theirs.clock) return theirs;
+  const [local, remote] = [ours.clock, theirs.clock];
+  const missing = writersAhead(local, remote);
+  const hasNews = writersAhead(remote, local).length > 0;
+  // A position does not show every missing write, for example those of a third node.
+  if (!isBehind) return missing.length && !hasNews && !local.isCombined ? ours : theirs;
+  if (!hasNews) return ours;
+  if (collection === "kv") return (remote.time_ms ?? 0) < (local.time_ms ?? 0) ? ours : theirs;
+  if (!missing.length) return theirs;
+  if (!ours.value) return collection === "maps" ? ours : theirs;
+  if (!theirs.value) return ours;
+  const clock = { writes: { ...remote.writes }, sums: { ...remote.sums }, isCombined: true };
+  for (const writer of missing) clock.writes[writer] = local.writes[writer];
+  if (collection === "counters") {
+    let sum = BigInt(/** @type {Counter} */ (theirs.value).value);
+    for (const writer of missing) {
+      clock.sums[writer] = local.sums?.[writer] ?? "0";
+      sum += BigInt(clock.sums[writer]) - BigInt(remote.sums?.[writer] ?? 0);
+    }
+    return { value: { ...theirs.value, value: exactInteger(sum) }, clock };
+  }
+  if (collection !== "maps") return ours;
+  const [stored, changed] = /** @type {MapEntry[]} */ ([ours.value, theirs.value]);
+  const isEarlier = Date.parse(changed.updated_at) < Date.parse(stored.updated_at);
+  /** @type {unknown} */
+  let fields = stored.fields;
+  for (const { path, writer, seq } of remote.paths ?? []) {
+    if (seq <= (local.writes[writer] ?? 0)) continue;
+    const value = path.reduce(memberOf, changed.fields);
+    const exists = path.reduce(memberOf, fields) !== undefined;
+    if (value === undefined ? !exists : exists && isEarlier) continue;
+    const leaf = /** @type {unknown} */ (value === undefined ? null : { $replace: value });
+    const patch = path.reduceRight((inner, name) => ({ [name]: inner }), leaf);
+    fields = mergePatch(fields, patch);
+  }
+  return { value: { ...stored, fields }, clock };
+}

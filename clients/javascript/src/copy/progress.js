@@ -1,0 +1,150 @@
+// Stores a page of changes, together with the progress of its download.
+//
+// A position belongs to a collection, a prefix and rights, so `meta` has a progress for each.
+// Each full read begins a new round. Rows get the current round, and at the end of a full read,
+// those of earlier rounds are deleted. If the cluster may have lost writes, a full read sets aside
+// the rows that it would destroy.
+
+import { isUnrelated, newerState } from "./clocks.js";
+import { prefixRange, rangeOf, rowKey } from "./database.js";
+import { rowWriter } from "./rows.js";
+
+/** @import { ChangesPage } from "../api.js" */
+/** @import { Clock } from "./clocks.js" */
+/** @import { Table } from "./database.js" */
+/** @import { Access } from "./synced_store.js" */
+
+/** @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access }} Scope */
+/**
+ * @typedef {object} Progress
+ * @property {string} [since]
+ * @property {number} [round]
+ * @property {boolean} [isComplete]
+ * @property {boolean} [mayBeLost]
+ * @property {boolean} [wasEmpty]
+ * @property {string} [awaited] Further positions whose writes the rows contain.
+ * @property {{ since: string, isComplete: boolean }} [detour] The progress on nodes that are
+ *   behind. Meanwhile `since` stays as it is, and no row is swept.
+ * @property {[string, Clock | undefined][]} [deletions] The rows that were deleted last.
+ * @property {{ limit: number, excess: number, since: string, skipsRest: boolean }} [overflow] The
+ *   collection exceeds `limit`. It may fit after `excess` more deletions.
+ */
+
+const MAX_DELETIONS = 1_000;
+/** A node takes this many awaited positions. */
+const MAX_AWAITED = 8;
+
+/** @param {Scope} scope */
+export function progressKey({ collection, prefix, access }) {
+  return access.id ? [collection, prefix, access.id] : [collection, prefix];
+}
+
+/** @param {Table} meta @param {Scope} scope @returns {Promise<Progress>} */
+export async function readProgress(meta, scope) {
+  const progress = (await meta.get(progressKey(scope))) ?? {};
+  return progress.overflow?.limit < scope.maxEntities ? {} : progress;
+}
+
+/**
+ * Like `readProgress`. A new prefix or new rights have no position that could show missing writes,
+ * so they await the positions with which their rows came.
+ * @param {Table} meta
+ * @param {Scope} scope
+ * @returns {Promise<Progress>}
+ */
+export async function inheritProgress(meta, scope) {
+  const progress = await readProgress(meta, scope);
+  if (Object.keys(progress).length) return progress;
+  /** @type {Progress[]} */
+  const others = await Promise.all(
+    (await overlappingKeys(meta, scope)).map((key) => meta.get(key)),
+  );
+  const positions = others.flatMap(({ since, detour }) => [since, detour?.since]).filter(Boolean);
+  return {
+    awaited: positions.slice(0, MAX_AWAITED).join() || undefined,
+    mayBeLost: others.some(({ mayBeLost }) => mayBeLost),
+    deletions: others
+      .flatMap(({ deletions = [] }) => deletions)
+      .filter(([key]) => scope.access.allows(scope.collection, key)),
+  };
+}
+
+/** Returns the keys of all progress that shares rows. @param {Table} meta @param {Scope} scope */
+async function overlappingKeys(meta, { collection, prefix }) {
+  const keys = /** @type {string[][]} */ (await meta.keys(rangeOf(collection)));
+  return keys.filter(([, other]) => other.startsWith(prefix) || prefix.startsWith(other));
+}
+
+/**
+ * Returns the stored value for each change, unless other rows have changed too. If the collection
+ * does not fit, its rows are deleted.
+ * @param {Record<string, Table>} tables
+ * @param {Scope} scope
+ * @param {Progress} progress
+ * @param {ChangesPage} page
+ * @param {typeof import("./app/set_aside.js").setAside} [setAside]
+ */
+export async function storePage({ entities, meta, outcomes }, scope, progress, page, setAside) {
+  const { collection, prefix, maxEntities, access } = scope;
+  const { token: since, awaited } = page;
+  const range = prefixRange(collection, prefix);
+  const round = ((await meta.get("round")) ?? 0) + (progress.since ? 0 : 1);
+  meta.put(round, "round");
+  const firstRound = progress.round ?? round;
+  const isOld = (/** @type {{ round?: number }} */ row) => (row.round ?? 0) < firstRound;
+  const wasEmpty = progress.since ? progress.wasEmpty : !(await entities.keys(range, 1)).length;
+  const compares = awaited || progress.isComplete;
+  const keys = page.items.map(rowKey);
+  const rows = await Promise.all(
+    compares || setAside ? keys.map((key) => entities.get([collection, key])) : [],
+  );
+  const putRow = await rowWriter({ entities, meta });
+  const deleted = new Map(progress.deletions);
+  const unknown = new Set();
+  const values = page.items.map((change, index) => {
+    const key = keys[index];
+    const ours = rows[index] ?? { clock: deleted.get(key) };
+    const theirs = { value: change.deleted ? undefined : change.value, clock: change.clock };
+    const state = compares ? newerState(collection, ours, theirs, Boolean(awaited)) : theirs;
+    if (awaited && ours.value && !theirs.value && isUnrelated(ours, theirs)) unknown.add(key);
+    if (state === ours) return ours.value;
+    if (!awaited && ours.value && isOld(ours)) setAside?.(outcomes, ours, theirs.value);
+    const { value, clock } = state;
+    delete clock?.paths;
+    deleted.delete(key);
+    if (value) putRow({ collection, key, value, clock, round: (awaited && ours.round) || round });
+    else {
+      entities.delete([collection, key]);
+      deleted.set(key, clock);
+    }
+    return value;
+  });
+  // A node that has never had a record reports an edit of it as that of a deleted one.
+  for (const { seq, edit, deleted } of unknown.size ? await outcomes.list() : [])
+    if (deleted && edit.collection === collection && unknown.has(edit.key)) outcomes.delete(seq);
+  const isComplete = progress.isComplete || progress.detour?.isComplete || page.next === null;
+  const hasSwept = isComplete && !compares && !wasEmpty;
+  for (const row of hasSwept ? await entities.list(range) : []) {
+    if (!isOld(row) || !access.allows(collection, row.key)) continue;
+    setAside?.(outcomes, row);
+    entities.delete([collection, row.key]);
+  }
+  const excess = maxEntities === Infinity ? 0 : (await entities.count(range)) - maxEntities;
+  if (excess <= 0) {
+    const fullRead = !isComplete && { wasEmpty, mayBeLost: progress.mayBeLost };
+    const next = awaited
+      ? { ...progress, awaited, detour: { since, isComplete } }
+      : { since, round: firstRound, isComplete, ...fullRead };
+    meta.put({ ...next, deletions: [...deleted].slice(-MAX_DELETIONS) }, progressKey(scope));
+    return { fits: true, values: hasSwept ? undefined : values };
+  }
+  entities.clear(range);
+  // The positions of other prefixes count on these rows.
+  for (const key of await overlappingKeys(meta, scope))
+    if (!(await meta.get(key)).overflow) meta.delete(key);
+  const overflow = { limit: maxEntities, excess, since, skipsRest: !isComplete };
+  // Before a sweep, the count may include rows that no longer exist. Then the copy reads again.
+  if (!progress.isComplete && !wasEmpty && !hasSwept) return {};
+  meta.put({ overflow }, progressKey(scope));
+  return { fits: false };
+}

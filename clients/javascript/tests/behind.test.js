@@ -1,0 +1,149 @@
+// A copy goes on with a node that lacks writes which the copy has seen.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, before, describe, test } from "node:test";
+import { Grapevine, uuid } from "../src/client.js";
+import { Cluster, Playground, program, until } from "./cluster.js";
+import { openDevice, untilSynced } from "./device.js";
+import { plainValue } from "./dictionary.js";
+
+/** @import { LocalCopy } from "../src/client.js" */
+
+const collections = ["maps", "counters", "kv"];
+const addressOf = (/** @type {string} */ url) => ({ http: new URL(url).host });
+
+/** @param {LocalCopy} copy */
+async function contents(copy) {
+  /** @type {Record<string, unknown>} */
+  const all = {};
+  for (const collection of collections)
+    for (const { key, value } of await copy.list(collection)) all[key.split("/")[1]] = plainValue(collection, value);
+  return all;
+}
+
+/** Synchronizes until the copy has an entity. @param {LocalCopy} copy @param {string} key */
+const untilCopied = (copy, key) =>
+  until(async () => (await untilSynced(copy, 60)) && copy.get("maps", key), `the copy has ${key}`, 60);
+
+describe("without a layout", () => {
+  /** @type {Playground} */
+  let cluster;
+  before(async () => {
+    cluster = await Playground.start("--token-wait-ms", "50");
+  });
+  after(() => cluster.close());
+
+  test("a copy receives changes, and no older value replaces a newer one", async (context) => {
+    const [ann, bob] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
+    const options = { name: uuid(), collections, prefix: "a/" };
+    const { copy, client, link, notes } = await openDevice(context, addressOf(cluster.urls[0]), options);
+    for (const key of ["newer", "deleted", "both", "doomed"]) await bob.maps.put(`a/${key}`, { x: 0, y: { a: 0, b: 0 } });
+    for (const key of ["value", "unset"]) await bob.kv.put(`a/${key}`, "old");
+    for (const key of ["count", "sum"]) await bob.counters.increment(`a/${key}`, 10);
+    await cluster.heal();
+    await cluster.cut("node-1");
+    await ann.maps.put("a/newer", { x: 1 });
+    await ann.maps.put("a/created", { x: 1 });
+    await ann.maps.delete("a/deleted");
+    await ann.maps.patch("a/both", { y: { a: 1 } });
+    await ann.kv.put("a/value", "new");
+    await ann.kv.delete("a/unset");
+    for (const key of ["count", "sum"]) await ann.counters.decrement(`a/${key}`, 3);
+    await notes.put("own", { text: "own" });
+    await untilSynced(copy);
+
+    client.addNode(cluster.urls[1]);
+    link.set("partitioned");
+    await until(() => copy.state.isBehind, "the copy notices it by itself", 60);
+    await notes.update("created", { rank: 2 });
+    await untilSynced(copy);
+    await bob.maps.patch("a/both", { x: null, y: { b: 2 } });
+    await bob.maps.delete("a/doomed");
+    await bob.counters.increment("a/sum", 1);
+    await bob.maps.put("a/live", { x: 2 });
+    await until(() => copy.get("maps", "a/live"), "a change arrives by itself", 60);
+    await untilSynced(copy);
+    const expected = {
+      ...{ newer: { x: 1 }, created: { x: 1, rank: 2 }, both: { y: { a: 1, b: 2 } }, live: { x: 2 } },
+      ...{ own: { text: "own" }, value: "new", count: 7, sum: 8 },
+    };
+    assert.deepEqual(await contents(copy), expected);
+    assert.deepEqual(await bob.maps.get("a/own"), { text: "own" });
+    copy.close();
+
+    const copies = [];
+    for (const prefix of ["a/", "a"]) {
+      const reloaded = await openDevice(context, addressOf(cluster.urls[1]), { ...options, prefix });
+      assert.deepEqual([reloaded.copy.state.isBehind, reloaded.copy.state.complete], [true, collections]);
+      assert.deepEqual(await contents(reloaded.copy), expected, prefix);
+      copies.push(reloaded.copy);
+    }
+    await ann.maps.put("a/unseen", { x: 3 });
+    await cluster.heal();
+    for (const reloaded of copies) {
+      await until(async () => (await untilSynced(reloaded)) && !reloaded.state.isBehind, "the node has caught up");
+      assert.deepEqual(await contents(reloaded), { ...expected, unseen: { x: 3 } });
+      assert.deepEqual(await reloaded.outcomes(), []);
+    }
+  });
+
+  for (const count of [4, 1_003])
+    test(`a copy recovers when enough of ${count} records are deleted`, async (context) => {
+      const other = new Grapevine({ nodes: cluster.urls[0] });
+      const prefix = `${count}/`;
+      const write = async (/** @type {object} */ operation, first = 0) => {
+        const all = Array.from({ length: count }, (_, index) => ({ collection: "kv", key: prefix + index, ...operation }));
+        while (all.length > first) await other.request("POST", "/v1/batch", { json: { writes: all.splice(first, 1_000) } });
+      };
+      await write({ op: "put", text: "x" });
+      const options = { name: uuid(), collections: ["maps", "kv"], prefix, maxEntities: 3 };
+      const first = await openDevice(context, addressOf(cluster.urls[0]), options);
+      assert.deepEqual(first.copy.state.partial, ["kv"]);
+      await first.copy.keep("kv", `${prefix}3`, { text: "x" });
+      first.copy.close();
+      await write({ op: "delete" }, 3);
+      const { copy } = await openDevice(context, addressOf(cluster.urls[0]), options);
+      assert.deepEqual([copy.state.partial, await contents(copy)], [[], { 0: "x", 1: "x", 2: "x" }]);
+    });
+});
+
+for (const hasLayout of [false, true])
+  test(`a copy outlives a node that never returns, ${hasLayout ? "with" : "without"} a layout`, async (context) => {
+    const cluster = await Cluster.start(2);
+    context.after(() => cluster.close());
+    const [survivor, doomed] = cluster.nodes;
+    const run = (/** @type {string[]} */ ...command) =>
+      execFileSync(program, ["cluster", ...command, "--node", survivor.url], { stdio: "pipe" });
+    if (hasLayout) run("rebalance", "--replication-factor", "2", "--yes");
+    const put = (/** @type {{ url: string }} */ { url }, /** @type {string} */ key, /** @type {string} */ text) => {
+      const attempt = () =>
+        new Grapevine({ nodes: url }).maps.put(key, { text }).then(
+          () => true,
+          () => false,
+        );
+      return until(attempt, `${key} is written`, 60);
+    };
+    await put(survivor, "a/newer", "old");
+    run("wait");
+    await survivor.kill();
+    await put(doomed, "a/newer", "new");
+    const { copy, client, notes, link } = await openDevice(context, doomed, { prefix: "a/", isOffline: true });
+    link.set("open");
+    await notes.put("own", { text: "own" });
+    await untilSynced(copy, 60);
+    await doomed.kill();
+    await survivor.start(["--token-wait-ms", "50"]);
+    client.addNode(survivor.url);
+
+    await put(survivor, "a/later", "later");
+    await untilCopied(copy, "a/later");
+    assert(copy.state.isBehind);
+    const expected = { newer: { text: "new" }, own: { text: "own" }, later: { text: "later" } };
+    assert.deepEqual(await contents(copy), expected);
+
+    run("forget", doomed.name);
+    await until(async () => (await untilSynced(copy, 60)) && copy.state.failed, "the loss is known", 60);
+    for (const { seq } of await copy.setAside()) await copy.resend(seq);
+    await untilSynced(copy);
+    assert.deepEqual([copy.state.isBehind, await contents(copy)], [false, expected]);
+  });
