@@ -127,8 +127,9 @@ export class SyncedStore extends EventTarget {
     return this.#database;
   }
 
-  async start() {
-    await this.#count();
+  /** @param {unknown} [opening] A promise of other work, which the first sync must not delay. */
+  async start(opening) {
+    await Promise.all([this.#count(), opening]);
     const { signal } = this.#stopping;
     // No event says that the nodes have space again, or have got the missing writes.
     const sync = () =>

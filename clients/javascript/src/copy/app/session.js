@@ -226,7 +226,7 @@ export class Session {
     this.database = current;
     this.#token = token;
     this.#replaceStore(store);
-    await Promise.all([store.start(), this.files.open(store, database, readable.allows)]);
+    await store.start(this.files.open(store, database, readable.allows));
     this.#target.dispatchEvent(new Event("change"));
     return store;
   }
