@@ -159,3 +159,20 @@ test("a group of 1,000 edits behind another edit goes into one request", async (
   await untilSynced(copy);
   assert.deepEqual([await stored("single"), await stored("0"), copy.state.failed], ["single", undefined, 1_000]);
 });
+
+test("a group whose responses never arrive holds up nothing, and its count is shown once in the end", async (t) => {
+  const { copy, notes, prefix, move, moves, stored } = await newUser(t);
+  const realFetch = fetch;
+  const line = t.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init) => {
+    const response = await realFetch(url, init);
+    if (String(init.body).length > 30_000) throw new TypeError("the response is lost");
+    return response;
+  });
+  await move(`${prefix}new`, "x".repeat(30_000));
+  await notes.put("free", { text: "free" });
+  await copy.sync();
+  assert.deepEqual([copy.state.error?.kind, await stored("free")], ["blocked", "free"]);
+  line.mock.restore();
+  await until(() => copy.sync().then(() => copy.state.waiting === 0), "the group is sent");
+  assert.equal(await moves.get(), 1);
+});

@@ -3,8 +3,8 @@
 import { GrapevineError } from "../error.js";
 import { editsOf } from "./database.js";
 import { applyEdit, baseOf, createdPaths, overlaps } from "./edits.js";
+import { mergedEdits, ownVersionKey, readClockOffset } from "./results.js";
 import { rowWriter } from "./rows.js";
-import { mergedEdits, ownVersionKey, readClockOffset } from "./upload.js";
 
 /** @import { Table } from "./database.js" */
 /** @import { Edit, Fields, PendingEdit } from "../types.js" */

@@ -133,7 +133,7 @@ export class SyncedStore extends EventTarget {
     const { signal } = this.#stopping;
     // No event says that the nodes have space again, or have got the missing writes.
     const sync = () =>
-      this.#queueSync().then(() => !this.#uploader.quotaError && !this.state.isBehind);
+      this.#queueSync().then(() => !this.#uploader.suspensionError && !this.state.isBehind);
     if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
   }
 
@@ -346,7 +346,7 @@ export class SyncedStore extends EventTarget {
   }
 
   sync() {
-    this.#uploader.endQuotaPause();
+    this.#uploader.endPause();
     return this.#queueSync();
   }
 
@@ -395,7 +395,7 @@ export class SyncedStore extends EventTarget {
       const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
       // Nothing tells what has changed in a collection that is not copied.
       if (partial.length) this.#emit("change");
-      const error = this.#uploader.quotaError;
+      const error = this.#uploader.suspensionError;
       // The loop must begin to poll.
       if (error && !this.state.error) this.#syncSoon();
       this.#set({ isOnline: true, error, partial, syncedAt: new Date().toISOString() });

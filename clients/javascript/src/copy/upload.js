@@ -1,19 +1,19 @@
-// Sends the edits of a local copy, and stores their results.
+// Sends the edits of a local copy.
 //
 // After a reload or a lost session, the copy may reach a node that lacks its last merged edits. So
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
-import { entityOf, rowKey, waitingEdits } from "./database.js";
-import { applyEdit, isMerged, isRefused, isRemoval, lostFields } from "./edits.js";
+import { entityOf } from "./database.js";
+import { isMerged, isRefused, isRemoval, lostFields } from "./edits.js";
 import { fitting, isSuspended, jsonBytes, predecessors, readUnits, unitsOf } from "./queue.js";
-import { rowWriter } from "./rows.js";
+import { isOverQuota, readClockOffset, readRecent, storeResults } from "./results.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
 /** @import { LoadRecovery } from "./synced_store.js" */
 /** @import { Database, Table } from "./database.js" */
 /** @import { GrapevineError } from "../error.js" */
 /** @import { Grapevine } from "../grapevine.js" */
-/** @import { Edit, PendingEdit } from "../types.js" */
+/** @import { PendingEdit } from "../types.js" */
 
 /** @typedef {{ merged: PendingEdit[], failed: PendingEdit[] }} SentEdits */
 /** @typedef {{ skipped: number }} QueueCursor The edits up to this `seq` are suspended. */
@@ -22,15 +22,6 @@ import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 const MIN_BLOCKED_BYTES = 16_000;
 /** From this number of edits on, a ping is cheaper than a request that fails. */
 const MIN_PROBED_EDITS = 20;
-/** Merged edits are retained for this time, up to this number and about this many bytes. */
-const MAX_RECENT_MS = 86_400_000;
-const MAX_RECENT = 500;
-const MAX_RECENT_BYTES = 250_000;
-/** Maximum number of outcomes of merged edits that are retained until somebody has read them. */
-const MAX_MERGED_OUTCOMES = 200;
-
-/** In `meta`, the version after the last own edit of an entity. @param {Edit} edit */
-export const ownVersionKey = (edit) => ["own", entityOf(edit)];
 
 /** Takes edits from the queue. An edit that is not applied moves to the outcomes. */
 export class Uploader {
@@ -41,8 +32,8 @@ export class Uploader {
   #size = new TransferSize();
   /** The number of requests without a result, in the current upload of a batch. */
   #lostResponses = 0;
-  /** The results of `lostFields` survive a break of the line. @type {Map<string, object>} */
-  #lostFields = new Map();
+  /** The results of `#readLostDetails` survive a break of the line. @type {Map<string, object>} */
+  #lostDetails = new Map();
   /** @type {{ error: GrapevineError, retryAt: number } | undefined} */
   #suspension;
 
@@ -65,9 +56,13 @@ export class Uploader {
    */
   async probe() {
     const first = await this.#database.read(["edits"], ({ edits }) =>
-      edits.list({}, MIN_PROBED_EDITS),
+      readUnits(edits, 0, MIN_BLOCKED_BYTES),
     );
-    if (first.length === MIN_PROBED_EDITS || first.some(tracksSending))
+    if (
+      first.length >= MIN_PROBED_EDITS ||
+      first.some(tracksSending) ||
+      jsonBytes(first) >= MIN_BLOCKED_BYTES
+    )
       await this.#client.request("GET", "/healthz", { signal: this.#signal });
   }
 
@@ -83,16 +78,18 @@ export class Uploader {
     if (kind !== "unreachable" || (!isFromFirewall(error) && bytes < MIN_BLOCKED_BYTES))
       throw error;
     this.#size.shrink(bytes);
-    await this.#merge([]);
+    await this.#merge([]).catch((cause) => {
+      if (!isRefusal(cause)) throw cause;
+    });
   }
 
   /** Says why some edits are suspended, if any are. */
-  get quotaError() {
+  get suspensionError() {
     return this.#suspension?.error;
   }
 
   /** Ends the pause of the suspended edits. */
-  endQuotaPause() {
+  endPause() {
     if (this.#suspension) this.#suspension.retryAt = 0;
   }
 
@@ -104,7 +101,7 @@ export class Uploader {
     const sendQueue = async () => {
       const cursor = { skipped: 0 };
       for (let sent = await this.#send(cursor); sent; sent = await this.#send(cursor)) {
-        if (sent.merged.some(isRemoval)) this.endQuotaPause();
+        if (sent.merged.some(isRemoval)) this.endPause();
         await onSent(sent);
       }
       return cursor.skipped > 0;
@@ -157,9 +154,6 @@ export class Uploader {
       // One unit must not hold up the others.
       if (unitsOf(batch).length > 1) return this.#send(cursor);
       if (!isRefusal(error)) {
-        // If a node has the count, the next download would show it twice.
-        if (!isFromFirewall(error) && batch.some(({ collection }) => collection === "counters"))
-          throw error;
         await (await this.#loadRecovery()).suspend(
           this.#database,
           batch.map((edit) => ({ ...edit, isSent: true, overQuota: undefined, blocked: message })),
@@ -176,17 +170,17 @@ export class Uploader {
         result.why = `${result.why ?? result.status}; the group was sent before, and may have been applied`;
       }
       if (result.status === "already_there") {
-        if (!this.#lostFields.has(id))
-          this.#lostFields.set(id, await lostFields(this.#client, batch[index]));
-        Object.assign(result, this.#lostFields.get(id));
+        if (!this.#lostDetails.has(id))
+          this.#lostDetails.set(id, await this.#readLostDetails(batch[index]));
+        Object.assign(result, this.#lostDetails.get(id));
       }
       if (result.leaves_out_later) result.later = [];
     }
     this.#signal.throwIfAborted();
     await this.#database.write(["entities", "edits", "outcomes", "meta"], (tables) =>
-      this.#storeResults(tables, batch, results),
+      storeResults(tables, batch, results),
     );
-    this.#lostFields.clear();
+    this.#lostDetails.clear();
     const refused = batch.flatMap(({ blocked, ...edit }, index) => {
       const { why, mayHaveHappened = !edit.group } = results[index];
       return isOverQuota(results[index])
@@ -198,6 +192,16 @@ export class Uploader {
       merged: batch.filter((_, index) => isMerged(results[index])),
       failed: batch.filter((_, index) => !isMerged(results[index]) && !isOverQuota(results[index])),
     };
+  }
+
+  /** Completes the result of an edit whose first response was lost. @param {PendingEdit} edit */
+  async #readLostDetails(edit) {
+    if (!edit.group || edit.collection !== "counters") return lostFields(this.#client, edit);
+    // While the group was suspended, a download may have brought its count already.
+    const counter = await this.#client.counters.get(edit.key).catch((error) => {
+      if (error.kind !== "not-found") throw error;
+    });
+    return { counter };
   }
 
   /**
@@ -257,7 +261,8 @@ export class Uploader {
     let missing = predecessors(recent, behind);
     const all = [...missing, ...behind];
     if (missing.length && fitting(all, INITIAL_BYTES).length < all.length) {
-      await this.#merge(missing);
+      // A needless conflict is better than a stall.
+      await this.#merge(missing).catch((error) => this.#requireBlocked(error, missing));
       missing = [];
     }
     const rest = (await this.#merge([...missing, ...behind])).slice(missing.length);
@@ -299,84 +304,6 @@ export class Uploader {
     );
     return results;
   }
-
-  /**
-   * Takes edits from the queue.
-   * @param {Record<string, Table>} tables
-   * @param {PendingEdit[]} batch
-   * @param {any[]} results
-   */
-  async #storeResults({ entities, edits: pending, outcomes, meta }, batch, results) {
-    const recent = await readRecent(meta);
-    /** @type {Map<string, { edit: PendingEdit, version: string }>} */
-    const versions = new Map();
-    /** @type {Map<string, PendingEdit>} */
-    const lastEdits = new Map();
-    const range = { from: batch[0].seq, to: batch[batch.length - 1].seq + 1 };
-    const [queued, rows] = await Promise.all([
-      pending.keys(range).then((keys) => new Set(keys)),
-      Promise.all(batch.map((edit) => entities.get([edit.collection, rowKey(edit)]))),
-    ]);
-    const finished = [];
-    const mergedMs = Date.now();
-    const current = new Map(batch.map((edit, index) => [entityOf(edit), rows[index]]));
-    for (const [index, result] of results.entries()) {
-      const edit = batch[index];
-      const { collection } = edit;
-      if (isOverQuota(result)) continue;
-      // Another tab may have sent it too.
-      if (!queued.has(edit.seq)) continue;
-      finished.push(edit.seq);
-      const { status, later, why, version, deleted, mayHaveHappened } = result;
-      if (later || deleted || !isMerged(result))
-        outcomes.put({
-          edit,
-          status,
-          later,
-          why,
-          ...(deleted && { deleted }),
-          ...(mayHaveHappened && { mayHaveHappened }),
-        });
-      if (!isMerged(result)) continue;
-      if (collection !== "counters" || edit.group) recent.push({ ...edit, mergedMs });
-      if (version) versions.set(entityOf(edit), { edit, version });
-      const key = rowKey(edit);
-      const stored = current.get(entityOf(edit));
-      // The node may only lack the record. The next download compares the clocks.
-      const edited = deleted && !stored?.clock ? undefined : applyEdit(stored?.value, edit);
-      const value = edited && { ...edited, ...(version && { version }) };
-      const row = value && { ...stored, collection, key, value };
-      current.set(entityOf(edit), row);
-      lastEdits.set(entityOf(edit), edit);
-    }
-    if (finished.length === queued.size) pending.clear(range);
-    else for (const seq of finished) pending.delete(seq);
-    // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
-    if (!(await pending.lastKey())) pending.clear();
-    const putRow = await rowWriter({ entities, meta });
-    for (const [entity, edit] of lastEdits) {
-      if (current.get(entity)) {
-        putRow(current.get(entity));
-        meta.put(versions.get(entity)?.version, ownVersionKey(edit));
-      } else {
-        entities.delete([edit.collection, rowKey(edit)]);
-        meta.delete(ownVersionKey(edit));
-      }
-    }
-    // Later edits of the same entity were made with these in view.
-    const waiting = await waitingEdits(
-      pending,
-      [...versions.values()].map(({ edit }) => edit),
-    );
-    for (const [entity, { edit, version }] of versions)
-      for (const next of waiting.get(entity) ?? [])
-        if (next.version === edit.version) pending.put({ ...next, version });
-    meta.put(fitting(recent.reverse(), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
-    if (results.some(({ later }) => later)) {
-      const merged = (await outcomes.list()).filter(isMerged);
-      for (const { seq } of merged.slice(0, -MAX_MERGED_OUTCOMES)) outcomes.delete(seq);
-    }
-  }
 }
 
 /**
@@ -385,9 +312,6 @@ export class Uploader {
  * @param {PendingEdit} edit
  */
 const tracksSending = (edit) => edit.group || edit.collection === "counters";
-
-/** @param {{ status: string }} result */
-const isOverQuota = ({ status }) => status === "over_quota";
 
 /**
  * Returns the next units to send. It skips suspended ones, unless a new edit must follow them.
@@ -407,34 +331,6 @@ async function nextEdits(queue, cursor, maxBytes) {
   const next = end < 0 ? edits : edits.slice(0, end);
   if (!cursor.skipped || next.length === 0) return next;
   return [...predecessors(await queue.list({ to: cursor.skipped + 1 }), next), ...next];
-}
-
-/**
- * Returns by how many milliseconds the clocks of the nodes were ahead of ours.
- * @param {Table} meta
- * @returns {Promise<number>}
- */
-export async function readClockOffset(meta) {
-  return (await meta.get("clockOffset")) ?? 0;
-}
-
-/**
- * Returns the last merged edits of the entity of `edit`.
- * @param {Table} meta
- * @param {Edit} edit
- */
-export async function mergedEdits(meta, edit) {
-  return (await readRecent(meta)).filter(
-    (other) => other.key === edit.key && entityOf(other) === entityOf(edit),
-  );
-}
-
-/** Returns the last merged edits, the oldest first. @param {Table} meta */
-async function readRecent(meta) {
-  /** @type {PendingEdit[]} */
-  const recent = (await meta.get("recent")) ?? [];
-  const oldestMs = Date.now() - MAX_RECENT_MS;
-  return recent.filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
 }
 
 /** True if a node will never accept the request. @param {unknown} error */

@@ -3,5 +3,5 @@
 // Applications import it with the rest. For an `import()`, a bundler would make a separate file,
 // which is missing after a reload without a network.
 
-export * from "./over_quota.js";
 export * from "./set_aside.js";
+export * from "./suspension.js";
