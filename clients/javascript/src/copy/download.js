@@ -1,5 +1,6 @@
 // Brings the changes of a collection into a local copy. Several tabs may download at once.
 
+import { requestPage } from "./page_request.js";
 import { inheritProgress, progressKey, readProgress, storePage } from "./progress.js";
 import { isSuspended } from "./queue.js";
 
@@ -30,7 +31,7 @@ export async function download(client, database, scope, options) {
   const { collection, prefix } = scope;
   /** @type {(cursor: Cursor) => Promise<ChangesPage>} */
   const request = (cursor) =>
-    client.request("GET", "/v1/changes", {
+    requestPage(client, scope, {
       query: { collection, prefix, ...cursor, allow_behind: true, limit: PAGE_SIZE },
       signal,
     });

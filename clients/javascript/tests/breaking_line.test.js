@@ -1,0 +1,81 @@
+// Large records cross a line that breaks again and again.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import { after, before, test } from "node:test";
+import { Grapevine, uuid } from "../src/client.js";
+import { Cluster, until } from "./cluster.js";
+import { openDevice, untilSynced } from "./device.js";
+
+/** @import { TestContext } from "node:test" */
+
+/** A line of 1 Mbit/s carries this in 8 seconds. */
+const BYTES_PER_CONNECTION = 1_000_000;
+
+/** @type {Cluster} */
+let cluster;
+/** @type {Grapevine} */
+let direct;
+
+before(async () => {
+  cluster = await Cluster.start(1);
+  direct = new Grapevine({ nodes: cluster.nodes[0].url });
+});
+after(() => cluster.close());
+
+const photo = (/** @type {number} */ bytes) => ({ text: randomBytes(bytes).toString("base64") });
+
+/** Opens a device that is offline, behind a line that breaks. @param {TestContext} t @param {string} prefix */
+async function openBehindLine(t, prefix) {
+  const server = createServer((client) => {
+    const node = connect(Number(cluster.nodes[0].http.split(":")[1]), "127.0.0.1");
+    let bytes = 0;
+    for (const [from, to] of [
+      [client, node],
+      [node, client],
+    ]) {
+      from.on("error", () => {}).on("close", () => to.destroy());
+      from.on("data", (chunk) => {
+        bytes += chunk.length;
+        if (bytes > BYTES_PER_CONNECTION) from.destroy();
+        else to.write(chunk);
+      });
+    }
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  return openDevice(t, { http: `127.0.0.1:${port}` }, { prefix, isOffline: true });
+}
+
+test("six photos and a status arrive on a node, and on another device", async (t) => {
+  const prefix = `${uuid()}/`;
+  const sender = await openBehindLine(t, prefix);
+  for (const id of "123456") await sender.notes.put(id, photo(250_000));
+  await sender.notes.put("status", { text: "done" });
+  sender.link.set("open");
+  await until(() => untilSynced(sender.copy).then(() => sender.copy.state.waiting === 0), "all edits are sent", 90);
+  const receiver = await openBehindLine(t, prefix);
+  receiver.link.set("open");
+  await untilSynced(receiver.copy, 90);
+  assert.deepEqual(await receiver.ids(), [..."123456", "status"]);
+});
+
+test("an edit that cannot cross the line waits, and holds up no other record", async (t) => {
+  const prefix = `${uuid()}/`;
+  const { copy, link, notes, ids } = await openBehindLine(t, prefix);
+  await notes.put("large", photo(1_000_000));
+  await notes.put("status", { text: "done" });
+  await direct.maps.put(`${prefix}theirs`, { text: "new" });
+  link.set("open");
+  await untilSynced(copy);
+  assert.deepEqual([copy.state.error?.kind, copy.state.waiting, copy.state.failed], ["blocked", 1, 0]);
+  assert.deepEqual([await ids(), await direct.maps.get(`${prefix}status`)], [["large", "status", "theirs"], { text: "done" }]);
+});
+
+test("an edit that is too large for a node is refused at the call", async (t) => {
+  const { copy, notes } = await openBehindLine(t, `${uuid()}/`);
+  await assert.rejects(notes.put("1", photo(6_500_000)), RangeError);
+  assert.deepEqual(await copy.edits(), []);
+});
