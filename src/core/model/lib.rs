@@ -48,7 +48,6 @@ pub use data::counter::Direction;
 pub use data::exact_json::{InexactJson, check_exact_json};
 pub use data::fencing::{HolderRecord, TOKEN_LIMIT, UnbindRules};
 pub use data::file;
-pub use data::file::is_file_part;
 pub use data::idempotency::{
     CountKey, DuplicateRow, IdempotencyKey, IdempotencyRecord, ObsoleteRecords, PrefixRow,
     RecordPool, RecordedCount, RequestRow,

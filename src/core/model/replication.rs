@@ -234,7 +234,7 @@ impl Cursor {
 
 /// Returns true for *bulk data*: large values that may arrive after all other data.
 fn is_bulk(id: &EntityId) -> bool {
-    id.collection() == Collection::Kv && crate::is_file_part(id.key())
+    crate::file::is_part(id)
 }
 
 /// One page of a delta, read from one snapshot.

@@ -15,16 +15,10 @@ const SEPARATOR: &str = "/~files/";
 const ID_CHARS: usize = 36;
 const NUMBER_DIGITS: usize = 6;
 
-/// Returns true if the key-value with this key is a part of a file.
-#[must_use]
-pub fn is_file_part(key: &str) -> bool {
-    file_key(key).is_some()
-}
-
 /// Returns true if an entity of any collection is a part of a file.
 #[must_use]
 pub fn is_part(id: &EntityId) -> bool {
-    id.collection() == Collection::Kv && is_file_part(id.key())
+    id.collection() == Collection::Kv && file_key(id.key()).is_some()
 }
 
 /// Returns the key of the file that a part belongs to; `None` for any other key.

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use grapevine_model::{Collection, EditOutcome, OfflineEdit, is_file_part};
+use grapevine_model::{EditOutcome, OfflineEdit, file};
 use serde_json::Value;
 
 use crate::{
@@ -70,7 +70,7 @@ fn first_refusal(group: &[Result<OfflineEdit, String>]) -> Option<String> {
         .enumerate()
         .find_map(|(index, edit)| match edit {
             Ok(OfflineEdit { target, .. }) => {
-                let is_file = target.collection() == Collection::Kv && is_file_part(target.key());
+                let is_file = file::is_part(target);
                 is_file.then(|| group_reason(index, "a group cannot have parts of files"))
             }
             Err(reason) => Some(group_reason(index, reason)),
