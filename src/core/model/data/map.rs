@@ -7,9 +7,11 @@
 
 mod conflicts;
 mod edit;
+mod filter;
 mod offline;
 mod partial_json;
 mod patch;
+mod term;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -19,8 +21,10 @@ mod view;
 
 pub use conflicts::{LostValue, MapConflicts, has_conflicts, has_conflicts_after};
 pub use edit::{FieldChanges, MapEdit};
+pub use filter::{FieldFilter, InvalidFilter};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;
+pub use term::{index_term, split_term};
 pub(crate) use tree::stored_values;
 pub use value::{FieldValue, InvalidMap, check_field};
 pub use value_count::{MAX_VALUES, VALUES_PER_OBJECT, adds_too_many_values, count_values};

@@ -33,6 +33,17 @@ impl<'a> Map<'a> {
         field_value(&self.state.partial([name]), name, self.now_ms)
     }
 
+    /// Returns the value at a path such as `site.floor`, or null. Dots lead only into objects.
+    #[must_use]
+    pub fn value_at(&self, path: &str) -> Value {
+        let mut names = path.split('.');
+        let field = names.next().and_then(|name| self.get(name));
+        let field = field.map_or(Value::Null, FieldValue::into_json);
+        names.fold(field, |mut value, name| {
+            value.get_mut(name).map_or(Value::Null, Value::take)
+        })
+    }
+
     /// Returns the fields, sorted by name.
     pub fn fields(&self) -> impl Iterator<Item = (&'a str, FieldValue)> {
         let names = self.state.whole().names(self.now_ms).into_iter();
