@@ -47,6 +47,7 @@ pub use admin::recovery::{
     MAX_RECOVERY_KEYS, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
     RecoveryReport,
 };
+pub use admin::schemas::{IndexStatus, InvalidRecord, SchemaEntry, SchemaError};
 pub use admin::tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };

@@ -23,6 +23,8 @@ pub use access::grant::{
     FIRST_TOKEN_NAME, Grant, GrantDraft, InvalidGrant, closed_id, closing, is_closed,
 };
 pub use access::grant_id::GrantId;
+pub use access::key_pattern::KeyPattern;
+pub use access::record_schema::{InvalidSchema, RecordSchema, Stamp};
 pub use access::right_template::RightTemplate;
 pub use access::role::Role;
 pub use access::scope::{Limit, MAX_RIGHTS, Right, Scope};

@@ -5,5 +5,6 @@ pub(crate) mod cluster;
 pub(crate) mod hints;
 pub(crate) mod layout;
 pub(crate) mod recovery;
+pub(crate) mod schemas;
 pub(crate) mod tokens;
 pub(crate) mod users;

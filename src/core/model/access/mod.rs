@@ -5,6 +5,8 @@
 pub(crate) mod bearer;
 pub(crate) mod grant;
 pub(crate) mod grant_id;
+pub(crate) mod key_pattern;
+pub(crate) mod record_schema;
 pub(crate) mod right_template;
 pub(crate) mod role;
 pub(crate) mod scope;

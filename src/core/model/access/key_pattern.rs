@@ -1,0 +1,59 @@
+//! A prefix of keys in which `*` stands for one segment, such as `teams/*/orders/`.
+
+/// A prefix of keys. Each segment `*/` matches any text up to the next `/`, also an empty one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyPattern(String);
+
+impl KeyPattern {
+    /// Returns `None` if `text` is empty, or has a `*` that is not a whole segment before a `/`.
+    #[must_use]
+    pub fn new(text: &str) -> Option<Self> {
+        let mut segments = text.split_inclusive('/');
+        let is_valid = segments.all(|segment| segment == "*/" || !segment.contains('*'));
+        (is_valid && !text.is_empty()).then(|| Self(text.to_owned()))
+    }
+
+    /// Returns the pattern with its wildcards.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the text before the first wildcard. All matching keys begin with it.
+    #[must_use]
+    pub fn literal_prefix(&self) -> &str {
+        self.0.split('*').next().unwrap_or_default()
+    }
+
+    /// Returns the beginning of `key` that matches, such as `teams/red/orders/`.
+    #[must_use]
+    pub fn prefix_of<'a>(&self, key: &'a str) -> Option<&'a str> {
+        let mut literals = self.0.split('*');
+        let mut rest = key.strip_prefix(literals.next()?)?;
+        for literal in literals {
+            rest = rest[rest.find('/')?..].strip_prefix(literal)?;
+        }
+        Some(&key[..key.len() - rest.len()])
+    }
+
+    /// Returns true if `key` matches. Then all keys that begin with it match too.
+    #[must_use]
+    pub fn matches(&self, key: &str) -> bool {
+        self.prefix_of(key).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wildcard_matches_exactly_one_segment() {
+        let pattern = KeyPattern::new("t/*/o/").expect("it is valid");
+        assert_eq!(pattern.prefix_of("t/red/o/1/2"), Some("t/red/o/"));
+        assert!(pattern.matches("t//o/"));
+        for key in ["t/o/1", "t/a/b/o/1", "t/red/o", "t/red", "x/t/a/o/"] {
+            assert!(!pattern.matches(key), "{key}");
+        }
+    }
+}
