@@ -73,6 +73,7 @@ pub use live::events::{ChangeItem, Changes, Event};
 pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
+pub use live::pages::ChangesRequest;
 pub use offline::command::{EditSource, OfflineCommand};
 pub use quota::{check::RequestQuotas, limits::QuotaLimits};
 pub use read::begin::ViewSource;

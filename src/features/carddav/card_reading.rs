@@ -337,7 +337,7 @@ impl Client {
             CardsRequest::Changed { since, limit } => {
                 let contacts = Filter {
                     collection: Some(Collection::Contacts),
-                    prefix: String::new(),
+                    ..Filter::default()
                 };
                 let selection = contacts.selection(&self.caller);
                 self.prepare_changes(

@@ -15,6 +15,14 @@ pub struct Change {
     pub key: String,
     /// True if the entity was deleted. In `sets`, true if the member in `value` was removed.
     pub deleted: bool,
+    /// With `where`: true if the map exists, but does not match. Remove it if you have it.
+    /// Otherwise it is missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left: bool,
+    /// For a map in a stream with several `filters` and a `where`: the indexes of the filters that
+    /// it matches (true) or may have left (false).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub matches: BTreeMap<String, bool>,
     /// In `/v1/watch`: true if the responding node has made all writes of this change, since its
     /// start. Otherwise it is missing. With a layout, a write is made by a replica of its key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -23,8 +31,8 @@ pub struct Change {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub conflicts: Option<u64>,
-    /// The current value. It is missing if the entity is deleted, or if the value is too large for
-    /// an event.
+    /// The current value. It is missing if the entity is deleted or has left, or if the value is
+    /// too large for an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub value: Option<Value>,
@@ -70,10 +78,22 @@ impl Change {
             collection: collection.to_owned(),
             key: key.to_owned(),
             deleted: value.is_none(),
+            left: false,
+            matches: BTreeMap::new(),
             local: false,
             conflicts: None,
             value,
             clock: None,
+        }
+    }
+
+    /// The change of a map that does not match a filter.
+    #[must_use]
+    pub fn left(key: &str) -> Self {
+        Self {
+            deleted: false,
+            left: true,
+            ..Self::new("maps", key, None)
         }
     }
 }

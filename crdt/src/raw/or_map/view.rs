@@ -9,8 +9,8 @@ use std::{
 use super::{
     Count, Deadline, Entry, Generation, Path,
     keys::{
-        content, field_name, is_map_creation, is_value_key, lifetimes_key, slot_key, split_key,
-        value_path,
+        content, field_name, is_map_creation, is_nested, is_value_key, lifetimes_key, slot_key,
+        split_key, value_path,
     },
     lifetimes::Lifetimes,
     part::{Cancellation, Content, ValueId},
@@ -18,7 +18,7 @@ use super::{
     slot::{Run, Slot},
     summary::{Chunk, GenerationSum},
 };
-use crate::raw::{Cell, Dot, Entity, Field, FieldKey, Origin, Timestamp};
+use crate::raw::{Cell, Dot, Entity, Field, FieldKey, Origin, Timestamp, VersionVector};
 
 static NO_LIFETIMES: LazyLock<Lifetimes> = LazyLock::new(Lifetimes::default);
 
@@ -310,6 +310,22 @@ impl<'a> OrMapView<'a> {
     pub fn path_writes(&self) -> impl Iterator<Item = (Path<'a>, Dot)> {
         let cells = self.entity.cells();
         cells.filter_map(|(key, cell)| Some((value_path(key)?, cell.dot)))
+    }
+
+    /// Returns the fields of a map with writes that `known` lacks. Returns `None` if such a write
+    /// can change any field, as a new lifetime can.
+    #[must_use]
+    pub fn fields_written_after(
+        entity: &'a Entity,
+        known: &VersionVector,
+    ) -> Option<BTreeSet<&'a str>> {
+        entity
+            .cells()
+            .filter(|(key, cell)| {
+                !known.covers(cell.dot) && !key.is_trace() && !is_map_creation(key)
+            })
+            .map(|(key, _)| (is_nested(key) || value_path(key).is_some()).then(|| split_key(key).0))
+            .collect()
     }
 
     /// Returns the sum of the live increments of a field, and the cell of one of them.

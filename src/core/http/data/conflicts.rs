@@ -7,7 +7,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
-    live::watch::read_filter,
+    live::filter::read_filter,
     openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
     request::{ApiRequest, ApiResult, Cursor, Limit, ListKind, PageQuery, Path, ok_json, page},
 };
@@ -62,7 +62,7 @@ pub struct ConflictPath {
 )]
 pub(crate) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
     let query = &request.query;
-    let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
+    let filter = read_filter(query.collection.as_deref(), &query.prefix, None, None)?;
     let page_request = PageRequest {
         prefix: filter.prefix,
         ..query.cursor.page(ListKind::Conflicts, query.limit.0)?

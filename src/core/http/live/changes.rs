@@ -2,10 +2,11 @@
 //! from.
 
 use grapevine_api::ChangesPage;
+use grapevine_service::ChangesRequest;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::watch::{read_filter, read_position};
+use super::{filter::read_filter, watch::read_position};
 use crate::{
     middleware::compression::compressible,
     openapi::describe::SessionTokenHeader,
@@ -35,6 +36,16 @@ pub(crate) struct ChangesQuery {
     #[serde(default)]
     #[param(example = "gr")]
     prefix: String,
+    /// With `collection=maps`: only the maps that match, such as `{"team": "red"}`. A map that
+    /// stops matching is sent as `left`.
+    #[serde(rename = "where")]
+    filter: Option<String>,
+    /// Like `where`, for up to 16 prefixes: `{"acme/orders/": {"team": "red"}}`. Other maps are not
+    /// filtered.
+    where_by_prefix: Option<String>,
+    /// With `where`: a first reading also lists the other maps, as `left`.
+    #[param(value_type = Option<bool>, example = false)]
+    list_left: Option<String>,
     /// Accept a node that lacks writes of `since`, in place of the error `behind`. Its values can
     /// be older than yours, so each change has a `clock`.
     #[param(value_type = Option<bool>, example = true)]
@@ -46,7 +57,7 @@ pub(crate) struct ChangesQuery {
 /// List the changes since a token
 ///
 /// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A
-/// token is valid for 30 days, on every node, for the same `collection` and `prefix`.
+/// token is valid for 30 days, on every node, for the same `collection`, `prefix` and `where`.
 #[utoipa::path(
     get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
     params(ChangesQuery, SessionTokenHeader),
@@ -69,8 +80,12 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
         .transpose();
     let max_bytes = max_bytes
         .map_err(|_| Problem::malformed("max_bytes", "max_bytes must be a whole number"))?;
-    let limit = (query.limit.0, max_bytes);
-    let filter = read_filter(query.collection.as_deref(), &query.prefix)?;
+    let filter = read_filter(
+        query.collection.as_deref(),
+        &query.prefix,
+        query.filter.as_deref(),
+        query.where_by_prefix.as_deref(),
+    )?;
     let mut awaited = Vec::new();
     for text in query
         .awaited
@@ -81,13 +96,16 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
         awaited.extend(read_position("awaited", Some(text))?);
     }
     let awaited = flag("allow_behind", query.allow_behind.as_deref())?.then_some(awaited);
-    let changes = request.state.changes(
-        &request.caller,
-        &request.session,
+    let page = ChangesRequest {
         filter,
         since,
         awaited,
-        limit,
-    );
+        limit: query.limit.0,
+        max_bytes,
+        lists_left: flag("list_left", query.list_left.as_deref())?,
+    };
+    let changes = request
+        .state
+        .changes(&request.caller, &request.session, page);
     ok_json(&changes.await?).map(compressible)
 }

@@ -2,4 +2,5 @@
 
 pub(super) mod changes;
 pub mod events;
+pub(crate) mod filter;
 pub(super) mod watch;

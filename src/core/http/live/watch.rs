@@ -14,13 +14,14 @@ use axum::{
     },
     http::HeaderMap,
 };
-use grapevine_model::{Collection, Since, Topic};
+use grapevine_model::{Since, Topic};
 use grapevine_server::ConnectionPermit;
 use grapevine_service::{Event, Filter, Listener, access::Account};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use utoipa::IntoParams;
 
-use super::events;
+use super::{events, filter::read_filter};
 use crate::{
     data::topics::read_time,
     openapi::describe::TopicPath,
@@ -92,8 +93,16 @@ pub(crate) struct WatchQuery {
     #[serde(default)]
     #[param(example = "gr")]
     prefix: String,
+    /// With `collection=maps`: only the maps that match, such as `{"team": "red"}`. A map that
+    /// stops matching is sent as `left`.
+    #[serde(rename = "where")]
+    filter: Option<String>,
+    /// Like `where`, for up to 16 prefixes: `{"acme/orders/": {"team": "red"}}`. Other maps are not
+    /// filtered.
+    where_by_prefix: Option<String>,
     /// Several ranges, in place of `collection` and `prefix`: a JSON array of 1 to 100 objects
-    /// such as `{"collection": "maps", "prefix": "ann/"}`. Both members are optional.
+    /// such as `{"collection": "maps", "prefix": "ann/"}`. They can also have `where` and
+    /// `where_by_prefix`, as objects. All members are optional.
     filters: Option<String>,
     /// Continue from this position: the `id` of an event, or a token of `/v1/changes`.
     since: Option<String>,
@@ -108,12 +117,21 @@ pub(crate) struct WatchQuery {
 struct FilterParam {
     collection: Option<String>,
     prefix: Option<String>,
+    #[serde(rename = "where")]
+    filter: Option<Box<RawValue>>,
+    where_by_prefix: Option<Box<RawValue>>,
 }
 
 impl WatchQuery {
     fn read_filters(&self) -> Result<Vec<Filter>, Problem> {
+        let single = read_filter(
+            self.collection.as_deref(),
+            &self.prefix,
+            self.filter.as_deref(),
+            self.where_by_prefix.as_deref(),
+        )?;
         let Some(json) = &self.filters else {
-            return Ok(vec![read_filter(self.collection.as_deref(), &self.prefix)?]);
+            return Ok(vec![single]);
         };
         if self.collection.is_some() || !self.prefix.is_empty() {
             let detail = "send either filters, or collection and prefix";
@@ -131,6 +149,8 @@ impl WatchQuery {
             read_filter(
                 filter.collection.as_deref(),
                 &filter.prefix.unwrap_or_default(),
+                filter.filter.as_deref().map(RawValue::get),
+                filter.where_by_prefix.as_deref().map(RawValue::get),
             )
         };
         filters.into_iter().map(read).collect()
@@ -182,22 +202,6 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
             let _permit = permit;
             send_events(socket, listener, account.as_deref()).await;
         }))
-}
-
-/// Reads the collection and the prefix that a client asks for.
-pub(crate) fn read_filter(collection: Option<&str>, prefix: &str) -> Result<Filter, Problem> {
-    let collection = collection.map(read_collection);
-    Ok(Filter {
-        collection: collection.transpose()?,
-        prefix: prefix.to_owned(),
-    })
-}
-
-fn read_collection(name: &str) -> Result<Collection, Problem> {
-    Collection::from_user_name(name).ok_or_else(|| {
-        let names = Collection::names_of_users();
-        Problem::malformed("collection", format!("collection must be one of: {names}"))
-    })
 }
 
 /// Reads the position at which the client's last stream ended.

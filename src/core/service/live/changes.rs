@@ -6,110 +6,33 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use grapevine_api::{Change, ChangesPage};
+use grapevine_api::Change;
 use grapevine_crdt::raw::{Entity, PnCounterView, ReplicaId, VersionVector};
 use grapevine_model::{
     Collection, EntityId, EntityVersion, KeyRanges, MessageDraft, Origin, PartitionSet, Position,
-    Retention, Role, Since, TopicEntity, kv::MAX_VALUE_BYTES, kv_json, map::Map,
-    offline_edit::without_duplicates, read_topic_key, set::Member,
+    Retention, Since, TopicEntity, kv_json, map::Map, offline_edit::without_duplicates,
+    read_topic_key, set::Member,
 };
 use grapevine_positions::loss_count_of;
 use grapevine_store::{DeltaBudget, Snapshot};
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use super::entity_clock::entity_clock;
 use crate::{
-    Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, Filter, PositionError,
-    Positions, Service, ServiceError, Session,
+    Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, PositionError, Positions,
+    Service, ServiceError,
     data::{maps::reads::map_change, to_api, topics::listed_message},
     long_read,
     offline::signer::VersionSigner,
     read::long_read::{begin_remote_read, replica_read},
-    request::session::{behind, missing_writes},
 };
 
-/// A page ends after the entity with which it reaches this size.
-const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
 /// The largest key-value that is sent with its bytes.
 const MAX_INLINE_BYTES: usize = 65_536;
 /// A larger change is sent without its value.
 const MAX_CHANGE_BYTES: usize = 1_048_576;
 
 impl Service {
-    /// Returns a page of at most `limit` changes that pass `filter`, since a position. Messages are
-    /// not among them. With `awaited`, even if it is empty, the client accepts a node that is
-    /// behind.
-    pub async fn changes(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        filter: Filter,
-        mut since: Option<Since>,
-        awaited: Option<Vec<Since>>,
-        (limit, max_bytes): (usize, Option<usize>),
-    ) -> Result<ChangesPage, ServiceError> {
-        caller.require(Role::Read)?;
-        filter.check(caller, &self.features)?;
-        let selection = filter.selection(caller);
-        let needs = self
-            .begin_reading(caller, session, PartitionSet::USER)
-            .await?;
-        let missing = if let Some(awaited) = &awaited {
-            self.prepare_changes_behind(caller, since, awaited, &selection)
-                .await?
-        } else {
-            self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
-                .await?;
-            Vec::new()
-        };
-        if let Some(needs) = needs {
-            let lacking = |view: &CutView| needs.lacking_in(&view.state);
-            let coordinator = Coordinator::new(self);
-            let waited = coordinator
-                .wait_for_cut(caller, PartitionSet::USER, lacking)
-                .await;
-            waited.map_err(|missing| behind(missing_writes(missing)))?;
-        }
-        let budget = DeltaBudget {
-            entities: limit,
-            bytes: max_bytes.unwrap_or(PAGE_BYTES).clamp(1, PAGE_BYTES),
-        };
-        let is_behind = !missing.is_empty();
-        let mut now = self.checkpoints.now().await?;
-        if is_behind {
-            now.0.is_behind = true;
-            since = since.and_then(|since| self.resumable_position(&now, since));
-        }
-        let missing: Vec<String> = missing.iter().map(Since::to_text).collect();
-        let now_ms = self.now_ms();
-        let features = self.features.clone();
-        let signer = self.signer.clone();
-        self.read_page(caller, now, since, budget, selection, move |page| {
-            // A client that got the position of this page would never read what it leaves out.
-            for (id, _) in &page.entities {
-                features.require(id.collection())?;
-            }
-            let items = page.entities.iter();
-            let items = items.filter_map(|(id, entity)| {
-                let mut item = change(&features, &signer, id, entity, now_ms, MAX_VALUE_BYTES)?;
-                if awaited.is_some() {
-                    let clock = entity_clock(id.collection(), entity, now_ms, is_behind);
-                    item.clock = Some(Box::new(clock));
-                }
-                Some(item)
-            });
-            let token = page.since.to_text();
-            Ok(ChangesPage {
-                items: items.collect(),
-                next: page.has_more().then(|| token.clone()),
-                token,
-                awaited: is_behind.then(|| missing.join(",")),
-            })
-        })
-        .await?
-    }
-
     /// Reads the page after `since` with the entities of `selection`.
     /// `position` is that of `view`. `render` may block.
     pub(super) async fn read_page<T: Send + 'static>(

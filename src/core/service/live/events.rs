@@ -17,6 +17,8 @@ use grapevine_crdt::raw::Dot;
 use grapevine_model::{EntityId, KeyRanges};
 use grapevine_util::mutex::lock;
 
+use super::previous::PreviousState;
+
 /// The maximum size in bytes of all waiting events.
 const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
 /// The maximum number of waiting events.
@@ -61,6 +63,7 @@ pub struct ChangeItem {
     pub(super) commit: u64,
     /// With a layout, the writes for which the change is sent. A listener that has them skips it.
     pub(crate) dots: Box<[Dot]>,
+    pub(crate) previous: PreviousState,
 }
 
 impl ChangeItem {
@@ -80,6 +83,7 @@ impl ChangeItem {
             json,
             commit,
             dots,
+            previous: PreviousState::Unknown,
         }
     }
 }
@@ -126,7 +130,8 @@ impl Changes {
     /// Returns the approximate size in memory: the JSON, and a copy of it in the encoding of the
     /// protocol.
     fn bytes(&self) -> usize {
-        2 * self.items.iter().map(|item| item.json.len()).sum::<usize>()
+        let bytes = |item: &ChangeItem| 2 * item.json.len() + item.previous.bytes();
+        self.items.iter().map(bytes).sum()
     }
 }
 

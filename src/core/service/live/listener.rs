@@ -15,6 +15,7 @@ use grapevine_store::State;
 
 use super::{
     changes::{is_changed_by, render_change},
+    event_filter::EventFilter,
     events::{ChangeItem, Changes, Event},
     feed::{FeedSubject, ListenerPermit, RecvError, Subscription},
     message_backlog::{BacklogStart, MessageBacklog},
@@ -83,6 +84,7 @@ pub struct Listener {
     caller: Caller,
     subject: FeedSubject,
     events: Subscription,
+    filter: Option<EventFilter>,
     sent: SendCursor,
     /// Whether a change from the feed was sent already. Until then, skipped events can be read from
     /// the store again.
@@ -111,8 +113,9 @@ impl Service {
         }
         let ranges = Filter::union(filters, &caller);
         let subject = FeedSubject::Changes(ranges.only_collection());
+        let filter = EventFilter::new(filters, since.is_some());
         let (mut listener, _) =
-            Listener::new(self, caller, subject, ranges, since.as_ref()).await?;
+            Listener::new(self, caller, subject, ranges, filter, since.as_ref()).await?;
         listener.missed = since.map_or(Backlog::Nothing, Backlog::Changes);
         // Read the first page now, so that a position that is too old is refused before anything is
         // sent.
@@ -135,7 +138,7 @@ impl Service {
         let subject = FeedSubject::Messages(topic.clone());
         let ranges = KeyRanges::with_prefix(Some(Collection::Topics), &topic.prefix());
         let (mut listener, view) =
-            Listener::new(self, caller, subject, ranges, since.as_ref()).await?;
+            Listener::new(self, caller, subject, ranges, None, since.as_ref()).await?;
         listener.missed = match (since, from) {
             (Some(since), _) => {
                 let positions = Arc::clone(listener.service.checkpoints.positions());
@@ -170,12 +173,16 @@ impl Listener {
         caller: Caller,
         subject: FeedSubject,
         ranges: KeyRanges,
+        filter: Option<EventFilter>,
         since: Option<&Since>,
     ) -> Result<(Self, CutView), ServiceError> {
         let selected = (subject.partitions(), &ranges);
         service.prepare_changes(&caller, since, selected).await?;
         let permit = service.feed.try_acquire(&caller)?;
         let events = service.feed.subscribe(&service, subject.clone(), ranges);
+        if filter.is_some() {
+            events.request_previous_states();
+        }
         let (view, _) = service.checkpoints.now().await?;
         let listener = Self {
             sent: SendCursor::at(&view, &subject, &service),
@@ -183,6 +190,7 @@ impl Listener {
             caller,
             subject,
             events,
+            filter,
             is_live: false,
             has_caught_up: false,
             missed: Backlog::Nothing,
@@ -222,7 +230,7 @@ impl Listener {
                 Ok(waiting) => match waiting.event() {
                     Event::Changes(changes) if !changes.items.is_empty() => {
                         self.is_live = true;
-                        if let Some(changes) = self.filtered(changes) {
+                        if let Some(changes) = self.filtered(changes).await {
                             return Event::Changes(changes);
                         }
                     }
@@ -311,13 +319,14 @@ impl Listener {
                 let json = render_change(&features, &signer, &id, &entity, is_local, now_ms)?;
                 Some(ChangeItem::local(id, json, commit))
             });
-            (items.collect(), page.since)
+            (items.collect::<Vec<_>>(), page.since)
         };
         let now = (view.clone(), position);
         let page = self
             .service
             .read_page(&self.caller, now, Some(since), PAGE, selection, render);
         let (items, since) = page.await?;
+        let items = self.filter_fields(items).await;
         match since {
             // The next read has the changes that arrived in the meantime.
             Since::Page(_) | Since::Completed { .. } => self.missed = Backlog::Changes(since),
@@ -343,13 +352,28 @@ impl Listener {
     }
 
     /// Returns the changes that the listener asked for and may see.
-    fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
-        let selected = changes.select(self.events.ranges());
-        let items: Vec<_> = selected.filter(|item| self.sent.lacks(item)).collect();
-        if items.len() == changes.items.len() {
+    async fn filtered(&self, changes: Arc<Changes>) -> Option<Arc<Changes>> {
+        let items: Vec<_> = changes
+            .select(self.events.ranges())
+            .filter(|item| self.sent.lacks(item))
+            .collect();
+        if items.len() == changes.items.len() && self.filter.is_none() {
             return Some(changes);
         }
         let items: Vec<_> = items.into_iter().cloned().collect();
+        let items = self.filter_fields(items).await;
         (!items.is_empty()).then(|| Arc::new(Changes::new(items, changes.position.clone())))
+    }
+
+    /// A user could compare large maps on many streams, so it pays for the time.
+    async fn filter_fields(&self, items: Vec<ChangeItem>) -> Vec<ChangeItem> {
+        let Some(filter) = &self.filter else {
+            return items;
+        };
+        let work = async { filter.apply_all(&items) };
+        match self.caller.account() {
+            Some(account) => account.handlers.throttle(work).await,
+            None => work.await,
+        }
     }
 }

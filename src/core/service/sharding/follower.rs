@@ -27,6 +27,7 @@ use crate::{
         changes::{is_changed_by, render_change},
         feed::{Broadcaster, FeedSubject, POSITION_PERIOD},
         messages::PAGE,
+        previous::PreviousState,
     },
 };
 
@@ -236,12 +237,17 @@ impl Follower {
             let watched = entities.filter(|(id, _)| self.listeners.has_listener(id));
             let items = watched.filter_map(|(id, entity)| {
                 let dots = due_dots(id, entity.dots())?;
-                let is_local = is_changed_by(writer, entity, base.vector(id.partition()));
+                let known = base.vector(id.partition());
+                let is_local = is_changed_by(writer, entity, known);
                 let Service {
                     features, signer, ..
                 } = &*self.service;
                 let json = render_change(features, signer, id, entity, is_local, now_ms)?;
-                Some(ChangeItem::remote(id.clone(), json, dots))
+                let mut item = ChangeItem::remote(id.clone(), json, dots);
+                if self.listeners.needs_previous_states() {
+                    item.previous = PreviousState::from_writes(id, entity, known, now_ms);
+                }
+                Some(item)
             });
             let large = large
                 .into_iter()

@@ -484,6 +484,8 @@ const MIN_WAIT: Duration = Duration::from_millis(1);
 pub struct Commit {
     /// The entities that gained or lost a cell, each once.
     pub ids: Arc<[EntityId]>,
+    /// The snapshot directly before this commit.
+    pub previous: Arc<Snapshot>,
     /// The snapshot after this commit and before the next.
     pub snapshot: Arc<Snapshot>,
 }

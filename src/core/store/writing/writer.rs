@@ -25,7 +25,7 @@ use super::{
     queued_write::{Incarnation, QueuedWrite},
 };
 use crate::{
-    Changes, Commit, StoreError, Table, WalEntry, WriteBatch,
+    Changes, Commit, Snapshot, StoreError, Table, WalEntry, WriteBatch,
     error::Fault,
     files::{
         data::{Data, Mark},
@@ -105,6 +105,7 @@ struct DurableCommit {
     /// The entities that the commit changed. They are collected even if there are no watchers: one
     /// that subscribes while the commit is being published must get them.
     ids: Vec<EntityId>,
+    previous: Arc<Snapshot>,
 }
 
 impl Writer {
@@ -218,10 +219,15 @@ impl Writer {
             clock: commit.clock,
         };
         let ids = changed_ids(&changes);
+        let previous = self.publication.snapshot();
         self.publication.publish(changes, &usage.list, mark);
         self.publication.stats().commits += 1;
         self.publication.stats().collected += gc_stats;
-        Ok(DurableCommit { commit, ids })
+        Ok(DurableCommit {
+            commit,
+            ids,
+            previous,
+        })
     }
 
     fn record_commit_time(&mut self, duration: Duration, op_count: usize) {
@@ -245,6 +251,7 @@ impl Writer {
     fn announce(&self, durable: DurableCommit, is_local: &[bool]) {
         self.publication.send_to_watchers(&Commit {
             ids: durable.ids.into(),
+            previous: durable.previous,
             snapshot: self.publication.snapshot(),
         });
         self.publication

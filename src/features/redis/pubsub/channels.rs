@@ -70,6 +70,7 @@ impl Client {
                     let filter = Filter {
                         collection: Some(Collection::Topics),
                         prefix: Channel::topic_prefix(literal_prefix(&requested)),
+                        ..Filter::default()
                     };
                     service.watch(caller, &[filter], None).await?
                 };

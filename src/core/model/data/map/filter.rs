@@ -155,6 +155,12 @@ impl FieldFilter {
         self.comparisons.is_empty()
     }
 
+    /// Returns the field at the top of a map that each comparison reads.
+    pub fn field_names(&self) -> impl Iterator<Item = &str> {
+        let comparisons = self.comparisons.iter();
+        comparisons.filter_map(|comparison| comparison.path.split('.').next())
+    }
+
     /// Returns true if all comparisons hold. It decodes only the fields that they name.
     #[must_use]
     pub fn matches(&self, map: &Map<'_>) -> bool {

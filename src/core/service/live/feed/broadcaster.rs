@@ -37,6 +37,8 @@ struct Listeners {
     next_id: ListenerId,
     queues: BTreeMap<ListenerId, Queue>,
     index: RangeIndex,
+    /// The listeners with a field filter.
+    filtered: BTreeSet<ListenerId>,
     /// The listeners that got changes since the last position.
     active: BTreeSet<ListenerId>,
     /// The newest position since the last heartbeat, with the number of its commit.
@@ -96,6 +98,11 @@ impl Broadcaster {
     /// Returns false if nobody would get a change of this entity.
     pub(crate) fn has_listener(&self, id: &EntityId) -> bool {
         lock(&self.listeners).index.has_listener(id)
+    }
+
+    /// Returns true if a listener needs the states of maps before their changes.
+    pub(crate) fn needs_previous_states(&self) -> bool {
+        !lock(&self.listeners).filtered.is_empty()
     }
 
     /// Waits until the broadcaster has no listeners. Only one task may wait.
@@ -174,6 +181,13 @@ impl Subscription {
         &self.ranges
     }
 
+    /// Asks for the state of each map before its change, which a field filter needs.
+    pub(crate) fn request_previous_states(&self) {
+        if let Some(broadcaster) = self.broadcaster.upgrade() {
+            lock(&broadcaster.listeners).filtered.insert(self.id);
+        }
+    }
+
     /// Waits for the next event. It is cancel safe.
     pub(crate) async fn recv(&mut self) -> Result<Arc<WaitingEvent>, RecvError> {
         let event = self.receiver.recv().await.ok_or(RecvError::Closed)?;
@@ -195,6 +209,7 @@ impl Drop for Subscription {
         let mut listeners = lock(&broadcaster.listeners);
         listeners.index.remove(self.id, &self.ranges);
         listeners.active.remove(&self.id);
+        listeners.filtered.remove(&self.id);
         listeners.queues.remove(&self.id);
         if listeners.queues.is_empty() {
             broadcaster.last_left.notify_one();

@@ -18,7 +18,7 @@ pub(super) struct MapCoalescer<'a> {
 impl<'a> MapCoalescer<'a> {
     pub(super) fn new(commits: &'a [Commit]) -> Self {
         let mut last_commits = BTreeMap::new();
-        for Commit { ids, snapshot } in commits {
+        for Commit { ids, snapshot, .. } in commits {
             let maps = ids.iter().filter(|id| id.collection() == Collection::Maps);
             last_commits.extend(maps.map(|id| (id, snapshot.commit_number())));
         }
@@ -66,12 +66,14 @@ mod tests {
                 let map = MapEdit::new(edit.entity, edit.dot, edit.time, 0);
                 Ok::<_, Infallible>((map.change(&fields), ()))
             };
+            let previous = store.snapshot();
             store
                 .write(id.clone(), change)
                 .await
                 .expect("the store writes");
             commits.push(Commit {
                 ids: [id.clone()].into(),
+                previous,
                 snapshot: store.snapshot(),
             });
         }

@@ -11,7 +11,9 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::{Collection, KeyRanges, Position, Topic, TopicEntity, file, read_topic_key};
+use grapevine_model::{
+    Collection, EntityId, KeyRanges, Position, Topic, TopicEntity, file, read_topic_key,
+};
 use grapevine_store::{Commit, Snapshot, State};
 use grapevine_util::{clock::WallClock, mutex::lock};
 use tokio::{
@@ -28,9 +30,10 @@ use crate::{
     CutView, Features, Positions, Service,
     access::pause_for,
     live::{
-        changes::{change_item, is_changed_by},
+        changes::{change_item, is_changed_by, render_change},
         events::{ChangeItem, Changes, WaitingEvents},
         messages::message_item,
+        previous::PreviousState,
     },
     offline::signer::VersionSigner,
     sharding::{Follower, FollowerStart},
@@ -250,6 +253,7 @@ impl FeedTask {
         };
         let snapshot = &commit.snapshot;
         let is_watched = broadcasters.watchers.listener_count() > 0;
+        let needs_previous = broadcasters.watchers.needs_previous_states();
         let now_ms = self.clock.unix_ms();
         let mut topics: BTreeMap<Topic, Vec<ChangeItem>> = BTreeMap::new();
         for id in commit.ids.iter() {
@@ -269,10 +273,14 @@ impl FeedTask {
             if broadcasters.watchers.has_listener(id)
                 && !file::is_part(id)
                 && !coalescer.skip(id, snapshot)
-                && let Some(change) =
+                && let Some(mut change) =
                     change_item(&self.features, &self.signer, snapshot, id, is_local, now_ms)
             {
-                self.unsent_bytes += change.json.len();
+                // A listener may have begun between the skipped changes.
+                if needs_previous && id.collection() == Collection::Maps && !was_skipped {
+                    change.previous = self.previous_state(commit, id, now_ms);
+                }
+                self.unsent_bytes += change.json.len() + change.previous.bytes();
                 self.unsent.push(change);
             }
         }
@@ -286,6 +294,17 @@ impl FeedTask {
         if is_watched && commit.ids.iter().any(|id| id.collection().is_of_users()) {
             self.unsent_position = Some(snapshot.clone());
         }
+    }
+
+    fn previous_state(&self, commit: &Commit, id: &EntityId, now_ms: u64) -> PreviousState {
+        let (Ok(before), Ok(after)) = (commit.previous.entity(id), commit.snapshot.entity(id))
+        else {
+            return PreviousState::Unknown;
+        };
+        let before = before.unwrap_or_default();
+        let known = &commit.previous.state().partition(id.partition()).vector;
+        let render = || render_change(&self.features, &self.signer, id, &before, false, now_ms);
+        PreviousState::from_entity(&before, &after.unwrap_or_default(), known, now_ms, render)
     }
 
     fn send_due_changes(&mut self) {

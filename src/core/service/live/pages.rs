@@ -1,0 +1,178 @@
+//! The pages of `/v1/changes`.
+//!
+//! This node may never have seen the value that a client has. So each changed map that fails the
+//! field filter is listed as `left`, with only its key.
+
+use std::sync::Arc;
+
+use grapevine_api::{Change, ChangesPage};
+use grapevine_model::{PartitionSet, Role, Since, kv::MAX_VALUE_BYTES};
+use grapevine_store::DeltaBudget;
+
+use super::{changes::change, entity_clock::entity_clock};
+use crate::{
+    Caller, ChangesRead, Coordinator, CutView, Features, Filter, Service, ServiceError, Session,
+    offline::signer::VersionSigner,
+    request::session::{behind, missing_writes},
+};
+
+/// A page ends after the entity with which it reaches this size.
+const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
+/// Maximum number of reads for one page, if a field filter leaves little of each.
+const MAX_FILTERED_READS: usize = 16;
+/// The approximate size of a map that has left, without its key.
+const LEFT_BYTES: usize = 100;
+
+/// A request for a page of changes.
+#[derive(Debug)]
+pub struct ChangesRequest {
+    /// Messages never pass it.
+    pub filter: Filter,
+    /// `None` begins a first reading.
+    pub since: Option<Since>,
+    /// With a list, even an empty one, the client accepts a node that is behind.
+    pub awaited: Option<Vec<Since>>,
+    /// Maximum number of changes.
+    pub limit: usize,
+    /// The page ends after the change with which it reaches about this size.
+    pub max_bytes: Option<usize>,
+    /// If true, a first reading also lists the maps that fail the field filter.
+    pub lists_left: bool,
+}
+
+impl Service {
+    /// Returns a page of changes.
+    pub async fn changes(
+        &self,
+        caller: &Caller,
+        session: &Session,
+        request: ChangesRequest,
+    ) -> Result<ChangesPage, ServiceError> {
+        let ChangesRequest {
+            filter,
+            mut since,
+            awaited,
+            ..
+        } = request;
+        caller.require(Role::Read)?;
+        filter.check(caller, &self.features)?;
+        let selection = filter.selection(caller);
+        let needs = self
+            .begin_reading(caller, session, PartitionSet::USER)
+            .await?;
+        let missing = if let Some(awaited) = &awaited {
+            self.prepare_changes_behind(caller, since, awaited, &selection)
+                .await?
+        } else {
+            self.prepare_changes(caller, since.as_ref(), (PartitionSet::USER, &selection))
+                .await?;
+            Vec::new()
+        };
+        if let Some(needs) = needs {
+            let lacking = |view: &CutView| needs.lacking_in(&view.state);
+            let coordinator = Coordinator::new(self);
+            let waited = coordinator
+                .wait_for_cut(caller, PartitionSet::USER, lacking)
+                .await;
+            waited.map_err(|missing| behind(missing_writes(missing)))?;
+        }
+        let budget = DeltaBudget {
+            entities: request.limit,
+            bytes: request.max_bytes.unwrap_or(PAGE_BYTES).clamp(1, PAGE_BYTES),
+        };
+        let is_behind = !missing.is_empty();
+        let mut now = self.checkpoints.now().await?;
+        if is_behind {
+            now.0.is_behind = true;
+            since = since.and_then(|since| self.resumable_position(&now, since));
+        }
+        let missing: Vec<String> = missing.iter().map(Since::to_text).collect();
+        let is_first = since.as_ref().and_then(Since::base).is_none();
+        let mut reads_left = if filter.fields.is_empty() {
+            1
+        } else {
+            MAX_FILTERED_READS
+        };
+        let renderer = Arc::new(PageRenderer {
+            features: self.features.clone(),
+            signer: self.signer.clone(),
+            filter,
+            now_ms: self.now_ms(),
+            has_clocks: awaited.is_some(),
+            is_behind,
+            // The missing writes may be those that make a map match.
+            lists_left: !is_behind && (request.lists_left || !is_first),
+        });
+        let mut items = Vec::new();
+        let mut rest = budget;
+        loop {
+            let renderer = Arc::clone(&renderer);
+            let render = move |page: ChangesRead| (renderer.render(&page), page.since);
+            let read = self.read_page(caller, now.clone(), since, rest, selection.clone(), render);
+            let (result, next) = read.await?;
+            let (changes, bytes) = result?;
+            rest.entities = rest.entities.saturating_sub(changes.len());
+            rest.bytes = rest.bytes.saturating_sub(bytes);
+            items.extend(changes);
+            since = Some(next);
+            reads_left -= 1;
+            let has_more = matches!(next, Since::Page(_));
+            let has_room = rest.entities > budget.entities / 2 && rest.bytes > budget.bytes / 2;
+            if !has_more || !has_room || reads_left == 0 {
+                return Ok(ChangesPage {
+                    items,
+                    next: has_more.then(|| next.to_text()),
+                    token: next.to_text(),
+                    awaited: is_behind.then(|| missing.join(",")),
+                });
+            }
+        }
+    }
+}
+
+struct PageRenderer {
+    features: Features,
+    signer: VersionSigner,
+    filter: Filter,
+    now_ms: u64,
+    has_clocks: bool,
+    is_behind: bool,
+    lists_left: bool,
+}
+
+impl PageRenderer {
+    /// Returns the changes of `page`, and their approximate size in bytes.
+    fn render(&self, page: &ChangesRead) -> Result<(Vec<Change>, usize), ServiceError> {
+        let now_ms = self.now_ms;
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        for (id, entity) in &page.entities {
+            // A client that got the position of this page would never read what it leaves out.
+            self.features.require(id.collection())?;
+            let item = if self.filter.excludes(id, entity, now_ms) {
+                self.lists_left.then(|| Change::left(id.key()))
+            } else {
+                change(
+                    &self.features,
+                    &self.signer,
+                    id,
+                    entity,
+                    now_ms,
+                    MAX_VALUE_BYTES,
+                )
+            };
+            let Some(mut item) = item else { continue };
+            if self.has_clocks {
+                let clock = entity_clock(id.collection(), entity, now_ms, self.is_behind);
+                item.clock = Some(Box::new(clock));
+            }
+            bytes += if item.left {
+                LEFT_BYTES + id.key().len()
+            } else {
+                entity.encoded_bytes()
+            };
+            items.push(item);
+        }
+        Ok((items, bytes))
+    }
+}
