@@ -88,6 +88,7 @@ async fn seed(client: &Client, node: &str) -> BTreeMap<String, String> {
     assert!(lease.is_success(), "{lease}");
     let settings = json!({"theme": "dark", "visits": 7});
     send("PUT", "/v1/maps/settings-ada", settings).await;
+    send("PUT", "/v1/schemas/order-", json!({})).await;
     let members = json!({"members": ["ada"]});
     send("PUT", "/v1/sets/online", members).await;
     let message = json!({"author": "ada", "body": "hello"});

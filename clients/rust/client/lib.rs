@@ -51,6 +51,7 @@ pub use address_book::trash::Trash;
 pub use admin::bundle::Bundles;
 pub use admin::cluster::{Cluster, Convergence};
 pub use admin::dump::RawData;
+pub use admin::schemas::Schemas;
 pub use admin::tokens::Tokens;
 pub use admin::users::Users;
 pub use client::Client;
@@ -70,12 +71,13 @@ pub use grapevine_api::{
     AccessRight, ApiDuration, BoundKey, BundleImported, CardReport, CardStatus, ClusterLayout,
     ClusterStatus, ContactName, DuplicateReason, Duplicates, ExportFormat, FileInfo, Hint, Hinted,
     HintsSummary, ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo,
-    ImportReport, ImportUndoReport, KeptContact, KeyLocation, KeyReplica, LayoutBlock, Member,
-    MemberMoves, MemberPartitions, NewToken, NodeStatus, PartitionSize, PrefixInfo, PruneFilesBody,
-    PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody, RebalancePlan, RecoveryCounts,
-    RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement,
-    RestoreResult, Route, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl,
-    UnbindBody, UnbindReport, UserInfo, UsersReport, WriteConcern,
+    ImportReport, ImportUndoReport, IndexStatus, InvalidRecord, KeptContact, KeyLocation,
+    KeyReplica, LayoutBlock, Member, MemberMoves, MemberPartitions, NewToken, NodeStatus,
+    PartitionSize, PrefixInfo, PruneFilesBody, PruneFilesReport, PurgeBody, PurgeReport,
+    RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome,
+    RecoveryReport, RejectedProperty, Replacement, RestoreResult, Route, SchemaEntry, SchemaError,
+    ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport,
+    UserInfo, UsersReport, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

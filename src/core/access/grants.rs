@@ -13,7 +13,7 @@ use std::{
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
     AccessTokenEpoch, Bearer, Collection, EntityId, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
-    InvalidGrant, UserRule, closed_id, closing, is_closed,
+    InvalidGrant, RecordSchema, UserRule, closed_id, closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
@@ -285,6 +285,17 @@ impl Grants {
         self.write(move |writer, _| {
             Ok(writer.write(&id, |edit| {
                 Ok::<_, GrantError>((UserRule::write(edit.entity, value, edit.dot, edit.time), ()))
+            })?)
+        })
+        .await
+    }
+
+    /// Stores or deletes the [`RecordSchema`] in the entity `id`.
+    pub async fn set_schema(&self, id: EntityId, text: Option<String>) -> Result<(), GrantError> {
+        self.write(move |writer, _| {
+            Ok(writer.write(&id, |edit| {
+                let cells = RecordSchema::write(edit.entity, text.as_deref(), edit.dot, edit.time);
+                Ok::<_, GrantError>((cells, ()))
             })?)
         })
         .await

@@ -34,6 +34,7 @@ const PROBLEM: &str = "#/components/schemas/Problem";
         (name = "key-values", description = "Values of any content type under keys"),
         (name = "counters", description = "Counters that every node can change at any time"),
         (name = "maps", description = "JSON objects whose fields merge one by one"),
+        (name = "schemas", description = "Rules and indexes for the maps under a prefix"),
         (name = "files", description = "Photos and other files that maps name"),
         (name = "sets", description = "Sets of members that every node can add and remove"),
         (name = "topics", description = "Messages, in the same order on every node"),

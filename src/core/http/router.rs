@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use crate::{
     admin::{
         bundle::{self, MAX_IMPORT_TIME},
-        metadata, recovery, tokens, unbind, users,
+        metadata, recovery, schemas, tokens, unbind, users,
     },
     cluster::{
         health, hints, layout, log_level,
@@ -161,6 +161,10 @@ fn transfer_routes() -> Routes {
 /// The routes for operators.
 fn system_routes() -> Routes {
     let convergence = Policy::READ.with_extra_time(MAX_CONVERGENCE_WAIT);
+    let read_by_post = Policy {
+        has_write_concern: false,
+        ..Policy::READ
+    };
     let leave = Policy::ADMIN.with_extra_time(MAX_LEAVE_WAIT);
     Routes::default()
         .route(Policy::READ, routes!(members::get))
@@ -181,6 +185,11 @@ fn system_routes() -> Routes {
         .route(Policy::READ, routes!(tokens::create_ticket))
         .route(Policy::ADMIN, routes!(tokens::get))
         .route(Policy::ADMIN, routes!(tokens::revoke))
+        .route(Policy::READ, routes!(schemas::list))
+        .route(Policy::READ, routes!(schemas::get))
+        .route(Policy::ADMIN, routes!(schemas::put))
+        .route(Policy::ADMIN, routes!(schemas::delete))
+        .route(read_by_post, routes!(schemas::check))
         .route(Policy::ADMIN, routes!(users::block))
         .route(Policy::ADMIN, routes!(users::quota))
         .route(Policy::ADMIN, routes!(log_level::get))

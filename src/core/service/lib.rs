@@ -9,6 +9,7 @@
 //!   `fencing` checks the writes under a lease.
 //! * `files` reads whole files, and deletes unused ones.
 //! * `quota` limits the space of each user.
+//! * `schemas` checks records against the JSON Schemas that admins store.
 //! * `live` sends changes to listeners.
 //! * `admin` has the operations on members, access tokens and backups.
 //! * `sharding` forwards requests in a cluster with a layout, by `calls` to other nodes.
@@ -29,6 +30,7 @@ mod offline;
 mod quota;
 mod read;
 mod request;
+mod schemas;
 #[allow(
     clippy::module_inception,
     reason = "the file is named after the type in it"

@@ -28,6 +28,7 @@ use crate::{
     offline::signer::VersionSigner,
     quota::{limits::QuotaLimits, overrides::OverrideCache},
     request::limits::Limits,
+    schemas::cache::SchemaCache,
     write::concern::Confirmations,
 };
 
@@ -182,6 +183,7 @@ pub struct Service {
     /// The writes that wait for a replica.
     pub(crate) hints: Hints,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) quota_overrides: OverrideCache,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
@@ -220,6 +222,7 @@ impl Service {
             ),
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
+            schemas: Arc::default(),
             quota_overrides: OverrideCache::default(),
             idempotency: Arc::new(options.idempotency),
             checkpoints,

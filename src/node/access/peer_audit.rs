@@ -16,7 +16,8 @@ use grapevine_cluster::Member;
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{
-    AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId, UserRule,
+    AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId, RecordSchema, UserRule,
+    short_hash,
 };
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
 use grapevine_util::{codec, mutex::lock};
@@ -226,6 +227,13 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<AuditedEntry> {
         })
     } else if *id == AccessTokenEpoch::entity_id() {
         Some("all tokens were revoked, except those that an admin confirms".to_owned())
+    } else if RecordSchema::prefix_in(id).is_some() {
+        RecordSchema::read_text(entity).map(|text| {
+            format!(
+                "a schema with the hash {:032x}",
+                short_hash(text.as_bytes())
+            )
+        })
     } else if UserRule::Block.subject(id).is_some() {
         UserRule::read(entity).map(|_| "a block".to_owned())
     } else if UserRule::Quota.subject(id).is_some() {

@@ -18,7 +18,10 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 26] = [
+const ADMIN: [&str; 29] = [
+    "putSchema",
+    "deleteSchema",
+    "checkSchema",
     "getUsers",
     "setUserBlock",
     "setQuota",
@@ -51,7 +54,9 @@ const READ_BY_POST: [&str; 2] = ["exportBundle", "createTicket"];
 /// The operations that the role `add` allows beyond `read`. A batch refuses each write on its own.
 const ADD: [&str; 2] = ["postMessage", "batch"];
 /// The operations that the role `read` allows, and `add` does not.
-const HIDDEN_FROM_PAGES: [&str; 11] = [
+const HIDDEN_FROM_PAGES: [&str; 13] = [
+    "listSchemas",
+    "getSchema",
     "listMetadata",
     "exportBundle",
     "getCluster",

@@ -134,6 +134,7 @@ impl Call {
     /// Returns true if the lease and the write concern of a client apply to the request.
     pub(crate) fn writes_user_data(&self) -> bool {
         let system = [
+            "/v1/schemas",
             "/v1/admin",
             "/v1/bundle",
             "/v1/cluster",

@@ -3,6 +3,7 @@
 pub(crate) mod bundle;
 pub(crate) mod metadata;
 pub(crate) mod recovery;
+pub(crate) mod schemas;
 pub(crate) mod tokens;
 pub(crate) mod unbind;
 pub(crate) mod users;

@@ -103,6 +103,15 @@ pub(crate) struct MapPath {
     key: String,
 }
 
+/// The schema that a path names.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct SchemaPath {
+    /// The prefix of the keys, with each `/` escaped as `%2F`. A `*` stands for one segment.
+    #[param(example = "order-", min_length = 1, max_length = 1016)]
+    prefix: String,
+}
+
 /// The field of a map that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]

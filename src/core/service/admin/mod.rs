@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub(crate) mod metadata;
 pub(crate) mod purge;
 pub(crate) mod recovery;
+mod schemas;
 pub(crate) mod token_rights;
 mod tokens;
 mod users;

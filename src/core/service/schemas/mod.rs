@@ -1,0 +1,10 @@
+//! Finds the errors of a record by the JSON Schemas of its key.
+//!
+//! The `cache` has the stored schemas, each `compiled` by the library `boon`. That library has no
+//! limits, so `keywords` restricts the schemas, and `cost` bounds the work for one record.
+
+pub(crate) mod cache;
+pub(crate) mod compiled;
+mod cost;
+pub(crate) mod errors;
+mod keywords;
