@@ -20,7 +20,7 @@ use crate::{
         recover,
     },
     cluster::{health, ping},
-    data::{batch, counter, file, kv, map, set, topic, watch},
+    data::{batch, counter, file, kv, map, schema, set, topic, watch},
     help::{completions, man},
 };
 
@@ -32,6 +32,7 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("contacts", &["contact"]),
     ("counter", &["counters"]),
     ("map", &["maps"]),
+    ("schema", &["schemas"]),
     ("file", &["files"]),
     ("set", &["sets"]),
     ("topic", &["topics"]),
@@ -77,6 +78,7 @@ enum CliCommand {
     Contacts(ClientCommand<super::contacts::Action>),
     Counter(ClientCommand<counter::Action>),
     Map(FencedCommand<map::Action>),
+    Schema(ClientCommand<schema::Action>),
     File(ClientCommand<file::Action>),
     Set(ClientCommand<set::Action>),
     Topic(ClientCommand<topic::Action>),
@@ -153,6 +155,7 @@ pub fn run() -> ExitCode {
             CliCommand::Counter(counter) => counter.run(counter::Action::run).await,
             CliCommand::Kv(kv) => kv.run(kv::Action::run).await,
             CliCommand::Map(map) => map.run(map::Action::run).await,
+            CliCommand::Schema(schema) => schema.run(schema::Action::run).await,
             CliCommand::File(file) => file.run(file::Action::run).await,
             CliCommand::Set(set) => set.run(set::Action::run).await,
             CliCommand::Topic(topic) => topic.run(topic::Action::run).await,

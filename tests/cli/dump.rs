@@ -129,7 +129,7 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
         counts,
         json!({
             "contact": 30, "counter": 2, "kv": 3, "map": 1, "set": 9, "topic": 1, "message": 30,
-            "metadata": 30
+            "metadata": 30, "schema": 0
         })
     );
     // An incomplete dump is refused before anything is written.

@@ -37,7 +37,7 @@ use crate::{
 /// Once the members of a set in one line have this size, the next line begins.
 const MEMBERS_BYTES_PER_LINE: usize = 1_024 * 1_024;
 
-/// Write contacts, counters, key-values, maps, sets and topics as lines of JSON
+/// Write contacts, counters, key-values, maps, sets, topics and schemas as lines of JSON
 ///
 /// The first line has the version of the format, the last line has the number of items. Contacts
 /// have their photos and all properties of their cards. Lines of metadata keep external counts,
@@ -124,6 +124,15 @@ async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Cou
             Collection::Topics,
         ])
         .await?;
+    // Schemas come last, because they would refuse the maps that are older than they are.
+    let mut schemas = client.schemas().list();
+    while let Some(entry) = schemas.next().await? {
+        // As text, a schema keeps the order of its properties.
+        dumper.item(
+            Kind::Schema,
+            json!({ "prefix": entry.prefix, "text": entry.schema.get() }),
+        )?;
+    }
     let end = json!({ "end": dumper.counts.to_json() });
     dumper.line(&end)?;
     dumper

@@ -23,7 +23,7 @@ use crate::{
 ///
 /// The command writes what the backup has and the node lacks, as new writes. Keys keep their
 /// deadlines, and no key is deleted. Expired keys and keys that are bound to a lease are skipped and
-/// listed. Access tokens and members are never recovered. Repeating the command on the same node
+/// listed. Access tokens, schemas and members are never recovered. Repeating it on the same node
 /// changes nothing.
 #[derive(Debug, Args)]
 #[command(

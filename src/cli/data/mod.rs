@@ -7,6 +7,7 @@ pub(crate) mod file;
 pub(crate) mod kv;
 mod lifetime;
 pub(crate) mod map;
+pub(crate) mod schema;
 pub(crate) mod set;
 pub(crate) mod topic;
 pub(crate) mod watch;

@@ -27,10 +27,11 @@ pub(crate) enum Kind {
     Message,
     /// State that no list shows.
     Metadata,
+    Schema,
 }
 
 impl Kind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Contact,
         Self::Counter,
         Self::KeyValue,
@@ -39,6 +40,7 @@ impl Kind {
         Self::Topic,
         Self::Message,
         Self::Metadata,
+        Self::Schema,
     ];
 
     /// The JSON field that holds the item.
@@ -52,6 +54,7 @@ impl Kind {
             Self::Topic => "topic",
             Self::Message => "message",
             Self::Metadata => "metadata",
+            Self::Schema => "schema",
         }
     }
 }

@@ -17,7 +17,7 @@ use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl};
 use grapevine_model::map::FieldValue;
 use grapevine_model::{FAMILY_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
-use serde_json::{Map, Number, Value, json};
+use serde_json::{Map, Number, Value, json, value::RawValue};
 use tokio::{
     sync::mpsc,
     task::{JoinSet, spawn_blocking},
@@ -43,7 +43,7 @@ const MAX_NAMED: usize = 20;
 /// settings replace those with the same id. Messages keep their ids and times.
 /// Counters are incremented, not set, so do not load a dump into the cluster that it came from. It
 /// is safe to load the same dump again within 30 days: counts and messages are added only once.
-/// Messages and metadata need the role `admin`.
+/// Messages, schemas and metadata need the role `admin`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine load everything.jsonl --node http://home:7801")]
 pub(crate) struct Load {
@@ -215,6 +215,7 @@ impl Loader {
 fn name(kind: Kind, item: &Value) -> &str {
     let field = match kind {
         Kind::Contact | Kind::Message => "id",
+        Kind::Schema => "prefix",
         // Dumps before version 3 have these names.
         Kind::Counter if item["key"].is_null() => "name",
         Kind::Topic if item["key"].is_null() => "topic",
@@ -240,6 +241,10 @@ async fn write(
     match kind {
         Kind::Contact => put_contact(client, name, item.clone()).await?,
         Kind::Counter => add_to_counter(client, name, item, overview).await?,
+        Kind::Schema => {
+            let schema: &RawValue = serde_json::from_str(text("text")?)?;
+            client.schemas().put(name, &schema).await?;
+        }
         Kind::Metadata => raw_data.load_metadata(item).await?,
         Kind::KeyValue => {
             let bytes = match item["base64"].as_str() {
