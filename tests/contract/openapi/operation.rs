@@ -5,13 +5,15 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use jsonschema::Validator;
+use boon::{Compiler, SchemaIndex, Schemas};
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::Value;
 
 pub(super) const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 /// Operations whose response never ends.
 const ENDLESS: [&str; 3] = ["watch", "streamTopic", "streamLease"];
+
+type Validator = (Schemas, SchemaIndex);
 
 /// An operation of the description.
 pub(super) struct Operation<'a> {
@@ -132,16 +134,23 @@ pub(super) fn check(description: &Value, schema: &Value, value: &Value, what: &s
     let compile = || {
         let mut whole = schema.clone();
         whole["components"] = description["components"].clone();
-        Arc::new(jsonschema::validator_for(&whole).expect("the schema is valid"))
+        let mut compiler = Compiler::new();
+        let mut schemas = Schemas::new();
+        compiler
+            .add_resource("api:/schema", whole)
+            .expect("the URL is valid");
+        let root = compiler
+            .compile("api:/schema", &mut schemas)
+            .expect("the schema is valid");
+        Arc::new((schemas, root))
     };
     let mut validators = VALIDATORS.lock().unwrap_or_else(PoisonError::into_inner);
     let validator = Arc::clone(validators.entry(schema.to_string()).or_insert_with(compile));
     drop(validators);
-    let errors: Vec<String> = validator
-        .iter_errors(value)
-        .map(|error| format!("{}: {error}", error.instance_path()))
-        .collect();
-    assert_eq!(errors, [""; 0], "{what}: {value}");
+    let (schemas, root) = &*validator;
+    if let Err(error) = schemas.validate(value, *root) {
+        panic!("{what}: {value}: {error:#}");
+    }
 }
 
 /// Checks a response against the documented response with the same status.
