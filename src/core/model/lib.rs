@@ -58,6 +58,7 @@ pub use data::instant::{read_instant, rfc3339};
 pub use data::kv;
 pub use data::kv::kv_json;
 pub use data::map;
+pub use data::map::index::FieldIndex;
 pub use data::register::register_cell;
 pub use data::set;
 pub use data::topics::channel::{Channel, InvalidChannel};
@@ -100,6 +101,6 @@ pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
 pub use replication::rejoin::{CellRewrite, Rejoin, RewriteKind};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};
 pub use replication::{
-    Claim, CommitRecord, Cursor, DeltaPage, EntityCells, Invalid, Op, Outcome, PartitionSummary,
-    Root,
+    Claim, CommitRecord, Cursor, DeltaPage, EntityCells, IndexStep, Invalid, Op, Outcome,
+    PartitionSummary, Root,
 };

@@ -75,6 +75,26 @@ pub enum Claim {
     /// copy has no cells if the entity was deleted and garbage-collected. The copy of a counter is
     /// ignored until its new counts have arrived in another way, with their idempotency records.
     Restore,
+    /// No change. Works on the indexes of fields, which belong to no partition.
+    Index(IndexStep),
+}
+
+/// A bounded piece of work on the indexes of fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexStep {
+    /// Begins to build the missing indexes of the stored schemas, and to drop all others.
+    Reconcile,
+    /// Adds the entries of some entities to an index that is being built.
+    Build,
+    /// Deletes some entries of an index that is being dropped.
+    Drop,
+}
+
+impl From<IndexStep> for Op {
+    fn from(step: IndexStep) -> Self {
+        // Every node has this partition.
+        Self::from_claim(PartitionId::tokens(), Claim::Index(step))
+    }
 }
 
 /// One step of a partition: cells and a claim, written together as one row of the write-ahead log.

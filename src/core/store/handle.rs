@@ -76,6 +76,9 @@ struct Inner {
     confirmed_clock: Arc<ConfirmedClock>,
     suspended: Arc<Mutex<Option<SuspendedIncarnation>>>,
     closed: watch::Receiver<bool>,
+    /// The number of reopens and of changes to the partition of the schemas, at the last comparison
+    /// of the indexes with the schemas. A reopen counts because a rebuild copies no index.
+    reconciled: tokio::sync::Mutex<Option<(u64, u64)>>,
 }
 
 impl Store {
@@ -165,6 +168,7 @@ impl Store {
                 confirmed_clock,
                 suspended,
                 closed: is_closed,
+                reconciled: tokio::sync::Mutex::default(),
             }),
         })
     }
@@ -219,6 +223,7 @@ impl Store {
         let damaged = self.snapshot().state().damaged().len();
         let help = "Damaged entities that wait for a copy from a peer";
         out.gauge("grapevine_store_damaged_entities", help, to_f64(damaged));
+        self.snapshot().state().indexes().measure(out);
         let is_writable = self.disk_fault().is_none();
         let help = "1 if the store accepts writes";
         out.flag("grapevine_store_writable", help, is_writable);
@@ -422,6 +427,10 @@ impl Store {
             outcome.await.unwrap_or(Err(StoreError::Closed))?;
         }
         Ok(())
+    }
+
+    pub(crate) fn reconciled(&self) -> &tokio::sync::Mutex<Option<(u64, u64)>> {
+        &self.inner.reconciled
     }
 
     /// Returns the meter of a prefix. The first call scans the prefix, while writes go on.

@@ -36,6 +36,17 @@ pub(super) fn collection_key(partition: PartitionId, collection: Collection, key
     bytes
 }
 
+/// Returns the bounds of the entity keys that begin with `prefix`. UTF-8 has no byte 255.
+pub(super) fn prefix_bounds(
+    partition: PartitionId,
+    collection: Collection,
+    prefix: &str,
+) -> [Vec<u8>; 2] {
+    let from = collection_key(partition, collection, prefix);
+    let to = [from.as_slice(), &[u8::MAX]].concat();
+    [from, to]
+}
+
 /// Returns the key of the size of the family that an entity belongs to, if the collection counts
 /// its families.
 pub(super) fn size_key(partition: PartitionId, id: &EntityId) -> Option<Vec<u8>> {

@@ -18,6 +18,7 @@ pub mod integrity;
 
 mod entity_row;
 mod error;
+mod field_index;
 mod files;
 mod handle;
 mod kernel;
@@ -42,6 +43,8 @@ compile_error!("a Grapevine node needs Unix; the crate grapevine-client does not
 
 pub use entity_row::entity_hash;
 pub use error::{StoreError, WriteError, is_no_space};
+pub use field_index::catalog::IndexCatalog;
+pub use field_index::reader::IndexReader;
 pub(crate) use files::disk::create_directory;
 pub(crate) use files::opener::STORE_FILES;
 pub use files::small_file;

@@ -14,6 +14,8 @@ use grapevine_model::{
     PartitionSet, PartitionState, Root, StoredLayout, root_term,
 };
 
+use crate::IndexCatalog;
+
 /// The number of partitions in a block. A change of one partition copies only its block and the
 /// list of blocks.
 const BLOCK: usize = 16;
@@ -31,6 +33,7 @@ pub struct State {
     inventory: Inventory,
     /// The damaged entities of all partitions. Every read asks for them too.
     damaged: Arc<[EntityId]>,
+    indexes: Arc<IndexCatalog>,
 }
 
 impl Default for State {
@@ -43,13 +46,14 @@ impl Default for State {
             clock: Timestamp::ZERO,
             inventory: Inventory::FULL,
             damaged: Arc::default(),
+            indexes: Arc::default(),
         }
     }
 }
 
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
-        self.clock == other.clock && self.blocks == other.blocks
+        self.clock == other.clock && self.blocks == other.blocks && self.indexes == other.indexes
     }
 }
 
@@ -113,6 +117,16 @@ impl State {
     #[must_use]
     pub fn damaged(&self) -> &[EntityId] {
         &self.damaged
+    }
+
+    /// Returns the indexes of fields on this node.
+    #[must_use]
+    pub const fn indexes(&self) -> &Arc<IndexCatalog> {
+        &self.indexes
+    }
+
+    pub(crate) fn set_indexes(&mut self, catalog: IndexCatalog) {
+        self.indexes = Arc::new(catalog);
     }
 
     /// Returns the cluster mark of the member list.

@@ -20,7 +20,8 @@ pub enum Table {
     Remembered = 3,
     /// (partition, collection, key): the entities with an attribute that stores a conflict.
     Conflicts = 4,
-    /// The search index: for each entity the rows that [`index_rows`] returns.
+    /// The search index: for each entity the rows that [`index_rows`] returns. The indexes of
+    /// fields and their catalog are here too.
     ///
     /// [`index_rows`]: grapevine_model::Schema::index_rows
     Search = 5,

@@ -45,6 +45,7 @@ use crate::{
         duplicates::DuplicateWorker,
         expiry::Expiry,
         idempotency::IdempotencyWorker,
+        indexes::IndexWorker,
         retention::TopicRetention,
         trimming::TrimWorker,
         worker::{Worker as _, blocking},
@@ -333,6 +334,7 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
         last_scans: tokio::sync::Mutex::default(),
     });
     node.spawn_worker(DuplicateWorker::new(node.store.clone()));
+    node.spawn_worker(IndexWorker(node.store.clone()));
     node.spawn_worker(TopicRetention {
         store: node.store.clone(),
         cluster: cluster.clone(),

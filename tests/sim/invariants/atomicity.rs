@@ -38,6 +38,7 @@ fn issuers(commit: &WalEntry) -> impl Iterator<Item = ReplicaId> {
         | Claim::Absorb { .. }
         | Claim::Repair
         | Claim::Restore
+        | Claim::Index(_)
         | Claim::Collect { .. }
         | Claim::Transition(_) => None,
     })
@@ -59,6 +60,7 @@ fn claim(partition: PartitionId, mut vector: VersionVector, commit: &WalEntry) -
             Claim::Nothing
             | Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}
         }

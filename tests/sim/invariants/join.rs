@@ -63,6 +63,7 @@ fn join(id: &EntityId, mut entity: Entity, before: &PriorState, commit: &WalEntr
             Claim::Nothing
             | Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Transition(_) => {}
         }

@@ -122,6 +122,7 @@ impl History {
                 Claim::Nothing
                 | Claim::Repair
                 | Claim::Restore
+                | Claim::Index(_)
                 | Claim::Collect { .. }
                 | Claim::Transition(_) => {}
             }

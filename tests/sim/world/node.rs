@@ -488,6 +488,7 @@ impl Node {
                 | Claim::Absorb { .. }
                 | Claim::Repair
                 | Claim::Restore
+                | Claim::Index(_)
                 | Claim::Collect { .. }
                 | Claim::Rejoin(_)
                 | Claim::Transition(_) => None,

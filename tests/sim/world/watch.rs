@@ -58,6 +58,7 @@ impl World {
                 }
                 Claim::Repair => "repair".to_owned(),
                 Claim::Transition(transition) => format!("{transition:?}"),
+                Claim::Index(step) => format!("{step:?}"),
                 Claim::Restore => "restore".to_owned(),
                 Claim::Collect { stable, ids } => {
                     format!("collect {} {}", vector_text(stable), ids.contains(id))

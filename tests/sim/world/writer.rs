@@ -251,6 +251,7 @@ impl World {
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Transition(_) => None,
         });
@@ -326,6 +327,7 @@ impl World {
                 | Claim::Absorb { .. }
                 | Claim::Repair
                 | Claim::Restore
+                | Claim::Index(_)
                 | Claim::Rejoin(_)
                 | Claim::Transition(_) => &[],
             };

@@ -1,7 +1,9 @@
 //! A prefix of keys in which `*` stands for one segment, such as `teams/*/orders/`.
 
+use serde::{Deserialize, Serialize};
+
 /// A prefix of keys. Each segment `*/` matches any text up to the next `/`, also an empty one.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyPattern(String);
 
 impl KeyPattern {

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::expiry_index;
 use crate::{
-    Collection, EntityId, ReadOperation,
+    Collection, EntityId, FieldIndex, ReadOperation,
     collections::index_rules::IndexRules,
     data::{counter, idempotency, kv, map, set},
 };
@@ -57,7 +57,7 @@ pub struct Schema {
 
 impl Schema {
     /// The first bytes of the index rows of the core. All indexes share one table.
-    pub const CORE_INDEX_TAGS: [u8; 7] = [
+    pub const CORE_INDEX_TAGS: [u8; 9] = [
         expiry_index::TAG,
         expiry_index::DELAYED_TAG,
         expiry_index::TRANSIENT_TAG,
@@ -65,6 +65,8 @@ impl Schema {
         idempotency::RequestRow::TAG,
         idempotency::DuplicateRow::TAG,
         idempotency::PrefixRow::TAG,
+        FieldIndex::CATALOG_TAG,
+        FieldIndex::ENTRY_TAG,
     ];
 
     /// The schema of a node without the address book. It stores and merges contacts like all other

@@ -8,6 +8,7 @@
 mod conflicts;
 mod edit;
 mod filter;
+pub(crate) mod index;
 mod offline;
 mod partial_json;
 mod patch;

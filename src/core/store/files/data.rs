@@ -44,7 +44,9 @@ use super::{
     memtable::Memtable,
 };
 use crate::{
-    PartitionState, State, StoreError, Table, layout,
+    IndexCatalog, PartitionState, State, StoreError, Table,
+    field_index::stored_index::StoredIndex,
+    layout,
     maintenance::alarm::{Alarm, FileAlarm},
     rows::Order,
 };
@@ -220,7 +222,20 @@ impl Data {
             member_list.layout = StoredLayout::from_entity(&stored.entity);
             state.set(id.partition(), member_list);
         }
+        state.set_indexes(self.index_catalog()?);
         Ok((mark, state))
+    }
+
+    fn index_catalog(&self) -> Result<IndexCatalog, StoreError> {
+        let view = self.view()?;
+        let range = IndexCatalog::ROWS;
+        let bounds = (range.start(), Bound::Excluded(range.to));
+        let mut rows = view.range(range.table, bounds, Order::Ascending)?;
+        let mut catalog = IndexCatalog::default();
+        while let Some(row) = rows.next()? {
+            catalog.insert(StoredIndex::decode(&row.value()?)?);
+        }
+        Ok(catalog)
     }
 
     /// Writes `rows`, the difference between the states `before` and `after`, and `mark`, in one

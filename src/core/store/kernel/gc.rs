@@ -31,7 +31,7 @@ impl WriteBatch<'_> {
                 continue;
             }
             let stored = self.load(partition, id)?;
-            let old = PreviousRows::new(id, &stored, self.schema);
+            let old = PreviousRows::new(id, &stored, self);
             let mut entity = stored.entity;
             if !old.dots.iter().all(|dot| state.vector.covers(*dot)) {
                 continue;

@@ -89,7 +89,7 @@ impl WriteBatch<'_> {
         let had_conflicts = self.has_stored_conflicts(id, &stored.entity)?;
         let old_rows = PreviousRows {
             change,
-            ..PreviousRows::with_affected(id, &stored, self.schema, affected, had_conflicts)
+            ..PreviousRows::with_affected(id, &stored, self, affected, had_conflicts)
         };
         let old_row_bytes = stored.row_bytes;
         let mut entity = stored.entity;

@@ -8,7 +8,8 @@
 //!
 //! `local_write` turns a write of this node into an operation.
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `unseen_edits` and `rewrite`), `repair`, and `transition` (bootstraps and releases).
+//! `unseen_edits` and `rewrite`), `repair`, `transition` (bootstraps and releases), and
+//! `index_steps`.
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
 
@@ -20,6 +21,7 @@ mod frontier;
 mod gc;
 mod gc_stats;
 mod history;
+mod index_steps;
 mod local_write;
 mod merge;
 mod origin;

@@ -96,7 +96,7 @@ impl WriteBatch<'_> {
                 }
             }
             if entity != stored.entity {
-                let old = PreviousRows::new(&id, &stored, self.schema);
+                let old = PreviousRows::new(&id, &stored, self);
                 state.advance(rewrite.replica, allocator.last.seq);
                 self.replace(partition, state, &id, &old, &entity)?;
                 changed = true;

@@ -6,8 +6,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
-    EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, Schema, StoredLayout,
-    Usage,
+    EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, StoredLayout, Usage,
     map::{has_conflicts, has_conflicts_after},
 };
 
@@ -15,6 +14,7 @@ use super::WriteBatch;
 use crate::{
     RowValue, Rows, StoreError, StoredEntity, Table,
     entity_row::hash_and_encode,
+    field_index::stored_index::add_entries,
     large_entity::{FieldChange, LargeEntity},
     layout, read_entity,
 };
@@ -46,15 +46,15 @@ pub(super) struct PreviousRows {
 
 impl PreviousRows {
     /// Computes the rows that belong to a sound entity.
-    pub(super) fn new(id: &EntityId, stored: &StoredEntity, schema: &Schema) -> Self {
-        Self::with_affected(id, stored, schema, None, has_conflicts(&stored.entity))
+    pub(super) fn new(id: &EntityId, stored: &StoredEntity, batch: &WriteBatch<'_>) -> Self {
+        Self::with_affected(id, stored, batch, None, has_conflicts(&stored.entity))
     }
 
     /// Like [`Self::new`], before a change that adds or removes only the `affected` dots.
     pub(super) fn with_affected(
         id: &EntityId,
         stored: &StoredEntity,
-        schema: &Schema,
+        batch: &WriteBatch<'_>,
         affected: Option<Vec<Dot>>,
         has_conflicts: bool,
     ) -> Self {
@@ -67,7 +67,7 @@ impl PreviousRows {
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts,
-            found_by: schema.index_rows(id, &stored.entity),
+            found_by: batch.index_rows(id, &stored.entity),
             generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
     }
@@ -136,7 +136,7 @@ impl WriteBatch<'_> {
             let row = conflicts.then(layout::index_value);
             self.put(Table::Conflicts, key.clone(), row);
         }
-        let found_by = self.schema.index_rows(id, entity);
+        let found_by = self.index_rows(id, entity);
         for row in old.found_by.difference(&found_by) {
             self.put_index_row(row, None);
         }
@@ -176,6 +176,14 @@ impl WriteBatch<'_> {
         }
         self.put_value(Table::Entities, key, Some(row));
         Ok(row_bytes)
+    }
+
+    /// Returns the rows of an entity in [`Table::Search`].
+    pub(super) fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
+        let mut rows = self.schema.index_rows(id, entity);
+        let indexes = self.state.indexes().covering(id);
+        add_entries(&indexes, id.key(), entity, &mut rows);
+        rows
     }
 
     /// Returns [`has_conflicts`] of a stored entity. For a large map, the index is faster.

@@ -50,6 +50,7 @@ impl WriteBatch<'_> {
             | Claim::Absorb { .. }
             | Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Rejoin(_) => presence.is_present(),
         };
@@ -175,7 +176,7 @@ impl WriteBatch<'_> {
                     let entity = layout::decode_entity(&row)?.entity;
                     let usage = Usage::new(&id, &entity, row.len());
                     self.add_usage(id.collection(), id.key(), Usage::default() - usage);
-                    for index_row in self.schema.index_rows(&id, &entity) {
+                    for index_row in self.index_rows(&id, &entity) {
                         self.put_index_row(&index_row, None);
                     }
                 }

@@ -13,7 +13,7 @@ pub(super) fn op_bytes(op: &Op) -> usize {
 
 fn claim_bytes(claim: &Claim) -> usize {
     match claim {
-        Claim::Nothing | Claim::Repair | Claim::Restore => 0,
+        Claim::Nothing | Claim::Repair | Claim::Restore | Claim::Index(_) => 0,
         Claim::Absorb { vector, frontier }
         | Claim::Transition(Transition::Complete { vector, frontier }) => {
             (vector.len() + frontier.vector.len()) * DOT_BYTES

@@ -187,6 +187,7 @@ impl<'a> WriteBatch<'a> {
             | Claim::Nothing
             | Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => {}
@@ -319,6 +320,7 @@ impl<'a> WriteBatch<'a> {
                 raise_frontier(&mut state, frontier)
             }
             Claim::Repair => self.repair(id, &mut state, &op.entities)?,
+            Claim::Index(step) => return Ok(self.step_indexes(*step)?.then_some(state)),
             Claim::Restore => self.restore(id, &mut state, &op.entities)?,
             Claim::Collect { stable, ids } => self.collect(id, &mut state, stable, ids)?,
             Claim::Rejoin(rejoin) => self.rejoin(id, &mut state, rejoin, &op.entities)?,
@@ -332,6 +334,7 @@ impl<'a> WriteBatch<'a> {
             }
             Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => {}

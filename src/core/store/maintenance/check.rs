@@ -6,7 +6,10 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
@@ -14,7 +17,10 @@ use grapevine_model::{
     map::has_conflicts,
 };
 
-use crate::{RowRange, Rows, State, StoreError, Table, layout, rows::try_scan};
+use crate::{
+    IndexCatalog, RowRange, Rows, State, StoreError, Table, field_index::stored_index::add_entries,
+    layout, rows::try_scan,
+};
 
 /// An error in a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,7 +158,14 @@ pub(crate) fn check_search(
     find: &mut dyn FnMut(Finding),
     schema: &Schema,
 ) -> Result<(), StoreError> {
-    let mut present: u64 = 0;
+    let catalog = IndexCatalog::read(rows)?;
+    let mut present = catalog.all().count() as u64;
+    for index in catalog.all() {
+        if let Some(cursor) = index.drop_cursor() {
+            let [_, end] = index.bounds();
+            present += count_rows(rows, Table::Search.range(cursor, &end))?;
+        }
+    }
     let index = Table::Search.name();
     try_scan(rows, Table::Entities.full_range(), &mut |key, row| {
         // `check_partition` reports unreadable rows.
@@ -160,11 +173,22 @@ pub(crate) fn check_search(
         else {
             return Ok(ControlFlow::Continue(()));
         };
+        let mut required = schema.index_rows(&id, &stored.entity);
+        let mut optional = BTreeSet::new();
+        for index in catalog.covering(&id) {
+            let is_built = index.build_cursor().is_none_or(|cursor| key < cursor);
+            let entries = if is_built {
+                &mut required
+            } else {
+                &mut optional
+            };
+            add_entries(&[index], id.key(), &stored.entity, entries);
+        }
         let mut lacking = 0;
-        for row in schema.index_rows(&id, &stored.entity) {
-            match rows.get(Table::Search, &row)? {
+        for row in required.union(&optional) {
+            match rows.get(Table::Search, row)? {
                 Some(_) => present += 1,
-                None => lacking += 1,
+                None => lacking += usize::from(required.contains(row)),
             }
         }
         if lacking > 0 {
@@ -262,6 +286,15 @@ fn check_sums(
     Ok(())
 }
 
+fn count_rows(rows: &dyn Rows, range: RowRange<'_>) -> Result<u64, StoreError> {
+    let mut count = 0;
+    rows.scan(range, &mut |_, _| {
+        count += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(count)
+}
+
 /// Reports if `range` has more rows than the `expected` ones.
 fn check_count(
     rows: &dyn Rows,
@@ -269,11 +302,7 @@ fn check_count(
     expected: u64,
     find: &mut dyn FnMut(String),
 ) -> Result<(), StoreError> {
-    let mut count = 0;
-    rows.scan(range, &mut |_, _| {
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
+    let count = count_rows(rows, range)?;
     if count > expected {
         let excess = count - expected;
         let table = range.table.name();

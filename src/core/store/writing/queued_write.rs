@@ -173,7 +173,11 @@ fn overclaims(op: &Op, write_batch: &WriteBatch<'_>, incarnation: &Incarnation) 
         Claim::Absorb { vector, .. } | Claim::Transition(Transition::Complete { vector, .. }) => {
             vector.get(replica) > ours
         }
-        Claim::Nothing | Claim::Repair | Claim::Restore | Claim::Transition(_) => false,
+        Claim::Nothing
+        | Claim::Repair
+        | Claim::Restore
+        | Claim::Index(_)
+        | Claim::Transition(_) => false,
         Claim::Collect { stable, .. } => stable.get(replica) > ours,
         Claim::Rejoin(rejoin) => rejoin.vector.get(replica) > ours,
     }

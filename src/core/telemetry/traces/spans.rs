@@ -194,6 +194,7 @@ impl ApplySpans {
             Claim::Nothing | Claim::Advance { .. } | Claim::Absorb { .. } => true,
             Claim::Repair
             | Claim::Restore
+            | Claim::Index(_)
             | Claim::Collect { .. }
             | Claim::Rejoin(_)
             | Claim::Transition(_) => false,

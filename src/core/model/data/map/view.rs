@@ -27,6 +27,11 @@ impl<'a> Map<'a> {
         })
     }
 
+    /// Hides the values that have expired at the later time `now_ms`.
+    pub(super) const fn expire_values(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+    }
+
     /// Returns the value of a field.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<FieldValue> {
