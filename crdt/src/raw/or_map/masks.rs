@@ -127,7 +127,7 @@ impl<'a> OrMapView<'a> {
 }
 
 /// Reads one of the fields or paths of the cancellation with this `key`.
-fn cancelled_path<'a>(key: &FieldKey, text: &'a str) -> Path<'a> {
+pub(super) fn cancelled_path<'a>(key: &FieldKey, text: &'a str) -> Path<'a> {
     let nested = path::parse(text).filter(|_| is_nested_cancellation(key));
     nested.map_or(text.into(), |(field, members)| Path::new(field, members))
 }

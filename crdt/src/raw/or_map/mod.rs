@@ -42,6 +42,7 @@ mod observe;
 mod part;
 mod path;
 mod path_fields;
+mod protection;
 mod selection;
 mod shared_lifetimes;
 mod slot;

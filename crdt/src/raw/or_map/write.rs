@@ -36,6 +36,8 @@ pub struct OrMapWrite<'a> {
     pub(super) is_edit: bool,
     /// The id of the offline edit, for the values that masks can name.
     pub(super) edit_id: Option<[u8; 16]>,
+    /// See [`Self::protect`].
+    pub(super) protected: Option<&'a [String]>,
     /// A later cell replaces an earlier one of the same field.
     cells: Vec<FieldCell>,
     /// For an offline edit whose client has read more than this replica has.
@@ -57,6 +59,7 @@ impl OrMapView<'_> {
             generation: self.generations().max().filter(|_| self.exists(now_ms)),
             is_edit: false,
             edit_id: None,
+            protected: None,
             cancelled_paths: BTreeSet::new(),
             cells: Vec::new(),
             cancellation: None,
@@ -179,6 +182,9 @@ impl<'a> OrMapWrite<'a> {
 
     /// Says that the map is absent for the writer, so that new data begins a generation.
     pub fn assume_absent(&mut self) -> &mut Self {
+        if self.protected.is_some() && self.map.exists(self.now_ms) {
+            return self;
+        }
         self.generation = None;
         if self
             .client
@@ -298,7 +304,7 @@ impl<'a> OrMapWrite<'a> {
             .is_some_and(|generation| generation.id == GenerationId::new(self.dot, self.time))
     }
 
-    fn new_generation(&self, deadline: Deadline) -> Generation {
+    pub(super) fn new_generation(&self, deadline: Deadline) -> Generation {
         let id = GenerationId::new(self.dot, self.time);
         Generation { deadline, id }
     }

@@ -45,6 +45,11 @@ impl<'a> OrMapWrite<'a> {
     /// Creates the map. If it is absent for the writer, this cancels what the writer has observed.
     pub fn create_map(&mut self) -> &mut Self {
         self.is_edit = false;
+        if self.protected.is_some() {
+            // An expired creation could replace a live one.
+            self.generation
+                .take_if(|generation| !generation.is_live(self.now_ms));
+        }
         self.create(None, &self.map.creations)
     }
 
@@ -93,6 +98,10 @@ impl<'a> OrMapWrite<'a> {
     /// Cancels all that the writer has observed.
     pub(super) fn cancel_all(&mut self) -> &mut Self {
         let map = self.map.completed();
+        if let Some(protected) = self.protected {
+            self.cancel_except(&map, protected);
+            return self;
+        }
         self.cancel_increments_in(&map, None);
         self.cancel_values(&map.entries, self.is_observed());
         self.cancel_values(&map.creations, self.is_observed());
@@ -168,7 +177,7 @@ impl<'a> OrMapWrite<'a> {
         self.push(key, rank, seen, content.into());
     }
 
-    fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
+    pub(super) fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
         let client = self.client;
         move |entry| client.is_none_or(|(observation, _)| observation.covers(entry.cell.dot))
     }
