@@ -11,6 +11,7 @@ mod pages;
 mod public;
 mod quotas;
 mod rights;
+mod schema_rules;
 mod shares;
 mod side_channels;
 mod tokens;

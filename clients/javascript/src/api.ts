@@ -2714,6 +2714,10 @@ export interface Problem {
    */
   detail: string;
   /**
+   * With `schema-violation`: the paths and the reasons.
+   */
+  errors?: { path: string; reason: string }[];
+  /**
    * A valid body for this operation, if the body of the request was wrong.
    */
   example?: unknown;

@@ -35,6 +35,8 @@ export class GrapevineError extends Error {
     this.mayHaveHappened = details.mayHaveHappened ?? false;
     /** The whole problem document. */
     this.problem = details.problem;
+    /** With `schema-violation`: the paths and the reasons. */
+    this.errors = details.problem?.errors ?? [];
     /** The pause that `Retry-After` asks for, or 0. */
     this.retryAfterMs = 0;
     /** With `unreachable`: the status of a proxy or firewall that responded instead, or 0. */

@@ -155,6 +155,7 @@
 /**
  * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: unknown,
  *   path?: string[], at?: string | null }[], deleted?: boolean, why?: string,
+ *   errors?: { path: string, reason: string }[],
  *   mayHaveHappened?: boolean }} Outcome The result of an edit that was not simply applied. `deleted`
  *   says that somebody else had deleted the map. With `mayHaveHappened`, an earlier request may have
  *   stored this refused group.

@@ -50,6 +50,8 @@ problem_kinds! {
     MalformedRequest: BAD_REQUEST, "malformed-request", "The request is malformed", false;
     /// The request can be read, but a value is out of range or a field is unknown.
     InvalidField: UNPROCESSABLE_ENTITY, "invalid-field", "A field is invalid", false;
+    /// The write breaks the schema of its record. Nothing was written.
+    SchemaViolation: UNPROCESSABLE_ENTITY, "schema-violation", "The schema does not allow this write", false;
     /// The access token is missing or not valid.
     Unauthorized: UNAUTHORIZED, "unauthorized", "A valid access token is needed", false;
     /// The access token does not allow this request.

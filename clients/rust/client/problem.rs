@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use grapevine_api::SchemaError;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -51,6 +52,12 @@ impl Problem {
             retry_after,
             body,
         }
+    }
+
+    /// Returns the paths and the reasons of a [`ProblemKind::SchemaViolation`].
+    #[must_use]
+    pub fn schema_errors(&self) -> Vec<SchemaError> {
+        Vec::deserialize(&self.body["errors"]).unwrap_or_default()
     }
 
     /// Returns true if a write with this response may have happened.

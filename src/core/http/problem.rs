@@ -159,6 +159,8 @@ impl IntoResponse for Problem {
     fn into_response(mut self) -> Response {
         let own_headers = std::mem::take(&mut self.headers);
         let redacted_detail = self.redacted_detail;
+        // The example of the route would not fit the schema either.
+        let has_example = self.kind != ProblemKind::SchemaViolation;
         let (status, mut body) = self.into_parts();
         let id = request_id::current();
         if let Some(id) = &id {
@@ -169,10 +171,12 @@ impl IntoResponse for Problem {
         if let Some(detail) = redacted_detail {
             body["detail"] = detail.into();
             response.extensions_mut().insert(RedactedProblem(body));
-        } else if matches!(
-            (status.as_u16(), body["field"].as_str()),
-            (405 | 415 | 422, _) | (400, Some("body"))
-        ) {
+        } else if has_example
+            && matches!(
+                (status.as_u16(), body["field"].as_str()),
+                (405 | 415 | 422, _) | (400, Some("body"))
+            )
+        {
             response.extensions_mut().insert(WrongRequest(body));
         }
         let headers = response.headers_mut();
@@ -218,6 +222,9 @@ impl From<ServiceError> for Problem {
         let problem = match error {
             ServiceError::Malformed { field, .. } => Self::malformed(&field, detail),
             ServiceError::Invalid { field, .. } => Self::invalid(&field, detail),
+            ServiceError::SchemaViolation { errors, .. } => {
+                Self::new(ProblemKind::SchemaViolation, detail).with("errors", json!(errors))
+            }
             ServiceError::Forbidden(_) => {
                 let problem = Self::new(ProblemKind::Forbidden, detail);
                 problem.with_header(header::WWW_AUTHENTICATE, INSUFFICIENT_SCOPE)

@@ -179,6 +179,8 @@ pub struct MergeContext<'a> {
     pub edit_time: Timestamp,
     /// The setting `default_region` of the node that received the edit, such as `FR`.
     pub region: Option<&'a str>,
+    /// The fields of a map that the edit must keep: see [`OrMapWrite::protect`].
+    pub protected: Option<&'a [String]>,
 }
 
 impl OfflineEdit {
@@ -335,6 +337,9 @@ impl OfflineEdit {
             write.limit_generation(&mut observation);
         }
         let mut write = write.offline(&observation, *offline, is_behind);
+        if let Some(fields) = context.protected {
+            write.protect(fields);
+        }
         let result = change(&mut write);
         (write.finish(), result)
     }

@@ -4,7 +4,7 @@
 use std::{convert::Infallible, io};
 
 use grapevine_access::LimitExceeded;
-use grapevine_api::{InvalidField, Lease};
+use grapevine_api::{InvalidField, Lease, SchemaError};
 use grapevine_crdt::raw::CounterError;
 use grapevine_model::{
     EditOutcome, InvalidChannel, InvalidKey, InvalidMessage, InvalidTopic,
@@ -41,6 +41,14 @@ pub enum ServiceError {
         field: String,
         /// The problem, and the expected input.
         detail: String,
+    },
+    /// The write breaks the schema of its record.
+    #[error("{detail}")]
+    SchemaViolation {
+        /// The first errors, in words.
+        detail: String,
+        /// The paths and the reasons.
+        errors: Vec<SchemaError>,
     },
     /// The access token does not allow the operation.
     #[error("{0}")]

@@ -87,6 +87,7 @@ pub use request::caller::{Caller, author};
 pub use request::preconditions::{ListedTag, Preconditions, Tags};
 pub use request::session::{Session, behind};
 pub use request::tag::Tag;
+pub use schemas::{cache::RecordSchemas, judge::RecordJudge};
 pub use service::{LeaseHook, Service, ServiceOptions};
 pub use sharding::hints::{HintFileError, Hints};
 pub use sharding::rebalance;
@@ -97,7 +98,7 @@ pub use write::map_fields::MapFields;
 pub use write::{
     Command, CommandPart, CommandWriter, CommitContext, CommitResult, FeatureCommand, FeatureReply,
     HintedChange, OtherPartitions, Outcome, PendingWrites, Replies, Reply, RequestContext,
-    SharedCommits, Write, WriteList, bytes_of, check_reply_size, map_edit, run_all,
+    SharedCommits, Write, WriteList, bytes_of, check_reply_size, run_all,
 };
 
 pub use admin::metadata::{Metadata, MetadataItem};

@@ -215,6 +215,10 @@ fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), Serv
         | ServiceError::LeaseNotHeld { .. } => {
             set_status(result, EditOutcome::Rejected(error.to_string()));
         }
+        ServiceError::SchemaViolation { detail, errors } => {
+            set_status(result, EditOutcome::Rejected(detail));
+            result.errors = errors;
+        }
         ServiceError::CrossPartition => {
             let why = "in a sharded cluster, the keys of a group need one hash tag, as in \
                        teams/{red}/orders/1";

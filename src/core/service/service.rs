@@ -16,6 +16,7 @@ use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio_util::sync::CancellationToken;
 
@@ -184,6 +185,7 @@ pub struct Service {
     pub(crate) hints: Hints,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
     pub(crate) schemas: Arc<SchemaCache>,
+    pub(crate) schema_refusals: Counter,
     pub(crate) quota_overrides: OverrideCache,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
@@ -223,6 +225,7 @@ impl Service {
             confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
             hints: options.hints,
             schemas: Arc::default(),
+            schema_refusals: Counter::default(),
             quota_overrides: OverrideCache::default(),
             idempotency: Arc::new(options.idempotency),
             checkpoints,

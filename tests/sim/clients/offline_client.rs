@@ -128,6 +128,7 @@ impl IncomingEdit {
         };
         let (cells, fate) = self.edit.apply(MergeContext {
             region: None,
+            protected: None,
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,

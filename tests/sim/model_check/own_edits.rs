@@ -44,6 +44,7 @@ impl Replicas {
             forgotten: Rank::default(),
             edit_time: edit.adjusted_time(-delay_ms, NOW_MS),
             region: None,
+            protected: None,
         });
         *entity = merged(entity, &cells);
     }

@@ -48,13 +48,14 @@ export async function storeResults({ entities, edits: pending, outcomes, meta },
     // Another tab may have sent it too.
     if (!queued.has(edit.seq)) continue;
     finished.push(edit.seq);
-    const { status, later, why, version, deleted, mayHaveHappened } = result;
+    const { status, later, why, errors, version, deleted, mayHaveHappened } = result;
     if (later || deleted || !isMerged(result))
       outcomes.put({
         edit,
         status,
         later,
         why,
+        ...(errors && { errors }),
         ...(deleted && { deleted }),
         ...(mayHaveHappened && { mayHaveHappened }),
       });

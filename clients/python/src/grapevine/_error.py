@@ -15,6 +15,8 @@ class GrapevineError(Exception):
         super().__init__(message)
         self.kind = kind
         self.status = status
+        # With `schema-violation`: the `path` and the `reason` of each error.
+        self.errors: list[dict[str, str]] = []
         # Waiting does not correct a bad access token.
         self.is_throttled = status == 429 and kind != "too-many-attempts"
         self.retry_after_s = 0
@@ -52,6 +54,7 @@ def from_response(response: httpx.Response) -> GrapevineError:
         problem = response.json()
         kind = problem.get("type", "unknown").rpartition(":")[2]
         error = GrapevineError(problem.get("detail", kind), kind, status)
+        error.errors = problem.get("errors", [])
     if (seconds := response.headers.get("Retry-After", "")).isdecimal():
         error.retry_after_s = int(seconds)
     return error

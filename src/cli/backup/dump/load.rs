@@ -376,25 +376,57 @@ async fn put_map(
     fields: &Map<String, Value>,
     ttl_s: Option<u64>,
 ) -> Result<(), ClientError> {
-    let maps = client.maps();
-    let always = &Condition::None;
     let fields: Map<_, _> = fields
         .iter()
         .map(|(name, value)| (name.clone(), FieldValue::escape(value.clone())))
         .collect();
-    match maps.put(key, &fields, ttl_s, always).await {
+    match put_fields(client, key, &fields, ttl_s).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
-        whole => return whole.map(drop),
+        whole => return whole,
     }
     // A path cannot name the field with the empty name, but that one comes first.
     let mut fields = fields.into_iter();
     let first = fields.by_ref().take(1).collect();
-    maps.put(key, &first, ttl_s, always).await?;
+    put_fields(client, key, &first, ttl_s).await?;
     // A merge patch would drop the nulls in an object.
     for (name, value) in fields {
-        maps.set(key, &name, &value).await?;
+        let data = json!({ "fields": { name.as_str(): value } });
+        if !load_unchecked(client, key, data).await? {
+            client.maps().set(key, &name, &value).await?;
+        }
     }
     Ok(())
+}
+
+async fn put_fields(
+    client: &Client,
+    key: &str,
+    fields: &Map<String, Value>,
+    ttl_s: Option<u64>,
+) -> Result<(), ClientError> {
+    let data = json!({ "map": { "fields": fields, "ttl_s": ttl_s } });
+    if !load_unchecked(client, key, data).await? {
+        client
+            .maps()
+            .put(key, fields, ttl_s, &Condition::None)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Writes to a map without its schemas and stamps. Returns false if the token is no admin's, or if
+/// a single field fits only into an ordinary request.
+async fn load_unchecked(client: &Client, key: &str, data: Value) -> Result<bool, ClientError> {
+    let fields = data.get("map").unwrap_or(&data)["fields"].as_object();
+    let is_single = fields.is_some_and(|fields| fields.len() == 1);
+    let item = json!({ "collection": "maps", "key": key, "data": data });
+    let result = client.raw_data().load_metadata(&item).await;
+    let problem = result.as_ref().err().and_then(ClientError::problem);
+    match problem.and_then(|problem| problem.kind) {
+        Some(ProblemKind::Forbidden) => Ok(false),
+        Some(ProblemKind::TooLarge) if is_single => Ok(false),
+        _ => result.map(|()| true),
+    }
 }
 
 /// Returns how many seconds an item has left; `Some(None)` if it does not expire, and `None` if it

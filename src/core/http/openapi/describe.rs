@@ -177,6 +177,9 @@ pub(crate) struct ProblemSchema {
     /// The field, parameter, header or part of the path that caused the problem.
     #[schema(nullable = false)]
     field: Option<String>,
+    /// With `schema-violation`: the paths and the reasons.
+    #[schema(nullable = false)]
+    errors: Option<Vec<grapevine_api::SchemaError>>,
     /// A valid body for this operation, if the body of the request was wrong.
     #[schema(nullable = false)]
     example: Option<serde_json::Value>,

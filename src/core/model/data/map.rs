@@ -12,6 +12,7 @@ pub(crate) mod index;
 mod offline;
 mod partial_json;
 mod patch;
+mod proposal;
 mod term;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ pub use edit::{FieldChanges, MapEdit};
 pub use filter::{FieldFilter, InvalidFilter};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;
+pub use proposal::{ProposedRecord, pointer};
 pub use term::{index_term, split_term};
 pub(crate) use tree::stored_values;
 pub use value::{FieldValue, InvalidMap, check_field};

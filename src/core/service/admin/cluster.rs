@@ -290,6 +290,12 @@ impl Service {
         self.hints.measure(out, self.now_ms());
         self.idempotency.measure(out);
         self.router.counts.measure(out);
+        let help = "Writes of this node's clients that a schema has refused";
+        out.count(
+            "grapevine_schema_refusals",
+            help,
+            self.schema_refusals.get(),
+        );
         if let Some(leases) = &self.lease_hook {
             leases.measure(out);
         }

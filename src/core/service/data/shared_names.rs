@@ -7,17 +7,19 @@ use grapevine_crdt::raw::{FieldCell, OrMapView, PnCounterView, Timestamp};
 use grapevine_model::{Collection, EntityId, Role, Scope, merged, set::SetKey};
 use grapevine_store::{Edit, Rows, read_entity};
 
-use crate::{ServiceError, first_members, read_set};
+use crate::{ServiceError, first_members, read_set, schemas::cache::RecordSchemas};
 
 /// The collections whose keys can hide others. A counter can only be hidden.
 const HIDING: [Collection; 3] = [Collection::Kv, Collection::Maps, Collection::Sets];
 
-/// Refuses `cells` if they would hide the key of this name in a collection outside `scope`.
+/// Refuses `cells` if they would hide the key of this name in a collection outside `scope`, or a
+/// record that users cannot delete.
 pub(crate) fn check(
     id: &EntityId,
     edit: &Edit<'_>,
     cells: &[FieldCell],
     scope: &Scope,
+    schemas: &RecordSchemas,
     now_ms: u64,
 ) -> Result<(), ServiceError> {
     let own = id.collection();
@@ -25,16 +27,22 @@ pub(crate) fn check(
         return Ok(());
     }
     let name = id.display_key();
+    let is_protected = own != Collection::Maps
+        && schemas
+            .matching(name)?
+            .iter()
+            .any(|schema| !schema.definition.is_deletable);
     for other in HIDING.into_iter().chain([Collection::Counters]) {
         if other != own
-            && !scope.allows_key(Role::Write, other, name)
+            && (!scope.allows_key(Role::Write, other, name)
+                || (is_protected && other == Collection::Maps))
             && let Some(theirs) = last_write(edit.rows, other, name, now_ms)?
             && last_write(edit.rows, own, name, now_ms)? <= Some(theirs)
             && OrMapView::new(&merged(edit.entity, cells))
                 .deadline(now_ms)
                 .is_some()
         {
-            let detail = "a collection that this token does not allow has a key with this name; \
+            let detail = "another collection has a key of this name that this token cannot hide; \
                           choose another name";
             return Err(ServiceError::conflict(Some("key"), detail));
         }

@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::{
     ServiceError,
     data::sets::commands,
+    schemas::judge::OfflineFacts,
     write::{
         CommandWriter, HintEdit, Reply, RequestContext,
         idempotency::keyed_request::{KeyScope, KeyedCount, Lookup},
@@ -187,7 +188,8 @@ impl OfflineCommand {
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
-        let (mut cells, outcome) = self.edit.apply(MergeContext {
+        let judge = context.judge(&self.edit.target)?;
+        let (cells, mut outcome) = self.edit.apply(MergeContext {
             entity: edit.entity,
             frontier: edit.frontier,
             vector: edit.vector,
@@ -197,7 +199,12 @@ impl OfflineCommand {
             forgotten: self.forgotten,
             edit_time: self.requested_time,
             region: context.region.as_deref(),
+            protected: judge.protected_fields(),
         });
+        let mut cells = judge.admit_edit(edit, cells, self.facts())?;
+        if let EditOutcome::Applied(later) | EditOutcome::Hidden(later) = &mut outcome {
+            later.retain(|winner| !judge.is_reserved(&winner.field));
+        }
         complete(&mut cells)?;
         let mut after = edit.entity.clone();
         after.merge_under(edit.entity.fence(), cells.iter().cloned());
@@ -215,6 +222,15 @@ impl OfflineCommand {
                 writes,
             },
         ))
+    }
+
+    fn facts(&self) -> Option<OfflineFacts<'_>> {
+        let version = &self.edit.version;
+        match &self.source {
+            EditSource::Client(json) => Some(OfflineFacts { json, version }),
+            // No write to a map can wait as a hint.
+            EditSource::Hint(_) => None,
+        }
     }
 
     /// Records the writes of the edit, so that later edits of the request have seen them.

@@ -102,7 +102,12 @@ pub(crate) fn run_group(
         }
         writer.check_time()?;
         writer.timer.extend(TIME_PER_EDIT);
-        let mut reply = run(part, writer)?;
+        let mut reply = run(part, writer).map_err(|mut error| {
+            if let ServiceError::SchemaViolation { detail, .. } = &mut error {
+                *detail = group_reason(index, detail);
+            }
+            error
+        })?;
         if let Reply::Merged { outcome, .. } = &mut reply {
             let later: &mut [_] = match outcome {
                 EditOutcome::Rejected(reason) => {

@@ -40,7 +40,7 @@ fn damaged(snapshot: &Snapshot) -> impl Iterator<Item = &EntityId> {
 
 /// The schemas of one snapshot.
 #[derive(Debug, Default)]
-pub(crate) struct RecordSchemas {
+pub struct RecordSchemas {
     digest: u128,
     damaged: Vec<EntityId>,
     by_prefix: BTreeMap<KeyPattern, Arc<CacheEntry>>,

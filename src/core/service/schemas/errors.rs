@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use boon::{ErrorKind, Type, ValidationError};
 use grapevine_api::SchemaError;
+use grapevine_model::map::pointer;
 use serde_json::{Number, json};
 
 /// Maximum number of errors of one record in a response.
@@ -73,9 +74,8 @@ impl ErrorList {
         name: &str,
         reason: &str,
     ) -> Option<()> {
-        let name = name.replace('~', "~0").replace('/', "~1");
         self.push(
-            format!("{}/{name}", error.instance_location),
+            error.instance_location.to_string() + &pointer(name),
             reason.to_owned(),
         )
     }

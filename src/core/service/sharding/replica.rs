@@ -199,7 +199,7 @@ impl WriteOptions {
         let counts = &service.router.counts;
         counts.forwarded_writes.inc_by(writes.len() as u64);
         let writes = service.prepare_forwarded(&caller, writes).await?;
-        let mut context = service.context(&caller);
+        let mut context = service.context(&caller)?;
         let prefixes = service.quota_prefixes(&caller, writes.iter())?;
         context.request.quotas = service.request_quotas(prefixes).await?;
         context.request.now_ms = self.origin.now_ms;

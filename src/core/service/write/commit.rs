@@ -99,7 +99,7 @@ impl Service {
     }
 
     /// Returns what the writer thread must know of a request.
-    pub(crate) fn context(&self, caller: &Caller) -> CommitContext {
+    pub(crate) fn context(&self, caller: &Caller) -> Result<CommitContext, ServiceError> {
         let now_ms = self.clock.unix_ms();
         let request = RequestContext {
             now_ms,
@@ -108,10 +108,11 @@ impl Service {
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),
             quotas: None,
+            schemas: self.schemas.get(&self.store.snapshot())?,
             others: None,
         };
         let features = self.features.clone();
-        CommitContext { request, features }
+        Ok(CommitContext { request, features })
     }
 }
 
@@ -191,6 +192,9 @@ impl<'a> PendingWrites<'a> {
             );
         }
         for outcome in &result.replies {
+            if let Err(ServiceError::SchemaViolation { .. }) = outcome {
+                service.schema_refusals.inc();
+            }
             if let Err(ServiceError::QuotaExceeded { is_allowance, .. }) = outcome {
                 caller.note_refusal(if *is_allowance {
                     LimitKind::Allowance
@@ -278,7 +282,7 @@ async fn commit_here(
     if let Some(tracker) = caller.tracker() {
         tracker.add_partitions(partitions(&writes));
     }
-    let mut context = service.context(caller);
+    let mut context = service.context(caller)?;
     context.request.quotas = quotas.cloned();
     let account = caller.account();
     if let Some(queue) = shared_commits {

@@ -40,6 +40,8 @@ pub use self::{
     hint::HintedChange,
     reply::{FeatureReply, Replies, Reply, check_reply_size},
     run::{CommitContext, CommitResult, Outcome, WriteList, run_all},
-    writer::{CommandWriter, OtherPartitions, RequestContext, bytes_of, map_edit},
+    writer::{CommandWriter, OtherPartitions, RequestContext, bytes_of},
 };
-pub(crate) use self::{commit::Destination, encoding::try_map, hint::HintEdit, run::Full};
+pub(crate) use self::{
+    commit::Destination, encoding::try_map, hint::HintEdit, run::Full, writer::map_edit,
+};

@@ -177,7 +177,10 @@ fn run(
         Command::Kv(command) => command.run(id, preconditions, writer),
         Command::Counter(command) => command.run(id, preconditions, writer),
         Command::Topic(command) => command.run(id, preconditions, writer),
-        Command::Map(command) => command.run(id, preconditions, writer),
+        Command::Map(command) => {
+            let judge = writer.context.judge(id)?;
+            command.run(id, preconditions, &judge, writer)
+        }
         Command::Set(command) => command.run(preconditions, writer),
         Command::Feature(command) => command.run(id, preconditions, writer),
         Command::Offline(command) => {

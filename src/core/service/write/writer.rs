@@ -12,8 +12,11 @@ use grapevine_model::{
 use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
 
 use crate::{
-    IdempotencyKeys, RequestQuotas, ServiceError, WriteReceipt, access::CommandTimer,
-    data::shared_names, fencing::checks,
+    IdempotencyKeys, RequestQuotas, ServiceError, WriteReceipt,
+    access::CommandTimer,
+    data::shared_names,
+    fencing::checks,
+    schemas::{cache::RecordSchemas, judge::RecordJudge},
 };
 
 /// The approximate size limit for all entities that one request reads to change them. All other
@@ -40,6 +43,8 @@ pub struct RequestContext {
     pub grant: Option<Arc<Grant>>,
     /// The quotas that the writes must meet, if there are any.
     pub quotas: Option<Arc<RequestQuotas>>,
+    /// The schemas that this node had when the request came.
+    pub schemas: Arc<RecordSchemas>,
     /// The rest of the cluster, if it has a layout and the request changes entities that have
     /// references.
     pub others: Option<Arc<dyn OtherPartitions>>,
@@ -50,6 +55,11 @@ impl RequestContext {
     #[must_use]
     pub fn scope(&self) -> &Scope {
         self.grant.as_deref().map_or(&Scope::All, Grant::scope)
+    }
+
+    /// Returns the rules for the client's writes to `id`. Only maps with a schema have any.
+    pub fn judge<'a>(&'a self, id: &'a EntityId) -> Result<RecordJudge<'a>, ServiceError> {
+        RecordJudge::new(&self.schemas, id, self.grant.as_deref(), self.now_ms)
     }
 }
 
@@ -163,7 +173,14 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
                 return Err(ServiceError::conflict(None, detail));
             }
             if request.scope().is_limited() {
-                shared_names::check(id, context, &cells, request.scope(), request.now_ms)?;
+                shared_names::check(
+                    id,
+                    context,
+                    &cells,
+                    request.scope(),
+                    &request.schemas,
+                    request.now_ms,
+                )?;
                 check_value_count(id, context.entity, &cells)?;
             }
             if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
@@ -356,7 +373,6 @@ pub fn bytes_of(entity: &Entity) -> usize {
 }
 
 /// Converts `edit` into a write to a map.
-#[must_use]
-pub fn map_edit<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
+pub(crate) fn map_edit<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
     MapEdit::new(edit.entity, edit.dot, edit.time, now_ms)
 }

@@ -6,7 +6,7 @@ use grapevine_model::{
     kv::{self, EncodedValue},
     map::MapEdit,
 };
-use grapevine_service::{CommandWriter, ServiceError, delete_value, map_edit, set_commands};
+use grapevine_service::{CommandWriter, ServiceError, delete_value, set_commands};
 
 use super::{
     KeyType,
@@ -31,8 +31,11 @@ impl KeyEdit<'_, '_, '_> {
         decide: impl FnOnce(MapEdit<'_>) -> (Vec<FieldCell>, T),
     ) -> Result<T> {
         let id = at(self.id, Collection::Maps);
-        self.writer
-            .write(&id, |edit| Ok(decide(map_edit(edit, self.now_ms))))
+        let judge = self.writer.context.judge(&id)?;
+        self.writer.write(&id, |edit| {
+            let (cells, result) = decide(judge.map_edit(edit, self.now_ms));
+            Ok((judge.admit(edit, cells)?, result))
+        })
     }
 
     /// Stores an encoded value, and removes what the other collections hold under the key.

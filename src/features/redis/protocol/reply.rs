@@ -86,6 +86,7 @@ impl From<ServiceError> for RedisError {
         let word = match error {
             ServiceError::Forbidden(_) => "NOPERM",
             ServiceError::QuotaExceeded { .. } => "OOM",
+            ServiceError::SchemaViolation { .. } => "SCHEMA",
             ServiceError::NotReplica(_) | ServiceError::NoReplica(_) => "CLUSTERDOWN",
             ServiceError::TooFewReplicas { .. } => "NOREPLICAS",
             ServiceError::Unconfirmed { .. } => "UNCONFIRMED",

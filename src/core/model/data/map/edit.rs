@@ -32,6 +32,7 @@ pub struct MapEdit<'a> {
     dot: Dot,
     time: Timestamp,
     now_ms: u64,
+    protected: Option<&'a [String]>,
 }
 
 impl<'a> MapEdit<'a> {
@@ -46,7 +47,15 @@ impl<'a> MapEdit<'a> {
             dot,
             time,
             now_ms,
+            protected: None,
         }
+    }
+
+    /// Makes the write keep these fields, if there are any: see [`OrMapWrite::protect`].
+    #[must_use]
+    pub const fn protecting(mut self, fields: Option<&'a [String]>) -> Self {
+        self.protected = fields;
+        self
     }
 
     /// Returns true if the map exists before the write.
@@ -62,9 +71,18 @@ impl<'a> MapEdit<'a> {
             .then(|| field_value(&self.state.partial([name]), name, self.now_ms))?
     }
 
-    /// Deletes the map, and creates it with these fields.
+    /// Deletes the map, and creates it with these fields. A protecting write keeps the deadline,
+    /// unless it has another one.
     #[must_use]
     pub fn put(&self, fields: &Patch, expires_ms: Option<u64>) -> Vec<FieldCell> {
+        if self.protected.is_some() {
+            let mut write = self.write();
+            write.clear().create_map();
+            if expires_ms.is_some() && self.state.deadline() != Some(expires_ms.into()) {
+                write.expire(expires_ms.into());
+            }
+            return self.finish(&mut write, fields);
+        }
         self.compacted(self.finish(self.write().reset(expires_ms.into()).create_map(), fields))
     }
 
@@ -73,7 +91,7 @@ impl<'a> MapEdit<'a> {
     #[must_use]
     pub fn patch(&self, patch: &Patch) -> Vec<FieldCell> {
         let map = self.state.partial(patch.paths());
-        let mut write = map.write(self.dot, self.time, self.now_ms);
+        let mut write = self.write_to(&map);
         if patch.has_values() && !self.exists() {
             write.create_map();
         } else {
@@ -86,7 +104,7 @@ impl<'a> MapEdit<'a> {
     #[must_use]
     pub fn change(&self, changes: &FieldChanges) -> Vec<FieldCell> {
         let map = self.state.partial(changes.keys().map(String::as_str));
-        let mut write = map.write(self.dot, self.time, self.now_ms);
+        let mut write = self.write_to(&map);
         if changes.values().any(Option::is_some) {
             write.create_map();
         } else {
@@ -106,7 +124,7 @@ impl<'a> MapEdit<'a> {
     pub fn add(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
         let map = self.state.partial([name]);
         let after = self.number_after(&map, name, by)?;
-        let mut write = map.write(self.dot, self.time, self.now_ms);
+        let mut write = self.write_to(&map);
         Ok((write.create_map().add(name, by).finish(), after))
     }
 
@@ -114,7 +132,7 @@ impl<'a> MapEdit<'a> {
     pub fn add_to_existing(&self, name: &str, by: i64) -> Result<(Vec<FieldCell>, i64), AddError> {
         let map = self.state.partial([name]);
         let after = self.number_after(&map, name, by)?;
-        let mut write = map.write(self.dot, self.time, self.now_ms);
+        let mut write = self.write_to(&map);
         Ok((write.edit().add(name, by).finish(), after))
     }
 
@@ -139,11 +157,14 @@ impl<'a> MapEdit<'a> {
     /// conflicts of an absent map stay.
     #[must_use]
     pub fn delete(&self) -> Vec<FieldCell> {
-        self.compacted(if self.exists() {
-            self.write().clear().finish()
+        let mut write = self.state.whole().write(self.dot, self.time, self.now_ms);
+        if self.exists() {
+            self.compacted(write.clear().finish())
+        } else if self.protected.is_some() {
+            Vec::new()
         } else {
-            self.write().clear_absent().finish()
-        })
+            self.compacted(write.clear_absent().finish())
+        }
     }
 
     /// Sets when the map expires, if it exists.
@@ -197,6 +218,14 @@ impl<'a> MapEdit<'a> {
     }
 
     fn write(&self) -> OrMapWrite<'_> {
-        self.state.whole().write(self.dot, self.time, self.now_ms)
+        self.write_to(self.state.whole())
+    }
+
+    fn write_to<'m>(&'m self, map: &'m OrMapView<'_>) -> OrMapWrite<'m> {
+        let mut write = map.write(self.dot, self.time, self.now_ms);
+        if let Some(fields) = self.protected {
+            write.protect(fields);
+        }
+        write
     }
 }

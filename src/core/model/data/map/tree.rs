@@ -8,7 +8,11 @@ use std::collections::BTreeMap;
 use grapevine_crdt::raw::{Entry, OrMapView, Path};
 use serde_json::{Map as Object, Value};
 
-use super::{FieldValue, partial_json::decode_selected, value::MAX_DEPTH};
+use super::{
+    FieldValue,
+    partial_json::decode_selected,
+    value::{MAX_DEPTH, STAMP_FORMAT},
+};
 use crate::data::number::read_number;
 
 /// The live writes at one path and below it.
@@ -43,7 +47,8 @@ pub(super) struct Write<'t, 'a> {
 pub(super) struct HiddenWrite<'a> {
     pub(super) path: Path<'a>,
     pub(super) entry: Entry<'a>,
-    /// True if it is no conflict: the winner has the same value, or its members stand for it.
+    /// True if it is no conflict: it is a stamp, the winner has the same value, or its members
+    /// stand for it.
     pub(super) is_redundant: bool,
     /// The write that is visible at the path.
     pub(super) winner: Option<Entry<'a>>,
@@ -71,6 +76,10 @@ impl Write<'_, '_> {
             object.entry(name.as_str()).or_insert_with(|| value.clone());
         }
         Value::Object(object)
+    }
+
+    fn is_stamp(&self) -> bool {
+        self.entry.bytes.first() == Some(&STAMP_FORMAT)
     }
 
     fn is_replacement(&self) -> bool {
@@ -211,7 +220,8 @@ impl<'a> Tree<'a> {
                 continue;
             }
             let is_redundant = (is_creation && !self.members.is_empty())
-                || winner.is_some_and(|winner| winner.json == write.json);
+                || write.is_stamp()
+                || winner.is_some_and(|winner| winner.json == write.json || winner.is_stamp());
             hidden.push(HiddenWrite {
                 path: path.clone(),
                 entry: write.entry,

@@ -27,6 +27,8 @@ pub(super) const REPLACE: &str = "$replace";
 
 const BYTES_FORMAT: u8 = 1;
 pub(super) const JSON_FORMAT: u8 = 2;
+/// The name of a user that a node has written. It reads like other bytes, but is never a conflict.
+pub(super) const STAMP_FORMAT: u8 = 3;
 
 /// The reason why a map or a field is refused. No state changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -159,9 +161,18 @@ impl FieldValue {
         }
     }
 
+    /// Encodes the value of a stamp. Of concurrent stamps, the latest wins without a conflict.
+    #[must_use]
+    pub fn encode_stamp(&self) -> Vec<u8> {
+        match self {
+            Self::Bytes(bytes) => [&[STAMP_FORMAT], &bytes[..]].concat(),
+            Self::Json(_) => self.encode(),
+        }
+    }
+
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
         match encoded.split_first()? {
-            (&BYTES_FORMAT, bytes) => Some(Self::Bytes(bytes.to_vec())),
+            (&(BYTES_FORMAT | STAMP_FORMAT), bytes) => Some(Self::Bytes(bytes.to_vec())),
             (&JSON_FORMAT, json) => serde_json::from_slice(json).ok().map(Self::Json),
             _ => None,
         }

@@ -8,7 +8,7 @@ use grapevine_model::{
 };
 
 use crate::{
-    Features, Metadata, ServiceError,
+    Features, Lifetime, MAX_TTL_S, MapCommand, Metadata, Preconditions, RecordJudge, ServiceError,
     data::topics::commands::{message_draft, message_id},
     fencing::checks::check_lease_text,
     write::{CommandWriter, Reply, writer::whole_key},
@@ -34,6 +34,13 @@ pub(crate) fn load(
                 writer.fence = Some(fence(&lease, token)?);
                 write_again(writer)?;
             }
+        }
+        (Collection::Maps, Metadata::Map { fields, ttl_s }) => {
+            let lifetime = Lifetime::Set(ttl_s.map(|ttl_s| now_ms + ttl_s.min(MAX_TTL_S) * 1_000));
+            load_map(id, MapCommand::Put { fields, lifetime }, writer)?;
+        }
+        (Collection::Maps, Metadata::Fields(fields)) => {
+            load_map(id, MapCommand::PutFields(fields, Lifetime::Keep), writer)?;
         }
         (Collection::Topics, Metadata::Message(message)) => {
             let draft = message_draft(&message_id(id)?.0, message)?;
@@ -63,6 +70,15 @@ pub(crate) fn load(
         _ => return Err(invalid()),
     }
     Ok(Reply::Done)
+}
+
+fn load_map(
+    id: &EntityId,
+    command: MapCommand,
+    writer: &mut CommandWriter<'_, '_>,
+) -> Result<Reply, ServiceError> {
+    let no_rules = RecordJudge::default();
+    command.run(id, &Preconditions::default(), &no_rules, writer)
 }
 
 fn load_counter(

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use grapevine_api::{MessageBody, Tally};
 use grapevine_model::Collection;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::ServiceError;
 
@@ -41,6 +42,15 @@ pub enum Metadata {
     Holder(u64),
     /// A message under the id in its key. It is only loaded, because lists show it.
     Message(MessageBody),
+    /// A map, which no schema judges or stamps. It is only loaded, because lists show it.
+    Map {
+        /// The fields, as in a put.
+        fields: Map<String, Value>,
+        /// The remaining lifetime in seconds.
+        ttl_s: Option<u64>,
+    },
+    /// Further fields of a map that is too large for one request.
+    Fields(Map<String, Value>),
     /// How a message was posted.
     Post {
         /// The digest of its idempotency key.

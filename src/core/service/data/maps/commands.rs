@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
 
 use crate::{
-    Lifetime, MapFields, Preconditions, ServiceError, Tag,
-    write::{CommandWriter, Reply, map_edit},
+    Lifetime, MapFields, Preconditions, RecordJudge, ServiceError, Tag,
+    write::{CommandWriter, Reply},
 };
 
 /// A change of a map.
@@ -66,12 +66,13 @@ impl MapCommand {
         self,
         id: &EntityId,
         preconditions: &Preconditions,
+        judge: &RecordJudge<'_>,
         writer: &mut CommandWriter<'_, '_>,
     ) -> Result<Reply, ServiceError> {
         let now_ms = writer.context.now_ms;
         let is_limited = writer.context.scope().is_limited();
         writer.write(id, |edit| {
-            let write = map_edit(edit, now_ms);
+            let write = judge.map_edit(edit, now_ms);
             preconditions.check_write(|| match &self {
                 Self::PutField(name, ..) | Self::DeleteField(name) | Self::Add(name, ..) => {
                     let value = write.get(name);
@@ -93,7 +94,14 @@ impl MapCommand {
                 }
             })?;
             let is_new = !write.exists();
-            let written = |cells| Ok(reply(edit.entity, cells, now_ms, is_new));
+            let written = |cells| {
+                Ok(reply(
+                    edit.entity,
+                    judge.admit(edit, cells)?,
+                    now_ms,
+                    is_new,
+                ))
+            };
             let with_lifetime = |mut cells, lifetime: Lifetime| {
                 lifetime.add_cells(&mut cells, edit, now_ms);
                 cells
@@ -124,19 +132,18 @@ impl MapCommand {
                     let value = FieldValue::from_json(value)?;
                     let json = value.to_json();
                     let cells = write.patch(&Patch::from_iter([(&*name, value)]));
-                    Ok((
-                        with_lifetime(cells, lifetime),
-                        Reply::Field { json, is_new },
-                    ))
+                    let cells = judge.admit(edit, with_lifetime(cells, lifetime))?;
+                    Ok((cells, Reply::Field { json, is_new }))
                 }
                 Self::Settle(conflict, settlement) => {
                     let cells = write
                         .settle(&conflict, settlement)
                         .ok_or_else(no_conflict)?;
-                    Ok(reply(edit.entity, cells, now_ms, false))
+                    Ok(reply(edit.entity, judge.admit(edit, cells)?, now_ms, false))
                 }
                 Self::DeleteField(name) => {
-                    Ok((write.patch(&Patch::removing(name)), Reply::Deleted))
+                    let cells = write.patch(&Patch::removing(name));
+                    Ok((judge.admit(edit, cells)?, Reply::Deleted))
                 }
                 Self::Add(name, by, lifetime) => {
                     map::check_field(&name)?;
@@ -150,9 +157,10 @@ impl MapCommand {
                         field: name,
                         value,
                     };
-                    Ok((with_lifetime(cells, lifetime), Reply::FieldNumber(number)))
+                    let cells = judge.admit(edit, with_lifetime(cells, lifetime))?;
+                    Ok((cells, Reply::FieldNumber(number)))
                 }
-                Self::Delete => Ok((write.delete(), Reply::Deleted)),
+                Self::Delete => Ok((judge.admit(edit, write.delete())?, Reply::Deleted)),
             }
         })
     }

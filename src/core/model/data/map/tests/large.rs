@@ -89,6 +89,7 @@ fn apply(
         forgotten: Rank::default(),
         edit_time: time,
         region: None,
+        protected: None,
     });
     let version = edit.version_after(&merged(entity, &cells), &[dot].into(), vector, &outcome);
     (cells, outcome, version)

@@ -1,0 +1,169 @@
+//! Random requests of users on two nodes, while the office writes a read-only field.
+//!
+//! Each history has its own key, so that all share the nodes and their merges.
+
+use std::time::Duration;
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use grapevine_crdt::raw::{Deadline, Origin, Timestamp};
+use grapevine_util::codec;
+use proptest::{
+    collection::vec, prelude::*, sample::select, strategy::ValueTree, test_runner::TestRunner,
+};
+use serde_json::{Value, json};
+
+use super::{actors, set_up};
+use crate::support::{
+    nodes::{Kind, TestCluster},
+    responses::send,
+};
+
+const HISTORIES: usize = 40;
+const ROUNDS: usize = 2;
+
+#[derive(Clone, Debug)]
+enum Request {
+    /// The method, the end of the path, and the body.
+    Online(&'static str, &'static str, Value),
+    /// The edit, and the node on which its version was read. Without one, it is invented.
+    Offline(Value, Option<usize>),
+}
+
+fn fields() -> impl Strategy<Value = Value> {
+    select(vec![
+        json!({"status": "done"}),
+        json!({"status": null, "hours": null}),
+        json!({"hours": 1}),
+        json!({"hours": 2, "creator": "eve"}),
+        json!({"hours": 3, "approved": null}),
+        json!({"hours": 4, "approved": {"round": 0}}),
+        json!({"approved": {"round": null}}),
+        json!({"approved": true}),
+    ])
+}
+
+fn request() -> impl Strategy<Value = Request> {
+    let creates = select(vec![
+        Value::Null,
+        json!([]),
+        json!([[]]),
+        json!([["approved"]]),
+    ]);
+    let edit = prop_oneof![
+        1 => Just(json!({"op": "remove"})),
+        3 => fields().prop_map(|fields| json!({"op": "put", "fields": fields})),
+        3 => (fields(), creates)
+            .prop_map(|(patch, paths)| json!({"op": "patch", "patch": patch, "creates": paths})),
+    ];
+    let without_body = select(vec![
+        ("DELETE", ""),
+        ("DELETE", "/fields/status"),
+        ("DELETE", "/fields/approved"),
+        ("POST", "/fields/approved/increment"),
+        ("POST", "/fields/hours/increment?ttl=1h"),
+    ]);
+    let with_body = select(vec![("PUT", ""), ("PATCH", ""), ("PUT", "?ttl=1h")]);
+    prop_oneof![
+        1 => without_body.prop_map(|(method, path)| Request::Online(method, path, Value::Null)),
+        2 => (with_body, fields())
+            .prop_map(|((method, path), body)| Request::Online(method, path, body)),
+        4 => (edit, select(vec![None, Some(0), Some(1)]))
+            .prop_map(|(edit, source)| Request::Offline(edit, source)),
+    ]
+}
+
+/// Returns a version that claims all writes of all nodes, and a deadline in an hour.
+fn invented_version(cluster: &TestCluster) -> Value {
+    let replicas = cluster
+        .nodes
+        .iter()
+        .filter_map(|node| node.store().replica());
+    let dots: Vec<_> = replicas.map(|id| (Origin::from(id), 1_u64 << 40)).collect();
+    let later_ms = cluster.nodes[0].service().now_ms() + 3_600_000;
+    let time = Timestamp::from_unix_ms(later_ms);
+    let generation = Some((Deadline::At(later_ms), time, dots[0].0));
+    let empty_lists = [0_u8; 2];
+    let bytes = codec::encode_versioned(4, &(dots, empty_lists, generation, time));
+    URL_SAFE_NO_PAD
+        .encode(bytes.expect("the version is small"))
+        .into()
+}
+
+#[tokio::test]
+async fn no_requests_of_users_change_or_hide_a_read_only_field() {
+    let cluster = TestCluster::with_nodes(Kind::Manual, &["0", "1"]).await;
+    let tokens = set_up(&cluster.nodes[0]).await;
+    let [office, ann, _] = actors(&cluster.nodes[0], &tokens);
+    let users = [ann, actors(&cluster.nodes[1], &tokens)[2]];
+    let keys: Vec<_> = (0..HISTORIES)
+        .map(|index| format!("task{index:04}"))
+        .collect();
+    // The other records are created while the nodes are apart.
+    for key in &keys[HISTORIES / 4..] {
+        ann.call(
+            "PUT",
+            &format!("/v1/maps/{key}"),
+            json!({"status": "open"}),
+            201,
+        )
+        .await;
+    }
+    cluster.sync().await;
+    let mut runner = TestRunner::deterministic();
+    let mut applied = 0;
+    for round in 0..ROUNDS {
+        let approval = json!({"round": round});
+        for key in &keys {
+            let path = format!("/v1/maps/{key}");
+            let patch = office.request("PATCH", &path, &json!({"approved": approval}));
+            assert!(send(patch).await.status().is_success());
+            let history = vec((0..2_usize, request()), 1..6).new_tree(&mut runner);
+            let history = history.expect("no case is rejected").current();
+            println!("{key}: {history:?}");
+            for (node, request) in history {
+                match request {
+                    Request::Online(method, suffix, body) => {
+                        let request =
+                            users[node].request(method, &format!("{path}{suffix}"), &body);
+                        let status = send(request).await.status();
+                        assert!(status.is_success() || [409, 422].contains(&status.as_u16()));
+                    }
+                    Request::Offline(mut edit, source) => {
+                        edit["version"] = match source {
+                            Some(source) => users[source].entry(key).await["version"].clone(),
+                            None => invented_version(&cluster),
+                        };
+                        let result = users[node].merge(key, 0, json!([edit])).await;
+                        applied += usize::from(source.is_none() && result["status"] == "applied");
+                    }
+                }
+            }
+        }
+        cluster.sync().await;
+        if round + 1 == ROUNDS {
+            cluster.advance_clock(Duration::from_secs(2 * 3_600));
+        }
+        for user in users {
+            let page = user.get("/v1/maps?prefix=task&limit=1000").await;
+            for (index, key) in keys.iter().enumerate() {
+                let entry = &page["items"][index];
+                assert_eq!(entry["key"], **key);
+                assert_eq!(entry["fields"]["approved"], approval, "{entry}");
+                assert!(entry["expires_at"].is_null(), "{entry}");
+                assert!(
+                    entry["fields"]["creator"]
+                        .as_str()
+                        .is_some_and(|name| name != "eve")
+                );
+            }
+            let conflicts = user.get("/v1/conflicts?limit=1000").await;
+            for conflict in conflicts["items"].as_array().expect("a list") {
+                assert!(
+                    conflict["field"] == "status" || conflict["field"] == "hours",
+                    "{conflict}"
+                );
+            }
+        }
+    }
+    assert!(applied > 0, "the nodes can read the invented versions");
+}
