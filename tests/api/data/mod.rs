@@ -12,5 +12,6 @@ mod maps;
 mod old_edits;
 mod records;
 mod retries;
+mod schema_language;
 mod sets;
 mod topics;
