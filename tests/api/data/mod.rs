@@ -6,6 +6,7 @@ mod counters;
 mod expiry;
 mod fencing;
 mod grammar;
+mod indexes;
 mod kv;
 mod lists;
 mod maps;
