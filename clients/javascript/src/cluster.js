@@ -1,6 +1,6 @@
-// The operations on members, access tokens and leases.
+// The operations on members, access tokens, leases and schemas.
 import { GrapevineError } from "./error.js";
-import { idempotent, MIN_BACKOFF_MS, path, sleep } from "./util.js";
+import { idempotent, ifFound, MIN_BACKOFF_MS, path, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { AccessToken, ClusterLayout, ClusterStatus, Lease, Member, Page } from "./types.js" */
@@ -238,5 +238,39 @@ export class Leadership {
       attempt();
     });
     return renewed.finally(() => done.abort());
+  }
+}
+
+/** The JSON Schemas of the maps under a prefix. */
+export class RecordSchemas {
+  #client;
+  /** @param {Grapevine} client */
+  constructor(client) {
+    this.#client = client;
+  }
+  /** @param {Paging} [query] @returns {Promise<Page<Schemas["SchemaEntry"]>>} */
+  list(query) {
+    return this.#client.request("GET", "/v1/schemas", { query });
+  }
+  /** @param {string} prefix @returns {Promise<object | undefined>} */
+  get(prefix) {
+    return ifFound(this.#client.request("GET", path("schemas", prefix)));
+  }
+  /** @param {string} prefix @param {object} schema @returns {Promise<void>} */
+  put(prefix, schema) {
+    return this.#client.request("PUT", path("schemas", prefix), { json: schema });
+  }
+  /** @param {string} prefix @returns {Promise<void>} */
+  delete(prefix) {
+    return this.#client.request("DELETE", path("schemas", prefix));
+  }
+  /**
+   * Lists the records that would break `schema`. Only a page without `next` is the last.
+   * @param {string} prefix @param {object} schema @param {Paging} [query]
+   * @returns {Promise<Page<Schemas["InvalidRecord"]>>}
+   */
+  check(prefix, schema, query) {
+    const call = { json: schema, query, repeatable: true };
+    return this.#client.request("POST", path("schemas", prefix, "check"), call);
   }
 }

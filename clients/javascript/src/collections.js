@@ -1,5 +1,5 @@
 // The operations on counters, key-values, maps, sets and topics.
-import { idempotent, LONE_SURROGATE, path, setBounded } from "./util.js";
+import { idempotent, ifFound, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Conflict, Counter, Fields, KeyEntry, Lifetime } from "./types.js" */
@@ -480,17 +480,4 @@ export function listConflicts(client, collection, key, query) {
   return key === undefined
     ? client.request("GET", "/v1/conflicts", { query: { ...query, collection } })
     : client.request("GET", path(collection, key, "conflicts"), { query });
-}
-
-/**
- * Returns undefined instead of an error if there is no such thing.
- * @template T
- * @param {Promise<T>} response
- * @returns {Promise<T | undefined>}
- */
-function ifFound(response) {
-  return response.catch((error) => {
-    if (error.status === 404) return undefined;
-    throw error;
-  });
 }

@@ -1,6 +1,6 @@
 // Sends requests: failover between nodes, retries, and the session token.
 
-import { Cluster, Leases, Tokens } from "./cluster.js";
+import { Cluster, Leases, RecordSchemas, Tokens } from "./cluster.js";
 import { Counters, KeyValues, Maps, Sets, Topics } from "./collections.js";
 import { Contacts } from "./contacts.js";
 import { GrapevineError, readProblem } from "./error.js";
@@ -28,7 +28,7 @@ const MAX_THROTTLE_MS = 60_000;
  */
 const FRESH_MS = 1_000;
 /** The lease and the write concern of a client do not apply to these paths. */
-const SYSTEM_PATH = /^\/v1\/(admin|bundle|cluster|leases|tickets|token)/;
+const SYSTEM_PATH = /^\/v1\/(admin|bundle|cluster|leases|schemas|tickets|token)/;
 /** What follows the address of a node in the URL of this file. */
 const MODULE_PATH = /(\/web\/\w+\/client)?\/[^/]*$/;
 /** Maximum number of nodes that the client knows. */
@@ -103,6 +103,7 @@ export class Grapevine {
     this.counters = new Counters(this);
     this.kv = new KeyValues(this);
     this.maps = new Maps(this);
+    this.schemas = new RecordSchemas(this);
     this.sets = new Sets(this);
     this.topics = new Topics(this, this.#stream);
     this.cluster = new Cluster(this);

@@ -171,3 +171,16 @@ export function nodeUrl(address) {
   const { origin, pathname } = new URL(address.includes("://") ? address : `http://${address}`);
   return origin + pathname.replace(/\/+$/, "");
 }
+
+/**
+ * Returns undefined instead of an error if there is no such thing.
+ * @template T
+ * @param {Promise<T>} response
+ * @returns {Promise<T | undefined>}
+ */
+export function ifFound(response) {
+  return response.catch((error) => {
+    if (error.status === 404) return undefined;
+    throw error;
+  });
+}
