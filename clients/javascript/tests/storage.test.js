@@ -1,6 +1,7 @@
 // IndexedDB and SQLite behave alike behind the storage interface.
 import "fake-indexeddb/auto";
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { sqliteStorage, uuid } from "../src/client.js";
@@ -176,4 +177,17 @@ test("SQLite syncs the disk for each transaction that is not relaxed", async (co
   const [NORMAL, FULL] = [1, 2];
   for (const durability of /** @type {const} */ ([undefined, "relaxed", undefined, "relaxed"]))
     assert.equal(await database.write(["rows"], level, durability), durability ? NORMAL : FULL);
+});
+
+test("cleared rows leave no bytes in a SQLite file or its log", async (context) => {
+  const path = temporaryPath();
+  const database = await sqliteStorage(new Database(path)).open("erased", SCHEMA);
+  context.after(() => database.close());
+  const isOnDisk = () => ["", "-wal"].some((suffix) => readFileSync(path + suffix).includes("secret"));
+  await database.write(["rows"], ({ rows }) => rows.put("secret".repeat(10_000), 1));
+  assert(isOnDisk());
+  await database.write(["rows"], ({ rows }) => rows.clear());
+  database.broadcast();
+  await database.read(["rows"], ({ rows }) => rows.count());
+  assert(!isOnDisk());
 });

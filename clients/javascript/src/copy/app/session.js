@@ -96,7 +96,9 @@ export class Session {
       removal = openDatabase(this.#signIn.database, this.#options.storage).then((database) => {
         const store = new SyncedStore(this.client, database, this.#options);
         const clearFiles = async () => {
-          if (action === "clear") await new FileStore(database).removeCached(() => true);
+          if (action !== "clear") return;
+          await new FileStore(database).removeCached(() => true);
+          database.broadcast();
         };
         return store[action]()
           .then(clearFiles)

@@ -142,6 +142,7 @@ class SqliteDatabase {
     };
     // The change itself is stored, and the next write reports a lasting error.
     this.write(["broadcasts"], append, "relaxed").catch(() => {});
+    if (message === undefined && this.#isOpen) this.#file.connection.truncateLog();
   }
 
   close() {
@@ -157,6 +158,7 @@ class SqliteDatabase {
         dropTable(execute, sqlName(this.#id, table), schema);
       execute("DELETE FROM grapevine WHERE id = ?", this.#id);
     });
+    await this.#file.connection.truncateLog();
   }
 
   get #isOpen() {

@@ -42,6 +42,13 @@ export class SqliteConnection {
     return result;
   }
 
+  /** Empties the write-ahead log, which has deleted rows too, unless another process uses it. */
+  truncateLog() {
+    const truncate = () => this.#execute("all", "PRAGMA wal_checkpoint(TRUNCATE)");
+    this.#queue = this.#queue.then(truncate).catch(() => {});
+    return this.#queue;
+  }
+
   /** @template T @param {string} mode @param {(execute: Execute) => Promise<T>} run */
   async #transaction(mode, run) {
     if (performance.now() - this.#pausedAt > MAX_BLOCKING_MS) {
@@ -82,6 +89,8 @@ export class SqliteConnection {
       await this.#execute("all", "PRAGMA busy_timeout = 0");
       await this.#execute("all", "PRAGMA journal_mode = WAL");
       await this.#execute("run", "PRAGMA fullfsync = ON");
+      // Otherwise the records of a former user or team stay readable in free pages.
+      await this.#execute("all", "PRAGMA secure_delete = ON");
     }
     const level = durability === "strict" ? "FULL" : "NORMAL";
     await this.#execute("run", `PRAGMA synchronous = ${level}`);
