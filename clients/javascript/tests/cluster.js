@@ -267,15 +267,17 @@ export class ReverseProxy {
   #state = "open";
   #server = http.createServer();
   page = { type: "text/html", text: "<h1>Error</h1>" };
+  /** The proxy responds to these paths itself, with this status. @type {Record<string, number | undefined>} */
+  ownPaths = {};
 
   /** @param {string} address */
   static async to(address) {
     const proxy = new ReverseProxy();
     proxy.#server.on("request", (request, response) => {
       const { method, headers, url } = request;
-      if (typeof proxy.#state === "number")
-        response.writeHead(proxy.#state, { "Content-Type": proxy.page.type }).end(proxy.page.text);
-      if (proxy.#state !== "open") return;
+      const state = proxy.ownPaths[String(url)] ?? proxy.#state;
+      if (typeof state === "number") response.writeHead(state, { "Content-Type": proxy.page.type }).end(proxy.page.text);
+      if (state !== "open") return;
       const upstream = http.request(`http://${address}${url}`, { method, headers }, (answer) =>
         answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)),
       );

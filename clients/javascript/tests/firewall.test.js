@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
-import { Cluster, ReverseProxy } from "./cluster.js";
+import { Cluster, ReverseProxy, until } from "./cluster.js";
 import { openDevice, untilSynced } from "./device.js";
 
 /** @type {Cluster} */
@@ -43,3 +43,31 @@ for (const page of PAGES)
     assert.deepEqual(await direct.maps.get(`${prefix}new`), { text: "waits" });
     assert.deepEqual([await copy.outcomes(), onUnauthorized.mock.callCount()], [[], 0]);
   });
+
+/** Opens a device whose sync loop has nothing left to do. @param {import("node:test").TestContext} context */
+async function openIdleDevice(context) {
+  const proxy = await ReverseProxy.to(cluster.nodes[0].http);
+  context.after(() => proxy.close());
+  const options = { name: uuid(), prefix: `${uuid()}/` };
+  const { copy } = await openDevice(context, { http: new URL(proxy.url).host }, options);
+  await until(() => Date.now() - Date.parse(copy.state.syncedAt ?? "") > 500, "the copy is idle");
+  return { proxy, options, copy };
+}
+
+test("a copy retries by itself while its stream stays open, also if the proxy has its own /healthz", async (context) => {
+  const { proxy, options, copy } = await openIdleDevice(context);
+  proxy.ownPaths = { "/v1/merge": 502, "/healthz": 200 };
+  await copy.counter(`${options.prefix}count`).increment();
+  await until(() => !copy.state.isOnline, "the upload has failed");
+  proxy.ownPaths = { "/healthz": 200 };
+  await until(() => copy.state.waiting === 0, "the count is sent", 60);
+});
+
+test("a tab sends the edit that a closed tab has left", async (context) => {
+  const { options } = await openIdleDevice(context);
+  const other = await openDevice(context, cluster.nodes[0], { ...options, isOffline: true });
+  await other.notes.put("1", { text: "left" });
+  other.copy.close();
+  const direct = new Grapevine({ nodes: cluster.nodes[0].url });
+  await until(() => direct.maps.get(`${options.prefix}1`), "the edit arrives", 60);
+});

@@ -1,7 +1,7 @@
 // One database that follows the cluster. It knows no users: see `app/local_copy.js`.
 
 import { GrapevineError } from "../error.js";
-import { uuid } from "../util.js";
+import { sleep, uuid } from "../util.js";
 import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
 import { download } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
@@ -41,6 +41,8 @@ import { Uploader } from "./upload.js";
 
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
+/** Another tab has this time to send its own edits. */
+const TAKEOVER_MS = 3_000;
 export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
 /** @type {Access} */
 const FULL_ACCESS = { id: "", allows: () => true, verify: async () => {} };
@@ -83,6 +85,8 @@ export class SyncedStore extends EventTarget {
   /** @type {Promise<boolean> | undefined} */
   #persistence;
   #syncSoon = () => {};
+  /** @type {Promise<void> | undefined} */
+  #takeover;
   /** @type {CopyState} */
   state = {
     isOnline: true,
@@ -117,6 +121,7 @@ export class SyncedStore extends EventTarget {
     database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
       this.#count().then(() => this.#emit("change"));
+      this.#takeover ??= this.#takeOverEdits().catch(() => {});
     };
     // Another tab deletes the copy.
     database.onClose = () => this.close();
@@ -350,6 +355,14 @@ export class SyncedStore extends EventTarget {
     return this.#queueSync();
   }
 
+  /** Another tab or process may end before it has sent its edits. */
+  async #takeOverEdits() {
+    await sleep(TAKEOVER_MS, this.signal);
+    this.#takeover = undefined;
+    await this.#count();
+    if (this.state.waiting && !this.state.error) this.#syncSoon();
+  }
+
   #queueSync() {
     this.#queued ??= Promise.resolve(this.#running)
       .catch(() => {})
@@ -407,6 +420,8 @@ export class SyncedStore extends EventTarget {
         this.#client.newSession();
         return this.#sync(false);
       }
+      // The loop must begin to retry. Its stream may still be open, and then nothing wakes it.
+      if (!this.state.error) this.#syncSoon();
       const hasResponse = error instanceof GrapevineError && error.kind !== "unreachable";
       const isDiskFull = /** @type {Error} */ (error).name === "QuotaExceededError";
       this.#set({

@@ -63,7 +63,11 @@ export class Uploader {
       first.some(tracksSending) ||
       jsonBytes(first) >= MIN_BLOCKED_BYTES
     )
-      await this.#client.request("GET", "/healthz", { signal: this.#signal });
+      await this.#client.request("GET", "/healthz", { signal: this.#signal }).catch((error) => {
+        // A proxy may respond to this path itself, or forward only `/v1`.
+        if (!isFromFirewall(error)) throw error;
+        return this.#mergeNothing();
+      });
   }
 
   /**
@@ -78,6 +82,11 @@ export class Uploader {
     if (kind !== "unreachable" || (!isFromFirewall(error) && bytes < MIN_BLOCKED_BYTES))
       throw error;
     this.#size.shrink(bytes);
+    await this.#mergeNothing();
+  }
+
+  /** Rejects if no request for a merge reaches a node. */
+  async #mergeNothing() {
     await this.#merge([]).catch((cause) => {
       if (!isRefusal(cause)) throw cause;
     });
