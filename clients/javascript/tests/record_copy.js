@@ -30,7 +30,7 @@ const database = await resultOf(indexedDB.open("grapevine"));
 const stores = [];
 for (const name of database.objectStoreNames) {
   const store = database.transaction(name).objectStore(name);
-  const indexes = [...store.indexNames].map((index) => [index, store.index(index).keyPath]);
+  const indexes = [...store.indexNames].map((index) => [index, store.index(index).keyPath, store.index(index).multiEntry]);
   const keys = await resultOf(store.getAllKeys());
   const rows = await resultOf(store.getAll());
   const { keyPath, autoIncrement } = store;

@@ -14,7 +14,7 @@ async function createDatabase(name, { version, stores }) {
   request.onupgradeneeded = () => {
     for (const { name, keyPath, autoIncrement, indexes, keys, rows } of stores) {
       const store = request.result.createObjectStore(name, { keyPath, autoIncrement });
-      for (const [index, path] of indexes) store.createIndex(index, path);
+      for (const [index, path, multiEntry] of indexes) store.createIndex(index, path, { multiEntry });
       for (const [index, row] of rows.entries()) store.put(row, keyPath ? undefined : keys[index]);
     }
   };
