@@ -58,13 +58,14 @@ pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};
 pub use data::counters::{Counter, Tally, TallyBody};
 pub use data::files::{FileInfo, PruneFilesBody, PruneFilesReport};
+pub use data::filter::{Operator, Where};
 pub use data::kv::{AddBody, KeyEntry, Number};
 pub use data::leases::{
     AcquireBody, BoundKey, DEFAULT_LEASE_TTL_S, Lease, LeaseState, OtherVoters, TokenBody,
     UnbindBody, UnbindReport, Voter, Voters, VotersBody,
 };
 pub use data::live::{Change, ChangesPage, EntityClock, PathWrite};
-pub use data::maps::{FieldNumber, MapEntry};
+pub use data::maps::{FieldNumber, MapEntry, MapPage};
 pub use data::offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
 pub use data::sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
 pub use data::topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};

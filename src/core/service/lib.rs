@@ -47,6 +47,7 @@ pub use admin::recovery::Recovery;
 pub use admin::recovery::command::RecoverCommand;
 pub use audit::AuditEntry;
 pub use calls::ServiceCall;
+pub use data::maps::query::MapQuery;
 pub use data::maps::reads::no_field;
 pub use data::node_names::NodeNames;
 pub use data::sets::commands as set_commands;

@@ -26,6 +26,7 @@ use crate::{
     access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
     audit,
     calls::Router,
+    data::maps::query::stats::QueryStats,
     offline::signer::VersionSigner,
     quota::{limits::QuotaLimits, overrides::OverrideCache},
     request::limits::Limits,
@@ -172,6 +173,7 @@ pub struct Service {
     /// The cluster secrets, which seal bundles and backups.
     pub(crate) keyring: Keyring,
     pub(crate) signer: VersionSigner,
+    pub(crate) query_stats: QueryStats,
     /// The changes that the audit log records.
     audit: AuditLog,
     pub(crate) settings: Settings,
@@ -236,6 +238,7 @@ impl Service {
             ),
             guard: Arc::new(guard),
             grants: Grants::for_node(store.clone(), peers),
+            query_stats: QueryStats::default(),
             signer: VersionSigner::new(keyring.clone()),
             keyring,
             audit: options.audit,

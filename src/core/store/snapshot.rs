@@ -148,6 +148,22 @@ impl Snapshot {
         list_entities(self, listing, visit)
     }
 
+    /// Like [`Self::list`], for some partitions, and in either direction.
+    pub fn list_in(
+        &self,
+        partitions: PartitionSet,
+        listing: &Listing<'_>,
+        is_descending: bool,
+        visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        let order = if is_descending {
+            Order::Descending
+        } else {
+            Order::Ascending
+        };
+        list_indexed(self, Table::Entities, partitions, order, listing, visit)
+    }
+
     /// Like [`Self::list`], for the entities that may have conflicts. The model of the collection
     /// decides whether one really has conflicts.
     pub fn list_conflicting(
@@ -155,7 +171,14 @@ impl Snapshot {
         listing: &Listing<'_>,
         visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        list_indexed(self, Table::Conflicts, listing, visit)
+        list_indexed(
+            self,
+            Table::Conflicts,
+            PartitionSet::ALL,
+            Order::Ascending,
+            listing,
+            visit,
+        )
     }
 
     /// Returns one page of the cells of `partition` that `base` does not cover.

@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod conflicts;
 pub(crate) mod counters;
 pub(crate) mod files;
+pub(crate) mod filter;
 pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod live;

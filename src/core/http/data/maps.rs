@@ -1,35 +1,112 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
-use grapevine_api::{AddBody, FieldNumber, MapEntry, Page};
+use grapevine_api::{AddBody, FieldNumber, MapPage};
 use grapevine_model::{Collection, EntityId, Role};
-use grapevine_service::{MapCommand, no_field};
+use grapevine_service::{MapCommand, MapQuery, no_field};
+use serde::Deserialize;
 use serde_json::{Map, Value};
+use utoipa::IntoParams;
 
 use crate::{
     data::kv::amount,
+    live::filter::read_fields,
     openapi::describe::{
         ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
     },
     problem::Problem,
     request::{
-        ApiRequest, ApiResult, LifetimeQuery, ListKind, Path, PrefixQuery, outcome::set_expiry,
-        page, read_response,
+        ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, cursor, flag, ok_json,
+        outcome::set_expiry, page, read_response,
     },
 };
 
-/// List the maps
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ListQuery {
+    /// Only the keys that begin with this text.
+    #[serde(default)]
+    #[param(example = "gr")]
+    prefix: String,
+    /// Only the maps that match all comparisons of this JSON object. The operators are `eq`, `ne`,
+    /// `lt`, `lte`, `gt` and `gte`. A plain value means `eq`.
+    #[serde(rename = "where")]
+    #[param(example = r#"{"status":"open","site.floor":{"gte":2}}"#)]
+    filter: Option<String>,
+    /// The field to sort by. It must be in `x-indexes` of a schema for the whole prefix.
+    order: Option<String>,
+    /// With `true`, the order is reversed.
+    #[param(value_type = Option<bool>, example = false)]
+    descending: Option<String>,
+    /// With `true`, only the maps that break one of their schemas.
+    #[param(value_type = Option<bool>, example = false)]
+    invalid: Option<String>,
+    /// With `true`, a page has a `count` and no items. `limit` and `order` then have no effect.
+    #[param(value_type = Option<bool>, example = false)]
+    count: Option<String>,
+    /// The maximum number of items in a page; the default is 100.
+    #[serde(default)]
+    #[param(value_type = u16, example = 10, minimum = 1, maximum = 1000)]
+    limit: Limit,
+    /// The `next` of the previous page. Send it back unchanged.
+    #[serde(default)]
+    #[param(value_type = String, max_length = 4096)]
+    cursor: Cursor,
+}
+
+impl ListQuery {
+    fn parse(&self) -> Result<MapQuery, Problem> {
+        let filter = self
+            .filter
+            .as_deref()
+            .map(|text| read_fields("where", text));
+        Ok(MapQuery {
+            prefix: self.prefix.clone(),
+            filter: filter.transpose()?.unwrap_or_default(),
+            only_invalid: flag("invalid", self.invalid.as_deref())?,
+            order: self.order.clone().filter(|field| !field.is_empty()),
+            is_descending: flag("descending", self.descending.as_deref())?,
+        })
+    }
+}
+
+/// List, find or count maps
+///
+/// A node does a limited amount of work for a page. So a page can be short or empty and still have
+/// a `next`. An order gets 503 while its index is being built.
 #[utoipa::path(
     get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
-    params(PrefixQuery, SessionTokenHeader),
+    params(ListQuery, SessionTokenHeader),
     responses((
-        status = 200, description = "A page, in the order of the keys", body = Page<MapEntry>
+        status = 200, description = "A page, sorted by `order` and then by key", body = MapPage
     ))
 )]
-pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
+pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Maps);
-    let page_request = request.query.page(kind)?;
-    let reader = request.read().await?;
-    page(kind, request.state.maps(reader, page_request).await?)
+    let query = request.query.parse()?;
+    let position = request.query.cursor.decode(kind)?;
+    let position = position.as_deref();
+    let session = &request.session;
+    let caller = &request.caller;
+    if flag("count", request.query.count.as_deref())? {
+        let (count, next) = request
+            .state
+            .count_maps(caller, session, query, position)
+            .await?;
+        return ok_json(&MapPage {
+            items: Vec::new(),
+            count: Some(count as u64),
+            next: next.map(|next| cursor::write(kind, &next)),
+        });
+    }
+    let limit = request.query.limit.0;
+    page(
+        kind,
+        request
+            .state
+            .maps(caller, session, query, position, limit)
+            .await?,
+    )
 }
 
 /// Get a map

@@ -52,7 +52,7 @@ fn read_by_prefix(text: &str) -> Result<Vec<(String, FieldFilter)>, Problem> {
         .collect()
 }
 
-fn read_fields(name: &str, text: &str) -> Result<FieldFilter, Problem> {
+pub(crate) fn read_fields(name: &str, text: &str) -> Result<FieldFilter, Problem> {
     FieldFilter::parse(text).map_err(|error| Problem::malformed(name, format!("{name} {error}")))
 }
 

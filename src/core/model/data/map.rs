@@ -27,7 +27,7 @@ pub use filter::{FieldFilter, InvalidFilter};
 pub(crate) use offline::read_operation;
 pub use patch::Patch;
 pub use proposal::{ProposedRecord, pointer};
-pub use term::{index_term, split_term};
+pub use term::{index_term, is_shared_term, split_term, term_tail};
 pub(crate) use tree::stored_values;
 pub use value::{FieldValue, InvalidMap, check_field};
 pub use value_count::{MAX_VALUES, VALUES_PER_OBJECT, adds_too_many_values, count_values};

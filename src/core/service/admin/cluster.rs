@@ -289,6 +289,7 @@ impl Service {
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());
         self.idempotency.measure(out);
+        self.query_stats.measure(out);
         self.router.counts.measure(out);
         let help = "Writes of this node's clients that a schema has refused";
         out.count(

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use grapevine_cluster::calls::MAX_CLOCK_AHEAD_MS;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::PartitionSet;
@@ -91,20 +92,27 @@ impl Service {
             if let Some(partition) = unreachable.iter().next() {
                 return Err(attempts.into_error(partition));
             }
+            let began = Instant::now();
+            let mut calls = Vec::new();
             for (store, partitions) in routes {
-                let began = Instant::now();
-                let call = for_partitions(partitions);
-                match self.call(store, call, self.call_timeout()).await {
+                let call = self.call(store, for_partitions(partitions), self.call_timeout());
+                calls.push(async move { (store, partitions, call.await, began.elapsed()) });
+            }
+            for (store, partitions, result, duration) in join_all(calls).await {
+                match result {
                     Ok(response) => {
                         responses.push(response);
                         left = left.difference(partitions);
                     }
-                    Err(CallError::Failed(error @ ServiceError::Damaged(_))) => {
-                        attempts.damaged(store, partitions, error);
+                    // Another replica may have intact data, or an index that is ready.
+                    Err(CallError::Failed(
+                        error @ (ServiceError::Damaged(_) | ServiceError::Overloaded(_)),
+                    )) => {
+                        attempts.refused_with(store, partitions, error);
                     }
                     Err(CallError::Failed(error)) => return Err(error),
                     Err(CallError::NotRun(_) | CallError::NoResponse(_)) => {
-                        attempts.failed(store, partitions, began.elapsed());
+                        attempts.failed(store, partitions, duration);
                     }
                 }
             }

@@ -9,6 +9,7 @@ use super::request::{Request, Response, ServiceCall, UnknownVector};
 use crate::{
     Coordinator, Service,
     cbor::Cbor,
+    data::maps::query::SearchCall,
     quota::{deletions::DeletionsCall, report::UsageCall},
     sharding::{
         CapacityCall, ChangesCall, EventsCall, MessagesCall, RowsCall, SessionCall, VectorsCall,
@@ -47,6 +48,7 @@ impl Service {
             .set_refresher(Arc::<Self>::downgrade(&self));
         self.register::<WriteCall>(&mut endpoint, self.clone());
         self.register::<RowsCall>(&mut endpoint, self.clone());
+        self.register::<SearchCall>(&mut endpoint, self.clone());
         self.register::<EventsCall>(&mut endpoint, self.clone());
         self.register::<ChangesCall>(&mut endpoint, self.clone());
         self.register::<VectorsCall>(&mut endpoint, self.clone());

@@ -26,8 +26,8 @@ pub(crate) struct Attempts<'a> {
     refusals: BTreeMap<Uuid, PartitionSet>,
     first_refusal: Option<Instant>,
     planned_at: Instant,
-    /// The error of the last replica that had damaged data.
-    damage: Option<ServiceError>,
+    /// The last error that was specific to its replica, such as damaged data.
+    last_error: Option<ServiceError>,
 }
 
 impl<'a> Attempts<'a> {
@@ -43,7 +43,7 @@ impl<'a> Attempts<'a> {
             preferred,
             refusals: BTreeMap::new(),
             first_refusal: None,
-            damage: None,
+            last_error: None,
             planned_at: Instant::now(),
         }
     }
@@ -103,15 +103,20 @@ impl<'a> Attempts<'a> {
         self.first_refusal.get_or_insert(self.planned_at);
     }
 
-    /// Like [`Self::refused`], for a replica with damaged data.
-    pub(crate) fn damaged(&mut self, store: Uuid, partitions: PartitionSet, error: ServiceError) {
+    /// Like [`Self::refused`], with the error for the client if no other replica can help.
+    pub(crate) fn refused_with(
+        &mut self,
+        store: Uuid,
+        partitions: PartitionSet,
+        error: ServiceError,
+    ) {
         self.refused(store, partitions);
-        self.damage = Some(error);
+        self.last_error = Some(error);
     }
 
     /// Returns the error for a partition whose replicas were all tried.
     pub(crate) fn into_error(self, partition: PartitionId) -> ServiceError {
-        self.damage
+        self.last_error
             .unwrap_or_else(|| self.router.no_replica(partition))
     }
 

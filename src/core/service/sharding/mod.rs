@@ -47,5 +47,5 @@ pub(crate) use origin::Origin;
 pub(crate) use positions::require_base;
 pub(crate) use replica::WriteCall;
 pub(crate) use rows::{ClusterRows, RowsCall};
-pub(crate) use sessions::SessionCall;
+pub(crate) use sessions::{SessionCall, wait_for_required};
 pub(crate) use vectors::VectorsCall;

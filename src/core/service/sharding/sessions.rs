@@ -154,7 +154,7 @@ pub(super) fn require_writes(
 /// On a replica: refuses a call unless this node has all of `partitions`. Then waits for the
 /// writes that the call needs, within the limits of `caller`. That must be the client, unless the
 /// coordinator knows that the writes exist.
-pub(super) async fn wait_for_required(
+pub(crate) async fn wait_for_required(
     service: &Service,
     caller: &Caller,
     partitions: PartitionSet,

@@ -1,13 +1,13 @@
 //! Lists entities in the order of their keys, over all present partitions. This merges their sorted
 //! ranges, and reads each only as far as the page needs.
 
-use std::{cmp::Reverse, collections::BinaryHeap, ops::ControlFlow};
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, Partitioning};
+use grapevine_model::{Collection, EntityId, PartitionSet, Partitioning};
 
-use crate::{RowRange, Rows, StoreError, Table, layout, require_intact};
+use crate::{RowRange, Rows, StoreError, Table, layout, require_intact, rows::Order};
 
 /// The entities to list.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub struct Listing<'a> {
     pub collection: Collection,
     /// Only keys that start with this prefix.
     pub prefix: &'a str,
-    /// Only keys that are greater than this one.
+    /// Only keys that follow this one.
     pub after: Option<&'a str>,
 }
 
@@ -45,7 +45,14 @@ pub fn list_entities(
     listing: &Listing<'_>,
     visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
-    list_indexed(rows, Table::Entities, listing, visit)
+    list_indexed(
+        rows,
+        Table::Entities,
+        PartitionSet::ALL,
+        Order::Ascending,
+        listing,
+        visit,
+    )
 }
 
 /// Like [`list_entities`], but only for the entities with a row in `table`, whose keys are entity
@@ -53,42 +60,64 @@ pub fn list_entities(
 pub(crate) fn list_indexed(
     rows: &dyn Rows,
     table: Table,
+    partitions: PartitionSet,
+    order: Order,
     listing: &Listing<'_>,
     visit: &mut dyn FnMut(EntityId, Entity) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
     require_intact(rows, |id| {
         id.collection() == listing.collection
             && id.key().starts_with(listing.prefix)
-            && Some(id.key()) > listing.after
+            && partitions.contains(id.partition())
+            && listing
+                .after
+                .is_none_or(|after| order.compare(id.key(), after).is_gt())
     })?;
     // Returns the next entity of a partition, with its row unless that must be read later.
-    let head = |partition, from: &str, exclusive| {
-        let from = layout::collection_key(partition, listing.collection, from);
-        let end = layout::partition_end(partition);
+    let head = |partition, after: Option<&str>| {
+        let row_key = |key: &str| layout::collection_key(partition, listing.collection, key);
         let mut first = None;
-        let range = RowRange::new(table, &from, exclusive, &end);
-        rows.scan_short(range, &mut |key, row| {
+        let visit_row = &mut |key: &[u8], row: &[u8]| {
             let is_read = table == Table::Entities && (1..=MAX_HEAD_BYTES).contains(&row.len());
             let row = is_read.then(|| Bytes::copy_from_slice(row));
-            first = Some(layout::parse_entity_key(key).map(|id| Reverse((id, row))));
+            first = Some(layout::parse_entity_key(key).map(|id| (id, row)));
             ControlFlow::Break(())
-        })?;
-        Ok::<_, StoreError>(first.transpose()?.filter(|Reverse((id, _))| {
+        };
+        match order {
+            Order::Ascending => {
+                let after = after.filter(|after| *after >= listing.prefix);
+                let from = row_key(after.unwrap_or(listing.prefix));
+                let end = layout::partition_end(partition);
+                rows.scan_short(
+                    RowRange::new(table, &from, after.is_some(), &end),
+                    visit_row,
+                )?;
+            }
+            Order::Descending => {
+                let from = row_key(listing.prefix);
+                let prefix_end = [&from[..], &[u8::MAX]].concat();
+                let end = after.map(row_key).filter(|end| *end < prefix_end);
+                let end = end.unwrap_or(prefix_end);
+                rows.scan_reversed(RowRange::new(table, &from, false, &end), visit_row)?;
+            }
+        }
+        Ok::<_, StoreError>(first.transpose()?.filter(|(id, _)| {
             id.collection() == listing.collection && id.key().starts_with(listing.prefix)
         }))
     };
     let partitions = match listing.collection.rules().partitioning {
-        Partitioning::OnePartition(partition) => rows.present().intersection(partition.into()),
-        Partitioning::Families { .. } | Partitioning::Keys | Partitioning::Prefix => rows.present(),
+        Partitioning::OnePartition(partition) => partitions.intersection(partition.into()),
+        Partitioning::Families { .. } | Partitioning::Keys | Partitioning::Prefix => partitions,
     };
-    let after = listing.after.filter(|after| *after >= listing.prefix);
-    let from = after.unwrap_or(listing.prefix);
-    let mut heads = BinaryHeap::<Reverse<(EntityId, Option<Bytes>)>>::new();
-    for partition in partitions.iter() {
-        heads.extend(head(partition, from, after.is_some())?);
+    let mut heads = BTreeMap::<EntityId, Option<Bytes>>::new();
+    for partition in partitions.intersection(rows.present()).iter() {
+        heads.extend(head(partition, listing.after)?);
     }
-    while let Some(Reverse((id, row))) = heads.pop() {
-        heads.extend(head(id.partition(), id.key(), true)?);
+    while let Some((id, row)) = match order {
+        Order::Ascending => heads.pop_first(),
+        Order::Descending => heads.pop_last(),
+    } {
+        heads.extend(head(id.partition(), Some(id.key()))?);
         let stored = match row {
             Some(row) => Some(layout::decode_entity(&row)?),
             None => rows.stored_entity(&layout::entity_key(id.partition(), &id))?,

@@ -10,7 +10,7 @@ use serde_json::{Map as Object, Value};
 
 use super::{
     Map,
-    term::{index_term, shares_term, term},
+    term::{index_term, is_shared_term, term},
 };
 use crate::data::exact_json::check_exact_json;
 
@@ -93,8 +93,8 @@ impl Comparison {
         Some(match self.operator {
             Operator::Ne => return None,
             Operator::Eq => before..after,
-            Operator::Lt if !shares_term(&self.value) => type_start..before,
-            Operator::Gt if !shares_term(&self.value) => after..type_end,
+            Operator::Lt if !is_shared_term(&before) => type_start..before,
+            Operator::Gt if !is_shared_term(&before) => after..type_end,
             Operator::Lt | Operator::Lte => type_start..after,
             Operator::Gt | Operator::Gte => before..type_end,
         })
@@ -175,6 +175,14 @@ impl FieldFilter {
             let names = comparison.path.split('.');
             comparison.holds(names.fold(fields, |value, name| &value[name]))
         })
+    }
+
+    /// Returns each field that the filter compares, once.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        let fields = self
+            .comparisons
+            .chunk_by(|one, other| one.path == other.path);
+        fields.map(|comparisons| comparisons[0].path.as_str())
     }
 
     /// Returns the term that every match has in the index of `path`, if there is only one.

@@ -33,11 +33,17 @@ pub fn split_term(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     })
 }
 
-/// Returns true if other values have the same term in an index.
-pub(super) fn shares_term(value: &Value) -> bool {
-    value
-        .as_str()
-        .is_some_and(|text| text.len() >= MAX_INDEXED_BYTES)
+/// Returns true if several values have this term in an index.
+#[must_use]
+pub const fn is_shared_term(term: &[u8]) -> bool {
+    term.len() >= MAX_INDEXED_BYTES + 2
+}
+
+/// Returns the end of a long string, which its term in an index lacks.
+#[must_use]
+pub fn term_tail(value: &Value) -> &[u8] {
+    let bytes = value.as_str().unwrap_or_default().as_bytes();
+    bytes.get(MAX_INDEXED_BYTES..).unwrap_or_default()
 }
 
 /// Returns the term of a value. Only the first `max_bytes` of a string count.

@@ -11,7 +11,10 @@ use serde_json::json;
 
 use super::commands::no_map;
 use crate::{
-    Page, PageRequest, Reader, Service, ServiceError, data::to_api, offline::signer::VersionSigner,
+    Reader, ServiceError,
+    data::to_api,
+    offline::signer::VersionSigner,
+    schemas::{cache::RecordSchemas, errors::MAX_REPORTED_ERRORS},
 };
 
 impl Reader {
@@ -26,37 +29,37 @@ impl Reader {
     }
 }
 
-impl Service {
-    /// Lists the maps that `reader` shows.
-    pub async fn maps(&self, reader: Reader, request: PageRequest) -> Result<Page, ServiceError> {
-        let signer = self.signer.clone();
-        reader
-            .list(Collection::Maps, request, move |reader, id, entity| {
-                let entry = map_entry(&signer, id, entity, reader.now_ms);
-                entry.as_ref().map(to_api::json).transpose()
-            })
-            .await
-    }
-}
-
-/// Returns the map that `entity` shows, with everything that is known of it.
-fn map_entry(
+/// Like [`map_entry`], with the errors that the schemas of the map find.
+pub(super) fn checked_entry(
     signer: &VersionSigner,
+    schemas: &RecordSchemas,
     id: &EntityId,
     entity: &Entity,
-    now_ms: u64,
-) -> Option<MapEntry> {
-    let map = Map::read(entity, now_ms)?;
+    map: &Map<'_>,
+) -> MapEntry {
+    let mut entry = map_entry(signer, id, entity, map);
+    if schemas.applies_to(id.key()) {
+        // A damaged schema must not make its records unreadable.
+        let errors = schemas.errors(id.key(), &entry.fields.clone().into());
+        entry.errors = errors.unwrap_or_default();
+        entry.errors.truncate(MAX_REPORTED_ERRORS);
+    }
+    entry
+}
+
+/// Returns `map`, which `entity` shows, with everything that is known of it.
+fn map_entry(signer: &VersionSigner, id: &EntityId, entity: &Entity, map: &Map<'_>) -> MapEntry {
     let mut version = EntityVersion::from_entity(entity).to_text();
     signer.sign(id, &mut version);
-    Some(MapEntry {
+    MapEntry {
         key: id.key().to_owned(),
         fields: map.to_json(),
         conflicts: map.conflict_count() as u64,
+        errors: Vec::new(),
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
         version,
-    })
+    }
 }
 
 /// Returns the change of a map, with its current value.
@@ -66,7 +69,7 @@ pub(crate) fn map_change(
     entity: &Entity,
     now_ms: u64,
 ) -> Change {
-    let entry = map_entry(signer, id, entity, now_ms);
+    let entry = Map::read(entity, now_ms).map(|map| map_entry(signer, id, entity, &map));
     let conflicts = match &entry {
         Some(entry) => entry.conflicts,
         None => MapConflicts::new(entity, now_ms).count() as u64,

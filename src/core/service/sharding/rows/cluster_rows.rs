@@ -365,7 +365,7 @@ impl ClusterRows {
             let mut pages = match response {
                 Ok(RowPages(pages)) => pages.into_iter(),
                 Err(CallError::Failed(error @ ServiceError::Damaged(_))) => {
-                    attempts.damaged(store, partitions, error);
+                    attempts.refused_with(store, partitions, error);
                     has_failed = true;
                     continue;
                 }
