@@ -5,7 +5,7 @@ import { idempotent, ifFound, LONE_SURROGATE, path, setBounded } from "./util.js
 /** @import { Conflict, Counter, Fields, KeyEntry, Lifetime } from "./types.js" */
 /** @import { MapEntry, Message, Page, Paging, Retention } from "./types.js" */
 /** @import { SetChange, SetMember, SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
-/** @import { Schemas, Ttl } from "./types.js" */
+/** @import { MapQuery, Schemas, Ttl } from "./types.js" */
 /** @import { SharedStream } from "./shared_stream.js" */
 
 /** Counters that every node can change at any time. */
@@ -168,9 +168,31 @@ export class Maps {
   constructor(client) {
     this.#client = client;
   }
-  /** @param {Paging & { prefix?: string }} [query] @returns {Promise<Page<MapEntry>>} */
+  /** @param {Paging & MapQuery} [query] @returns {Promise<Page<MapEntry>>} */
   list(query) {
     return this.#client.request("GET", "/v1/maps", { query });
+  }
+  /**
+   * Returns all matches, page after page.
+   * @param {MapQuery} [query]
+   * @returns {AsyncGenerator<MapEntry, void, void>}
+   */
+  find(query) {
+    return this.#client.pages("/v1/maps", query);
+  }
+  /** @param {MapQuery} [query] */
+  async count(query) {
+    let total = 0;
+    let cursor;
+    do {
+      /** @type {Page<never> & { count: number }} */
+      const page = await this.#client.request("GET", "/v1/maps", {
+        query: { ...query, count: true, cursor },
+      });
+      total += page.count;
+      cursor = page.next;
+    } while (cursor);
+    return total;
   }
   /**
    * Returns the fields, or undefined if there is no such map.

@@ -6,7 +6,15 @@ import { Contacts } from "./contacts.js";
 import { GrapevineError, readProblem } from "./error.js";
 import { SharedStream } from "./shared_stream.js";
 import { Trash } from "./trash.js";
-import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, nodeUrl, readJson, sleep, writeJson } from "./util.js";
+import {
+  MAX_BACKOFF_MS,
+  MIN_BACKOFF_MS,
+  nodeUrl,
+  readJson,
+  sleep,
+  writeJson,
+  writeWhere,
+} from "./util.js";
 
 /** @import { Call, Change, ClientOptions, Lease, SubscriptionOptions } from "./types.js" */
 /** @import { Page, WriteConcern } from "./types.js" */
@@ -385,7 +393,7 @@ export class Grapevine {
     const url = new URL(node + path);
     for (const [name, value] of Object.entries(call.query ?? {})) {
       if (value !== undefined && value !== null && value !== "")
-        url.searchParams.set(name, String(value));
+        url.searchParams.set(name, typeof value === "object" ? writeWhere(value) : String(value));
     }
     const writesUserData = method !== "GET" && !SYSTEM_PATH.test(path);
     const headers = new Headers({ ...(writesUserData && this.#lease), ...call.headers });

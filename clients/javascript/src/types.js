@@ -30,7 +30,7 @@
 
 /**
  * @typedef {object} Call
- * @property {Record<string, string | number | boolean | null | undefined>} [query]
+ * @property {Record<string, string | number | boolean | Where | null | undefined>} [query]
  * @property {Record<string, string>} [headers]
  * @property {unknown} [json] The body, as JSON.
  * @property {BodyInit} [body] The body, in another format. Set its `Content-Type` in `headers`.
@@ -61,6 +61,15 @@
  *   the next one.
  */
 /** @typedef {{ limit?: number, cursor?: string | null }} Paging */
+/** @typedef {Record<string, import("./copy/app/where.js").Comparison>} Where */
+/**
+ * @typedef {object} MapQuery
+ * @property {string} [prefix]
+ * @property {Where} [where] Comparisons that must all hold, such as `{ status: "open" }`.
+ * @property {boolean} [invalid] Only the maps that break one of their schemas.
+ * @property {string} [order] An indexed field. The default is the key.
+ * @property {boolean} [descending]
+ */
 
 /** @typedef {api.Schemas} Schemas Every type of the HTTP API, such as `Schemas["BatchBody"]`. */
 /** @typedef {api.TokenInfo} AccessToken */

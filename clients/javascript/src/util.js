@@ -105,6 +105,14 @@ export function formatJson(value, indent, check) {
   return JSON.stringify(value, replace, indent)?.replace(MARKED_NUMBER, "$1");
 }
 
+/** Refuses `undefined`, because without its comparison more would match. @param {object} where */
+export function writeWhere(where) {
+  formatJson(where, 0, (name, value) => {
+    if (value === undefined) throw new TypeError(`where has no value for ${name}`);
+  });
+  return writeJson(where);
+}
+
 /**
  * Writes JSON. Throws a `TypeError` for a value that would be changed or left out, such as `NaN`,
  * which becomes `null` and so deletes a field. A property that is `undefined` counts as absent.

@@ -62,7 +62,7 @@ pub use data::counters::{Counter, Counters, Tally};
 pub use data::files::Files;
 pub use data::kv::{KeyEntry, KeyValues, Number, Value};
 pub use data::leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
-pub use data::maps::{FieldNumber, Fields, MapEntry, Maps};
+pub use data::maps::{FieldNumber, Fields, MapEntry, MapQuery, Maps, Operator, Where};
 pub use data::sets::{SetChange, SetEntry, Sets};
 pub use data::topics::{Change, Message, MessageBody, TopicSettings, Topics};
 pub use error::ClientError;

@@ -2,11 +2,14 @@
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry};
+use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry, MapQuery};
 use grapevine_model::check_exact_json;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::lifetime::{Expire, LifetimeFlags};
+use super::{
+    filter::WhereArgs,
+    lifetime::{Expire, LifetimeFlags},
+};
 use crate::terminal::{Column, ListLimit, Output, input, printable, unquoted};
 
 /// Read and change maps: JSON objects whose fields merge one by one
@@ -62,15 +65,11 @@ pub(crate) enum Action {
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
     },
-    /// List maps
-    #[command(after_help = "Example:\n  grapevine map list settings/")]
-    List {
-        /// Only keys that start with this text
-        #[arg(default_value = "")]
-        prefix: String,
-        #[command(flatten)]
-        limit: ListLimit,
-    },
+    /// List, find or count maps
+    #[command(
+        after_help = "Examples:\n  grapevine map list settings/\n  grapevine map list settings/ --where theme=dark --where 'visits>5'"
+    )]
+    List(ListArgs),
     /// List conflicts: values that lost against a later change of the same field
     #[command(after_help = "Example:\n  grapevine map conflicts settings/ada")]
     Conflicts {
@@ -88,6 +87,62 @@ pub(crate) enum Action {
     /// Resolve a conflict: keep the current value
     #[command(after_help = "Example:\n  grapevine map dismiss settings/ada CONFLICT")]
     Dismiss(Settle),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Only keys that start with this text
+    #[arg(default_value = "")]
+    prefix: String,
+    #[command(flatten)]
+    filter: WhereArgs,
+    /// Only maps that break one of their schemas
+    #[arg(long)]
+    invalid: bool,
+    /// Sort by this indexed field [default: by key]
+    #[arg(long, value_name = "FIELD")]
+    order: Option<String>,
+    /// Reverse the order
+    #[arg(long)]
+    descending: bool,
+    /// Print only the number of maps
+    #[arg(long, conflicts_with = "limit")]
+    count: bool,
+    #[command(flatten)]
+    limit: ListLimit,
+}
+
+impl ListArgs {
+    async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let filter = self.filter.filter()?;
+        let shows_values = filter.is_some() || self.order.is_some();
+        let query = MapQuery {
+            filter: filter.unwrap_or_default(),
+            invalid: self.invalid,
+            order: self.order,
+            descending: self.descending,
+        };
+        if self.count {
+            let count = client.maps().count(&self.prefix, &query).await?;
+            return output.emit(&json!({ "count": count }), |_| count.to_string());
+        }
+        let mut columns: Vec<Column<MapEntry>> = vec![
+            ("KEY", |map| map.key.clone()),
+            ("FIELDS", |map| map.fields.len().to_string()),
+            ("CONFLICTS", |map| map.conflicts.to_string()),
+            ("UPDATED", |map| map.updated_at.clone()),
+        ];
+        if self.invalid {
+            columns.push(("ERRORS", |map| {
+                let errors = map.errors.iter().map(ToString::to_string);
+                errors.collect::<Vec<_>>().join("; ")
+            }));
+        } else if shows_values {
+            columns.push(("VALUE", |map| json!(map.fields).to_string()));
+        }
+        let list = client.maps().find(&self.prefix, &query);
+        self.limit.print(output, list, &columns).await
+    }
 }
 
 #[derive(Debug, Args)]
@@ -202,16 +257,7 @@ impl Action {
                     output.deleted("key", &key)?;
                 }
             }
-            Self::List { prefix, limit } => {
-                let columns: &[Column<MapEntry>] = &[
-                    ("KEY", |map| map.key.clone()),
-                    ("FIELDS", |map| map.fields.len().to_string()),
-                    ("CONFLICTS", |map| map.conflicts.to_string()),
-                    ("UPDATED", |map| map.updated_at.clone()),
-                ];
-                let list = maps.list(&prefix);
-                limit.print(output, list, columns).await?;
-            }
+            Self::List(list) => list.run(client, output).await?,
             Self::Conflicts { key, prefix, limit } => {
                 let list = match key {
                     Some(key) => maps.conflicts(&key),

@@ -4,6 +4,7 @@ mod amount;
 pub(crate) mod batch;
 pub(crate) mod counter;
 pub(crate) mod file;
+mod filter;
 pub(crate) mod kv;
 mod lifetime;
 pub(crate) mod map;

@@ -119,6 +119,16 @@ def test_a_batch_is_repeated_only_if_that_is_safe(client, nodes, proxy):
     assert client.counters.get("batch") == 2
 
 
+def test_maps_are_found_and_counted_by_their_fields(client):
+    for floor in range(4):
+        client.maps.put(f"rooms/{floor}", {"site": {"floor": floor}})
+    where = {"site.floor": {"gte": 2}}
+    found = client.maps.list("rooms/", where=where, descending=True)
+    assert [room["key"] for room in found] == ["rooms/3", "rooms/2"]
+    assert client.maps.count("rooms/", where=where) == 2
+    assert client.maps.count("rooms/", invalid=True) == 0
+
+
 def test_conflicts_are_listed_chosen_and_dismissed(client, nodes, dev, control):
     client.maps.put("note/deleted", {"text": "old"})
     dev.converge()

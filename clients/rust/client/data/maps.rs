@@ -1,6 +1,6 @@
 //! The operations on maps.
 
-use grapevine_api::{AddBody, Conflict, Ttl};
+use grapevine_api::{AddBody, Conflict, MapPage, Ttl};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -10,10 +10,37 @@ use crate::{
     list::List,
 };
 
-pub use grapevine_api::{FieldNumber, MapEntry};
+pub use grapevine_api::{FieldNumber, MapEntry, Operator, Where};
 
 /// The fields of a map.
 pub type Fields = Map<String, Value>;
+
+/// Selects and sorts the maps under a prefix. The default is all of them, sorted by key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MapQuery {
+    /// Only the maps that match.
+    pub filter: Where,
+    /// Only the maps that break one of their schemas.
+    pub invalid: bool,
+    /// The field to sort by. A schema for the whole prefix must have it in `x-indexes`.
+    pub order: Option<String>,
+    /// Reverses the order.
+    pub descending: bool,
+}
+
+impl MapQuery {
+    fn call(&self, prefix: &str) -> Call {
+        Call::get("/v1/maps")
+            .parameter("prefix", prefix)
+            .optional(
+                "where",
+                (self.filter != Where::default()).then_some(&self.filter),
+            )
+            .optional("invalid", self.invalid.then_some(true))
+            .optional("order", self.order.as_deref())
+            .optional("descending", self.descending.then_some(true))
+    }
+}
 
 /// The operations on maps.
 #[derive(Clone, Copy, Debug)]
@@ -165,7 +192,33 @@ impl Maps<'_> {
     /// Lists the maps whose keys begin with `prefix`, sorted by key.
     #[must_use]
     pub fn list(&self, prefix: &str) -> List<MapEntry> {
-        List::new(self.0, Call::get("/v1/maps").parameter("prefix", prefix))
+        self.find(prefix, &MapQuery::default())
+    }
+
+    /// Lists the maps under `prefix` that `query` selects.
+    #[must_use]
+    pub fn find(&self, prefix: &str, query: &MapQuery) -> List<MapEntry> {
+        List::new(self.0, query.call(prefix))
+    }
+
+    /// Counts the maps under `prefix` that `query` selects.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// The [common errors](crate::ClientError#common-errors).
+    pub async fn count(&self, prefix: &str, query: &MapQuery) -> Result<u64> {
+        let mut total = 0;
+        let mut cursor: Option<String> = None;
+        loop {
+            let call = query.call(prefix).parameter("count", true);
+            let page: MapPage = self.0.send(call.optional("cursor", cursor)).await?.json()?;
+            total += page.count.unwrap_or_default();
+            cursor = page.next;
+            if cursor.is_none() {
+                return Ok(total);
+            }
+        }
     }
 
     /// Lists the values of a map that lost a merge.

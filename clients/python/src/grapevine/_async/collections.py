@@ -1,5 +1,6 @@
 """The operations on each kind of data."""
 
+import json
 from collections.abc import AsyncIterator
 from typing import TypedDict, Unpack
 
@@ -134,8 +135,46 @@ class KeyValues(ListMixin, ExpiryMixin):
         return self._transport.items(path("kv"), prefix=prefix, values="true" if values else None)
 
 
+def _selection(prefix: str | None, where: Json | None, invalid: bool) -> dict[str, str | None]:
+    return {
+        "prefix": prefix,
+        "where": json.dumps(where) if where else None,
+        "invalid": "true" if invalid else None,
+    }
+
+
 class Maps(ListMixin, ExpiryMixin, ConflictsMixin):
     _name = "maps"
+
+    def list(
+        self,
+        prefix: str | None = None,
+        *,
+        where: Json | None = None,
+        invalid: bool = False,
+        order: str | None = None,
+        descending: bool = False,
+    ) -> AsyncIterator[Json]:
+        """Lists the maps that match `where`, such as `{"status": "open", "floor": {"gte": 2}}`.
+
+        `invalid` selects those that break a schema. `order` is an indexed field.
+        """
+        params = _selection(prefix, where, invalid)
+        params |= {"order": order, "descending": "true" if descending else None}
+        return self._transport.items(path("maps"), **params)
+
+    async def count(
+        self, prefix: str | None = None, *, where: Json | None = None, invalid: bool = False
+    ) -> int:
+        """Returns the number of maps that `list` would return."""
+        params = _selection(prefix, where, invalid) | {"count": "true"}
+        total = 0
+        while True:
+            page = await self._transport.json("GET", path("maps"), params=params)
+            total += page["count"]
+            if page["next"] is None:
+                return total
+            params["cursor"] = page["next"]
 
     async def get(self, key: str) -> Json | None:
         response = await self._transport.if_found("GET", path("maps", key))
