@@ -11,6 +11,7 @@ mod kv;
 mod lists;
 mod maps;
 mod old_edits;
+mod queries;
 mod records;
 mod retries;
 mod schema_language;
