@@ -624,6 +624,8 @@ export interface Change {
    * The key of the entity.
    */
   key: string;
+  left?: boolean;
+  matches?: Record<string, boolean>;
   /**
    * In `/v1/watch`: true if the responding node has made all writes of this change, since its
    * start. Otherwise it is missing. With a layout, a write is made by a replica of its key.

@@ -301,13 +301,17 @@ export class Grapevine {
   /**
    * Calls `deliver` with each change that a node receives once it is connected. It may get the same
    * change twice. Returns at once.
-   * @param {{ collection?: string, prefix?: string, since?: string }} filter `since` continues from
-   *   a token of `/v1/changes`.
+   * @param {import("./types.js").WatchFilter} filter
    * @param {(change: Change) => void} deliver
    * @param {SubscriptionOptions} [options]
    */
-  watch({ collection, prefix, since }, deliver, options) {
-    const filter = { collection: collection || undefined, prefix: String(prefix ?? "") };
+  watch({ collection, prefix, since, where, whereByPrefix }, deliver, options) {
+    const byPrefix = where ? { ...whereByPrefix, "": where } : whereByPrefix;
+    const filter = {
+      collection: collection || (byPrefix && "maps"),
+      prefix: String(prefix ?? ""),
+      where_by_prefix: byPrefix && writeWhere(byPrefix),
+    };
     return this.#stream.subscribe({ filter, position: since, deliver }, options);
   }
 

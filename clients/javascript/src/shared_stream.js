@@ -2,7 +2,7 @@
 import { GrapevineError } from "./error.js";
 import { ACCEPT_EVENTS, events } from "./events.js";
 import { isGap, isRefusal, Subscriber, Subscription } from "./subscription.js";
-import { MAX_BACKOFF_MS, MIN_BACKOFF_MS, setBounded, sleep } from "./util.js";
+import { formatJson, MAX_BACKOFF_MS, MIN_BACKOFF_MS, readJson, setBounded, sleep } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Change, Source, SubscriptionOptions } from "./types.js" */
@@ -17,6 +17,8 @@ const MAX_PREFIX_LENGTH = 1_024;
 const CATCH_UP_PAUSE_MS = 1_000;
 /** A refused token is tried again after this time, because the node may not have known it yet. */
 const UNAUTHORIZED_PAUSE_MS = 30_000;
+/** The end of an event that names its filters by their indexes, which differ between connections. */
+const MATCHES = /,"matches":\{[^{}]*\}\}$/;
 
 /** Follows `/v1/watch`. If the filters or the token change, it connects again from its position. */
 export class SharedStream {
@@ -36,14 +38,20 @@ export class SharedStream {
   /** The access token with which the connection began. */
   #token = "";
   #wake = () => {};
+  /** @type {SharedStream | undefined} It takes the field filters that do not fit into one URL. */
+  #overflow;
 
   /** @param {Grapevine} client */
   constructor(client) {
     this.#client = client;
   }
 
-  /** @param {Source} source @param {SubscriptionOptions} [options] */
+  /** @param {Source} source @param {SubscriptionOptions} [options] @returns {Subscription} */
   subscribe(source, options = {}) {
+    if (source.filter.where_by_prefix && this.#subscribers.size && !fits(this.#filters(source))) {
+      this.#overflow ??= new SharedStream(this.#client);
+      return this.#overflow.subscribe(source, options);
+    }
     const subscriber = new Subscriber(this.#client, source, options);
     this.#subscribers.add(subscriber);
     subscriber.closing.signal.addEventListener("abort", () => {
@@ -60,6 +68,7 @@ export class SharedStream {
 
   /** A request that renews the token goes on. Otherwise refused tokens would loop silently. */
   tokenChanged() {
+    this.#overflow?.tokenChanged();
     if (!this.#isOpening) this.#restart();
   }
 
@@ -114,7 +123,13 @@ export class SharedStream {
   async #follow(connection) {
     const filters = this.#filters();
     const since = this.#position;
-    const query = filters.length > 1 ? { filters: `[${filters}]` } : JSON.parse(filters[0]);
+    /** @type {Source["filter"][]} */
+    const ranges = filters.map((filter) => JSON.parse(filter));
+    const objects = ranges.map(({ where_by_prefix: json, ...range }) => ({
+      ...range,
+      where_by_prefix: json && readJson(json),
+    }));
+    const query = ranges.length > 1 ? { filters: formatJson(objects) } : ranges[0];
     const ended = new AbortController();
     const signal = AbortSignal.any([connection, ended.signal]);
     const call = { query: { ...query, since }, headers: ACCEPT_EVENTS, signal };
@@ -133,8 +148,8 @@ export class SharedStream {
     try {
       for await (const { data, id, isHeartbeat } of events(response, signal)) {
         this.#backoffMs = MIN_BACKOFF_MS;
-        if (data) page.push([JSON.parse(data), data]);
-        if (isLive || id) this.#dispatch(page.splice(0), isLive);
+        if (data) page.push([JSON.parse(data), data.replace(MATCHES, "}")]);
+        if (isLive || id) this.#dispatch(page.splice(0), isLive, ranges);
         this.#position = id ?? this.#position;
         const isCaughtUp = !isLive && (isHeartbeat || (id && !since));
         if (isCaughtUp || (isLive && id)) {
@@ -151,8 +166,12 @@ export class SharedStream {
     }
   }
 
-  /** @param {[Change, string][]} page @param {boolean} isLive */
-  #dispatch(page, isLive) {
+  /**
+   * @param {[Change, string][]} page
+   * @param {boolean} isLive
+   * @param {Source["filter"][]} ranges
+   */
+  #dispatch(page, isLive, ranges) {
     // The key of a message has its time.
     page.sort(([a], [b]) => Number(a.key > b.key) - Number(a.key < b.key));
     for (const [change, data] of page) {
@@ -160,7 +179,7 @@ export class SharedStream {
       if (isLive) setBounded(this.#delivered, id, data);
       else if (this.#delivered.get(id) === data) continue;
       else this.#delivered.delete(id);
-      for (const subscriber of this.#subscribers) subscriber.receive(change, data);
+      for (const subscriber of this.#subscribers) subscriber.receive(change, data, ranges);
     }
   }
 
@@ -172,12 +191,8 @@ export class SharedStream {
   ) {
     /** @type {Source["filter"][]} */
     const ranges = filters.map((filter) => JSON.parse(filter));
-    const canJoin = (/** @type {Subscriber} */ { isJoined, source: { filter } }) =>
-      !isJoined &&
-      ranges.some(
-        ({ collection, prefix }) =>
-          collection === filter.collection && filter.prefix.startsWith(prefix),
-      );
+    const canJoin = (/** @type {Subscriber} */ { isJoined, isCoveredBy }) =>
+      !isJoined && ranges.some(isCoveredBy);
     while (!signal.aborted) {
       for (const subscriber of this.#subscribers)
         if (canJoin(subscriber) && !subscriber.hasBacklog) subscriber.join();
@@ -217,18 +232,25 @@ export class SharedStream {
     this.#backoffMs = Math.min(this.#backoffMs * 2, MAX_BACKOFF_MS);
   }
 
-  /** Returns each filter as JSON. If they are too many, shorter prefixes cover them. */
-  #filters() {
+  /**
+   * Returns each filter as JSON. If they are too many, shorter prefixes cover them.
+   * @param {Source[]} added
+   */
+  #filters(...added) {
+    const sources = [...this.#subscribers].map(({ source }) => source).concat(added);
     for (let length = MAX_PREFIX_LENGTH; ; length >>= 1) {
-      const all = [...this.#subscribers].map(({ source: { filter } }) =>
+      const all = sources.map(({ filter }) =>
         JSON.stringify({ ...filter, prefix: [...filter.prefix].slice(0, length).join("") }),
       );
       const filters = [...new Set(all)].sort();
-      const isShort = encodeURIComponent(String(filters)).length <= MAX_FILTERS_LENGTH;
-      if (length === 0 || (isShort && filters.length <= MAX_FILTERS)) return filters;
+      if (length === 0 || fits(filters)) return filters;
     }
   }
 }
+
+/** @param {string[]} filters */
+const fits = (filters) =>
+  filters.length <= MAX_FILTERS && encodeURIComponent(String(filters)).length <= MAX_FILTERS_LENGTH;
 
 /**
  * Ends the subscribers whose own stream is refused. If there is none, the refusal concerns all.

@@ -53,10 +53,27 @@ export class Subscriber {
     return Boolean(this.position || this.source.topic);
   }
 
-  /** Takes an event of the shared stream. @param {Change} change @param {string} data */
-  receive({ collection, key }, data) {
+  /** True if a filter of the shared stream has all its events. @param {Source["filter"]} range */
+  isCoveredBy = ({ collection, prefix, where_by_prefix }) => {
+    const { filter } = this.source;
+    const hasSameKind =
+      collection === filter.collection && where_by_prefix === filter.where_by_prefix;
+    return hasSameKind && filter.prefix.startsWith(prefix);
+  };
+
+  /**
+   * Takes an event of the shared stream.
+   * @param {Change} change
+   * @param {string} event Its JSON, without `matches`.
+   * @param {Source["filter"][]} ranges The filters of the stream.
+   */
+  receive({ collection, key, deleted, matches }, event, ranges) {
     const { filter } = this.source;
     if ((filter.collection ?? collection) !== collection || !key.startsWith(filter.prefix)) return;
+    const isMatch = !matches || matches[ranges.findIndex(this.isCoveredBy)];
+    if (isMatch === undefined) return;
+    const data =
+      isMatch || deleted ? event : JSON.stringify({ collection, key, deleted, left: true });
     if (this.isJoined) this.#deliver(data);
     else if (this.#buffer) {
       this.#buffer.events.push(data);

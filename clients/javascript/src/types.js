@@ -114,8 +114,17 @@
  */
 
 /**
+ * @typedef {object} WatchFilter
+ * @property {string} [collection]
+ * @property {string} [prefix]
+ * @property {Where} [where] Only maps that match. One that stops matching comes as `left`.
+ * @property {Record<string, Where>} [whereByPrefix] Like `where`, for some prefixes only.
+ * @property {string} [since] Continues from a token of `/v1/changes`.
+ */
+
+/**
  * @typedef {object} Source The events of one subscription.
- * @property {{ collection?: string, prefix: string }} filter
+ * @property {{ collection?: string, prefix: string, where_by_prefix?: string }} filter
  * @property {(change: Change) => unknown} deliver
  * @property {string} [position] The subscription begins after it.
  * @property {{ path: string, since: () => Promise<string> }} [topic] The stream with the backlog of
@@ -155,7 +164,7 @@
  */
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
- *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean,
+ *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean, needsRow?: boolean,
  *   mergedMs?: number, overQuota?: string, blocked?: string,
  *   group?: { id: string, index: number, size: number } }} PendingEdit `name` is that of the contact
  *   before the edit. With `overQuota`, the edit waits for space on the nodes. With `blocked`, it does
@@ -188,6 +197,7 @@
  * @property {CopyStorage} [storage] The default is IndexedDB. Elsewhere, use `sqliteStorage`.
  * @property {string[]} [collections] The default is all but topics.
  * @property {string | string[]} [prefix] Copies only the keys that begin with one of these.
+ * @property {Record<string, Where>} [where] Under each prefix, copies only the maps that match.
  * @property {number} [maxEntities] A collection with more under one prefix is not copied.
  * @property {number} [fileCacheBytes] The limit of the cache for files. The default is 256 MiB.
  * @property {number} [maxFileBytes] The limit of one file. The default is 256 MiB.

@@ -3,6 +3,7 @@
 use clap::Args;
 use grapevine_client::Change;
 
+use super::filter::WhereArgs;
 use crate::{
     nodes::NodeArgs,
     terminal::{following, printable},
@@ -22,6 +23,8 @@ pub(crate) struct Watch {
     /// Only changes of keys that start with this text
     #[arg(long)]
     prefix: Option<String>,
+    #[command(flatten)]
+    filter: WhereArgs,
 }
 
 impl Watch {
@@ -31,12 +34,21 @@ impl Watch {
         let mut output = self.nodes.output();
         let collection = self.collection.as_deref();
         let prefix = self.prefix.as_deref();
-        let mut feed = client.watch(collection, prefix, None).await?;
+        let mut feed = match (self.filter.filter()?, collection) {
+            (None, _) => client.watch(collection, prefix, None).await?,
+            (Some(filter), None | Some("maps")) => {
+                client
+                    .watch_where(prefix.unwrap_or_default(), &filter, None)
+                    .await?
+            }
+            (Some(_), Some(_)) => anyhow::bail!("--where works only with --collection maps"),
+        };
         loop {
             let change: Change = following::next(&mut feed).await?;
             output.emit(&change, |change| {
                 let what = match &change.value {
                     _ if change.deleted => "deleted".to_owned(),
+                    _ if change.left => "does not match".to_owned(),
                     Some(value) => value.to_string(),
                     None => "too large to show".to_owned(),
                 };

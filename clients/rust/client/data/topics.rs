@@ -1,5 +1,7 @@
 //! The operations on topics, and the feed of changes.
 
+use grapevine_api::Where;
+
 use crate::{
     client::Client,
     connection::call::{Call, escaped, unique_key},
@@ -33,6 +35,27 @@ impl Client {
         let call = Call::get("/v1/watch")
             .optional("collection", collection)
             .optional("prefix", prefix);
+        Feed::open(self, [call.clone(), call], since).await
+    }
+
+    /// Like [`Self::watch`], for the maps that match `filter`. A map that stops matching comes with
+    /// [`Change::left`].
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Gone`](crate::ProblemKind::Gone) if the position is no longer valid.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn watch_where(
+        &self,
+        prefix: &str,
+        filter: &Where,
+        since: Option<&str>,
+    ) -> Result<Feed<Change>> {
+        let call = Call::get("/v1/watch")
+            .parameter("collection", "maps")
+            .parameter("prefix", prefix)
+            .parameter("where", filter);
         Feed::open(self, [call.clone(), call], since).await
     }
 

@@ -1,5 +1,6 @@
 """The entry point of the package."""
 
+import json
 import os
 import socket
 import ssl
@@ -87,11 +88,24 @@ class AsyncClient(AbstractAsyncContextManager["AsyncClient"]):
         return check_batch(response["results"])
 
     async def watch(
-        self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None
+        self,
+        collection: str | None = None,
+        *,
+        prefix: str | None = None,
+        where: Json | None = None,
+        since: str | None = None,
     ) -> AsyncFeed:
-        """Follows the changes from now on. Each has `collection`, `key` and `deleted`."""
+        """Follows the changes from now on. Each has `collection`, `key` and `deleted`.
+
+        With `where`, it follows the maps that match. A map that stops matching has `left`.
+        """
         return await AsyncFeed._open(
-            self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since
+            self._transport,
+            "/v1/watch",
+            collection=collection or (None if where is None else "maps"),
+            prefix=prefix,
+            where=None if where is None else json.dumps(where),
+            since=since,
         )
 
     def lease(

@@ -1,6 +1,7 @@
 # Generated from _async by generate_sync.py. Do not edit.
 """The entry point of the package."""
 
+import json
 import os
 import socket
 import ssl
@@ -88,11 +89,24 @@ class Client(AbstractContextManager["Client"]):
         return check_batch(response["results"])
 
     def watch(
-        self, collection: str | None = None, *, prefix: str | None = None, since: str | None = None
+        self,
+        collection: str | None = None,
+        *,
+        prefix: str | None = None,
+        where: Json | None = None,
+        since: str | None = None,
     ) -> Feed:
-        """Follows the changes from now on. Each has `collection`, `key` and `deleted`."""
+        """Follows the changes from now on. Each has `collection`, `key` and `deleted`.
+
+        With `where`, it follows the maps that match. A map that stops matching has `left`.
+        """
         return Feed._open(
-            self._transport, "/v1/watch", collection=collection, prefix=prefix, since=since
+            self._transport,
+            "/v1/watch",
+            collection=collection or (None if where is None else "maps"),
+            prefix=prefix,
+            where=None if where is None else json.dumps(where),
+            since=since,
         )
 
     def lease(
