@@ -6,11 +6,11 @@ import { memberOf, mergePatch } from "./edits.js";
 /** @import { EntityClock } from "../api.js" */
 /** @import { Counter, MapEntry } from "../types.js" */
 
-/** @typedef {EntityClock & { isCombined?: boolean }} Clock */
+/** @typedef {EntityClock & { isCombined?: boolean, hasLeft?: boolean }} Clock */
 /** @typedef {{ value?: unknown, clock?: Clock }} RowState A deleted row has no value. */
 
 /** Returns the writers of which `one` has more. @param {Clock} one @param {Clock} other */
-const writersAhead = (one, other) =>
+export const writersAhead = (one, other) =>
   Object.keys(one.writes).filter((writer) => one.writes[writer] > (other.writes[writer] ?? 0));
 
 /** True if the states have no writer in common. @param {RowState} one @param {RowState} other */

@@ -11,9 +11,13 @@ import { isSuspended } from "./queue.js";
 /** @import { Progress, Scope } from "./progress.js" */
 /** @import { Change, CopyChange } from "../types.js" */
 
-/** @typedef {{ since?: string, awaited?: string, prefix?: string }} Cursor */
+/** @typedef {{ since?: string, awaited?: string, prefix?: string, list_left?: boolean }} Cursor */
 
 const PAGE_SIZE = 1_000;
+/** With this many deferred records, pages have all their values again. */
+const MAX_DEFERRED = 10_000;
+/** A tab with another filter can make a download repeat this many requests. */
+const MAX_OVERTAKEN_PAGES = 3;
 const TABLES = ["entities", "meta", "edits", "outcomes"];
 
 /**
@@ -28,23 +32,36 @@ const TABLES = ["entities", "meta", "edits", "outcomes"];
  */
 export async function download(client, database, scope, options) {
   const { loadRecovery, signal, onChange, upload, repeat } = options;
-  const { collection, prefix } = scope;
+  const { collection, prefix, filter } = scope;
+  const query = { collection, prefix, where_by_prefix: filter?.json };
   /** @type {(cursor: Cursor) => Promise<ChangesPage>} */
   const request = (cursor) =>
     requestPage(client, scope, {
-      query: { collection, prefix, ...cursor, allow_behind: true, limit: PAGE_SIZE },
+      query: { ...query, ...cursor, allow_behind: true, limit: PAGE_SIZE },
       signal,
     });
   /** @type {{ since: string, response: Promise<ChangesPage> } | undefined} */
   let prefetched;
   let hasRepeated = false;
+  let overtakenPages = 0;
+  /** @type {import("./app/copy_filter.js").OtherFilter[] | undefined} */
+  let otherFilters;
   for (;;) {
     const progress = await database.read(["meta"], ({ meta }) => inheritProgress(meta, scope));
     const { isComplete, detour, overflow, awaited } = progress;
     const since = positionOf(progress);
     const setAside = progress.mayBeLost ? (await loadRecovery()).setAside : undefined;
+    // A record that has left must not look like a lost one.
+    const recovery = filter && setAside && { list_left: true };
     // A prefix without keys takes a reading to its end at no cost.
-    const cursor = { since, awaited, ...(overflow?.skipsRest && { prefix: `${prefix}\uffff` }) };
+    const cursor = {
+      since,
+      awaited,
+      ...recovery,
+      ...(overflow?.skipsRest && { prefix: `${prefix}\uffff` }),
+    };
+    if (filter && !prefetched)
+      otherFilters = await database.read(["meta"], ({ meta }) => filter.readOthers(meta, scope));
     const response =
       prefetched && prefetched.since === since ? prefetched.response : request(cursor);
     prefetched = undefined;
@@ -84,8 +101,10 @@ export async function download(client, database, scope, options) {
         meta.put(other, progressKey(scope));
         return other?.overflow && !page?.next && !overflow?.skipsRest ? "too large" : "retry";
       }
+      const isOvertaken = await filter?.isOvertaken(tables, scope, page.items, otherFilters);
+      if (isOvertaken && overtakenPages++ < MAX_OVERTAKEN_PAGES) return "retry";
       if (page.next !== null) {
-        const response = request({ since: page.token, awaited: page.awaited });
+        const response = request({ since: page.token, awaited: page.awaited, ...recovery });
         response.catch(() => {});
         prefetched = { since: page.token, response };
       }
@@ -96,11 +115,11 @@ export async function download(client, database, scope, options) {
     if (!page || typeof result === "string") continue;
     const { fits, values, waiting, lastEdit } = result;
     // Without edits that wait, readers can take the values as they are.
-    const changes = values?.map((value, index) => ({
-      collection,
-      key: page.items[index].key,
-      current: waiting ? undefined : { value, lastEdit },
-    }));
+    const changes = values?.flatMap((value, index) => {
+      const { key } = page.items[index];
+      const current = waiting || filter?.excludes({ key, value }) ? undefined : { value, lastEdit };
+      return value === null ? [] : { collection, key, current };
+    });
     if (changes?.length !== 0 || !isComplete || awaited !== page.awaited) await onChange(changes);
     if (fits === false || (fits && page.next === null)) return fits;
   }
@@ -117,12 +136,14 @@ const positionOf = (progress) => (progress.overflow ?? progress.detour ?? progre
  */
 function progressWithoutRows({ overflow, detour, ...progress }, { items, next, token, awaited }) {
   if (overflow) {
-    const excess = overflow.excess - items.filter(({ deleted }) => deleted).length;
+    const excess = overflow.excess - items.filter(({ deleted, left }) => deleted || left).length;
     const skipsRest = overflow.skipsRest && next !== null;
     if (excess <= 0) return { mayBeLost: false };
     return { overflow: { ...overflow, since: token, excess, skipsRest } };
   }
   if (awaited) return undefined;
+  // These records may have left before `since`, so no change would name them.
+  if (progress.hasDoubtfulRows) return { awaited: token, mayBeLost: progress.mayBeLost };
   // The missing writes have arrived. The next node must also have those of the detour.
   if (detour) return { ...progress, awaited: token };
   // A removed member that is long, or no text, has no name in the list.

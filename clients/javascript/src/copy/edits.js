@@ -94,6 +94,7 @@ export function checkEdit(given) {
     not_after,
     name,
     isSent,
+    needsRow,
     overQuota,
     blocked,
     group,
@@ -258,8 +259,9 @@ function editedValue(value, edit) {
       };
     case "maps patch":
     case "maps put": {
-      // Somebody has deleted the map, and a patch brings back no part of it.
-      if (!value && op === "patch" && edit.creates?.every((path) => path.length)) return undefined;
+      // Somebody has deleted the map, or it has left the filter. A patch brings back no part of it.
+      const needsRow = edit.needsRow ?? edit.creates?.every((path) => path.length);
+      if (!value && op === "patch" && needsRow) return undefined;
       const fields = /** @type {Fields} */ (
         op === "put" ? putFields(edit.fields) : mergeMembers(value?.fields, edit.patch)
       );

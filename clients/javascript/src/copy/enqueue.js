@@ -18,6 +18,7 @@ import { jsonBytes, unitRange } from "./queue.js";
 /**
  * @typedef {object} EnqueueOptions
  * @property {(edit: Edit) => boolean} isCopied
+ * @property {(edit: Edit) => boolean} isFiltered True if the copy may lack a record that exists.
  * @property {boolean} keepsRead
  * @property {number} [maxEditBytes]
  * @property {number} [replaces] The `seq` of an outcome to send again.
@@ -81,7 +82,8 @@ export async function takeOutcomes(outcomes, seq) {
  * @param {NewEdit[]} given
  * @param {EnqueueOptions} options
  */
-async function prepareAll({ entities, edits: queue, meta }, given, { isCopied, keepsRead }) {
+async function prepareAll({ entities, edits: queue, meta }, given, options) {
+  const { isCopied, isFiltered, keepsRead } = options;
   const hasWaiting = given.length === 1 || (await queue.lastKey());
   const [lastId, rows, queued] = await Promise.all([
     meta.get("lastEdit"),
@@ -105,6 +107,7 @@ async function prepareAll({ entities, edits: queue, meta }, given, { isCopied, k
       id: lastNewId,
       lastId,
       isCopied: isCopied(edit),
+      isFiltered: isFiltered(edit),
       keepsRead,
       stored: rows[index],
     };

@@ -28,20 +28,21 @@ export const needsValue = ({ collection, op }) => collection === "contacts" || o
  * @param {Record<string, Table>} tables
  * @param {Edit} edit
  * @param {Basis} basis
- * @param {{ id: string, lastId?: string, isCopied: boolean, keepsRead: boolean, stored: unknown,
- *   readWaiting: () => Promise<PendingEdit[]> }} context `lastId` is that of the last stored edit.
+ * @param {{ id: string, lastId?: string, isCopied: boolean, isFiltered: boolean, keepsRead: boolean,
+ *   stored: unknown, readWaiting: () => Promise<PendingEdit[]> }} context
+ *   `lastId` is that of the last stored edit.
  * @returns {Promise<Omit<PendingEdit, "seq"> | undefined>}
  * @internal
  */
 export async function prepareEdit({ entities, meta }, edit, basis, context) {
-  const { id, lastId, isCopied, keepsRead, readWaiting } = context;
+  const { id, lastId, isCopied, isFiltered, keepsRead, readWaiting } = context;
   const { collection, key } = edit;
   const { read, seen, lastEdit, patchFrom, mustExist } = basis;
   /** @type {any} */
   const stored = context.stored;
   const waiting = needsValue(edit) ? await readWaiting() : [];
   const isFromCopy = lastEdit !== undefined;
-  if (read?.version && !stored && keepsRead && !isFromCopy) {
+  if (read?.version && !stored && keepsRead && !isFromCopy && !(isFiltered && isCopied)) {
     const putRow = await rowWriter({ entities, meta });
     putRow({ collection, key, value: read });
   }
@@ -60,7 +61,8 @@ export async function prepareEdit({ entities, meta }, edit, basis, context) {
   }
   const base = isFromCopy || read?.version ? read : undefined;
   // The map may have more than the copy knows, and creating it would replace that.
-  if (base ? !base.fields : !mustExist && !isCopied && !stored?.round) return prepared;
+  if (base ? !base.fields : !mustExist && (!isCopied || isFiltered) && !stored?.round)
+    return isFiltered ? { ...prepared, needsRow: true } : prepared;
   const hasConflicts = stored?.value.conflicts > 0;
   const merged = hasConflicts || (base && lastEdit !== lastId) ? await mergedEdits(meta, edit) : [];
   const first = base ? merged.findIndex((other) => other.version === version) : -1;

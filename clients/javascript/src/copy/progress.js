@@ -1,6 +1,6 @@
 // Stores a page of changes, together with the progress of its download.
 //
-// A position belongs to a collection, a prefix and rights, so `meta` has a progress for each.
+// A position belongs to a collection, a prefix, rights and a filter. `meta` has a progress for each.
 // Each full read begins a new round. Rows get the current round, and at the end of a full read,
 // those of earlier rounds are deleted. If the cluster may have lost writes, a full read sets aside
 // the rows that it would destroy.
@@ -14,7 +14,10 @@ import { rowWriter } from "./rows.js";
 /** @import { Table } from "./database.js" */
 /** @import { Access } from "./synced_store.js" */
 
-/** @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access }} Scope */
+/**
+ * @typedef {{ collection: string, prefix: string, maxEntities: number, access: Access,
+ *   filter?: import("./app/copy_filter.js").CopyFilter }} Scope
+ */
 /**
  * @typedef {object} Progress
  * @property {string} [since]
@@ -22,6 +25,8 @@ import { rowWriter } from "./rows.js";
  * @property {boolean} [isComplete]
  * @property {boolean} [mayBeLost]
  * @property {boolean} [wasEmpty]
+ * @property {number} [storedMs] The time of the last page.
+ * @property {boolean} [hasDoubtfulRows] A node that is behind has added rows under a filter.
  * @property {string} [awaited] Further positions whose writes the rows contain.
  * @property {{ since: string, isComplete: boolean }} [detour] The progress on nodes that are
  *   behind. Meanwhile `since` stays as it is, and no row is swept.
@@ -35,7 +40,8 @@ const MAX_DELETIONS = 1_000;
 const MAX_AWAITED = 8;
 
 /** @param {Scope} scope */
-export function progressKey({ collection, prefix, access }) {
+export function progressKey({ collection, prefix, access, filter }) {
+  if (filter) return [collection, prefix, access.id, filter.json];
   return access.id ? [collection, prefix, access.id] : [collection, prefix];
 }
 
@@ -65,19 +71,19 @@ export async function inheritProgress(meta, scope) {
     mayBeLost: others.some(({ mayBeLost }) => mayBeLost),
     deletions: others
       .flatMap(({ deletions = [] }) => deletions)
-      .filter(([key]) => scope.access.allows(scope.collection, key)),
+      .filter(([key, clock]) => !clock?.hasLeft && scope.access.allows(scope.collection, key)),
   };
 }
 
 /** Returns the keys of all progress that shares rows. @param {Table} meta @param {Scope} scope */
-async function overlappingKeys(meta, { collection, prefix }) {
+export async function overlappingKeys(meta, { collection, prefix }) {
   const keys = /** @type {string[][]} */ (await meta.keys(rangeOf(collection)));
   return keys.filter(([, other]) => other.startsWith(prefix) || prefix.startsWith(other));
 }
 
 /**
- * Returns the stored value for each change, unless other rows have changed too. If the collection
- * does not fit, its rows are deleted.
+ * Returns the stored value for each change, unless other rows have changed too. It is null for a
+ * record that was outside the filter already. If the collection does not fit, its rows are deleted.
  * @param {Record<string, Table>} tables
  * @param {Scope} scope
  * @param {Progress} progress
@@ -85,7 +91,9 @@ async function overlappingKeys(meta, { collection, prefix }) {
  * @param {typeof import("./app/set_aside.js").setAside} [setAside]
  */
 export async function storePage({ entities, meta, outcomes }, scope, progress, page, setAside) {
-  const { collection, prefix, maxEntities, access } = scope;
+  const { collection, prefix, maxEntities, access, filter } = scope;
+  const isForeign = await filter?.readForeignRows(entities, meta, scope);
+  let { hasDoubtfulRows } = progress;
   const { token: since, awaited } = page;
   const range = prefixRange(collection, prefix);
   const round = ((await meta.get("round")) ?? 0) + (progress.since ? 0 : 1);
@@ -105,17 +113,22 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
     const key = keys[index];
     const ours = rows[index] ?? { clock: deleted.get(key) };
     const theirs = { value: change.deleted ? undefined : change.value, clock: change.clock };
+    if (change.left && (ours.value ? isForeign?.(ours) : !ours.clock)) return null;
     const state = compares ? newerState(collection, ours, theirs, Boolean(awaited)) : theirs;
     if (awaited && ours.value && !theirs.value && isUnrelated(ours, theirs)) unknown.add(key);
     if (state === ours) return ours.value;
-    if (!awaited && ours.value && isOld(ours)) setAside?.(outcomes, ours, theirs.value);
+    const mayBeLost = !change.left || filter?.isRolledBack(ours, theirs);
+    if (!awaited && ours.value && isOld(ours) && mayBeLost)
+      setAside?.(outcomes, ours, theirs.value);
     const { value, clock } = state;
+    if (filter && awaited && value && (!ours.value || filter.excludes(ours)))
+      hasDoubtfulRows = true;
     delete clock?.paths;
     deleted.delete(key);
     if (value) putRow({ collection, key, value, clock, round: (awaited && ours.round) || round });
     else {
       entities.delete([collection, key]);
-      deleted.set(key, clock);
+      deleted.set(key, change.left && clock ? { ...clock, hasLeft: true } : clock);
     }
     return value;
   });
@@ -125,17 +138,19 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
   const isComplete = progress.isComplete || progress.detour?.isComplete || page.next === null;
   const hasSwept = isComplete && !compares && !wasEmpty;
   for (const row of hasSwept ? await entities.list(range) : []) {
-    if (!isOld(row) || !access.allows(collection, row.key)) continue;
+    if (!isOld(row) || !access.allows(collection, row.key) || isForeign?.(row)) continue;
     setAside?.(outcomes, row);
     entities.delete([collection, row.key]);
   }
-  const excess = maxEntities === Infinity ? 0 : (await entities.count(range)) - maxEntities;
+  let excess = maxEntities === Infinity ? 0 : (await entities.count(range)) - maxEntities;
+  if (filter && excess > 0) excess = (await filter.count(entities, prefix)) - maxEntities;
   if (excess <= 0) {
     const fullRead = !isComplete && { wasEmpty, mayBeLost: progress.mayBeLost };
     const next = awaited
-      ? { ...progress, awaited, detour: { since, isComplete } }
+      ? { ...progress, awaited, hasDoubtfulRows, detour: { since, isComplete } }
       : { since, round: firstRound, isComplete, ...fullRead };
-    meta.put({ ...next, deletions: [...deleted].slice(-MAX_DELETIONS) }, progressKey(scope));
+    const deletions = [...deleted].slice(-MAX_DELETIONS);
+    meta.put({ ...next, deletions, storedMs: Date.now() }, progressKey(scope));
     return { fits: true, values: hasSwept ? undefined : values };
   }
   entities.clear(range);

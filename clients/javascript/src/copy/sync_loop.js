@@ -14,7 +14,7 @@ const MAX_FILTERS = 20;
 /**
  * Calls `sync` until `signal` is aborted. Returns a function that asks for a call soon.
  * @param {Grapevine} client
- * @param {{ collection: string, prefix: string }[]} scopes
+ * @param {import("./progress.js").Scope[]} scopes
  * @param {() => Promise<boolean>} sync Returns false if it must run again after a pause.
  * @param {AbortSignal} signal
  */
@@ -22,8 +22,15 @@ export function runSyncLoop(client, scopes, sync, signal) {
   let pause = new AbortController();
   const wake = () => pause.abort();
   const soon = throttle(wake, CHANGES_PAUSE_MS);
-  const isBroad = scopes.length > MAX_FILTERS || (scopes.length > 1 && !scopes[0].prefix);
-  const filters = isBroad ? [{}] : scopes.map(({ collection, prefix }) => ({ collection, prefix }));
+  const hasAllKeys = scopes.every(({ prefix, filter }) => !prefix && !filter);
+  const isBroad = scopes.length > MAX_FILTERS || (scopes.length > 1 && hasAllKeys);
+  const filters = isBroad
+    ? [{}]
+    : scopes.map(({ collection, prefix, filter }) => ({
+        collection,
+        prefix,
+        whereByPrefix: filter?.where,
+      }));
   const onChange = (/** @type {{ collection: string, key: string }} */ { collection, key }) => {
     if (scopes.some((scope) => scope.collection === collection && key.startsWith(scope.prefix)))
       soon();

@@ -12,6 +12,7 @@ import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
 import { Uploader } from "./upload.js";
 
+/** @import { CopyFilter } from "./app/copy_filter.js" */
 /** @import { Database } from "./database.js" */
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { Basis, ReadValue } from "./prepare.js" */
@@ -37,7 +38,7 @@ import { Uploader } from "./upload.js";
  */
 
 /** @typedef {() => Promise<typeof import("./app/recovery.js")>} LoadRecovery */
-/** @typedef {CopyOptions & { loadRecovery: LoadRecovery }} StoreOptions */
+/** @typedef {CopyOptions & { loadRecovery: LoadRecovery, filter?: CopyFilter }} StoreOptions */
 
 /** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
@@ -113,8 +114,15 @@ export class SyncedStore extends EventTarget {
     this.#loadRecovery = options.loadRecovery;
     this.#collections = collections;
     this.#access = access;
+    this.filter = options.filter;
     this.#scopes = collections.flatMap((collection) =>
-      prefixes.map((prefix) => ({ collection, prefix, maxEntities, access })),
+      prefixes.map((prefix) => ({
+        collection,
+        prefix,
+        maxEntities,
+        access,
+        filter: this.filter?.forScope(collection, prefix),
+      })),
     );
     this.#maxEditBytes = options.maxEditBytes;
     this.#downloadAfter = options.downloadAfter;
@@ -236,7 +244,8 @@ export class SyncedStore extends EventTarget {
     }
     const listed = [...values]
       .map(([key, value]) => ({ key, value }))
-      .filter(({ key, value }) => value !== undefined && this.#access.allows(collection, key));
+      .filter(({ key, value }) => value !== undefined && this.#access.allows(collection, key))
+      .filter((row) => collection !== "maps" || !this.filter?.excludes(row));
     if (waiting.length) listed.sort((one, other) => (one.key < other.key ? -1 : 1));
     return {
       items: collection === "sets" ? /** @type {typeof listed} */ (withMembers(listed)) : listed,
@@ -288,6 +297,7 @@ export class SyncedStore extends EventTarget {
         ...options,
         isCopied: ({ collection, key }) =>
           this.state.complete.includes(collection) && this.#hasPrefixOf(key),
+        isFiltered: (edit) => Boolean(this.filter?.appliesTo(edit)),
         keepsRead: !this.#stopping.signal.aborted,
         maxEditBytes: this.#maxEditBytes,
       });

@@ -280,10 +280,12 @@ export class Uploader {
 
   /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<any[]>} */
   async #merge(batch) {
-    const edits = batch.map(({ seq, isSent, mergedMs, name, overQuota, blocked, ...edit }) => ({
-      ...edit,
-      group: edit.group?.id,
-    }));
+    const edits = batch.map(
+      ({ seq, isSent, mergedMs, name, needsRow, overQuota, blocked, ...edit }) => ({
+        ...edit,
+        group: edit.group?.id,
+      }),
+    );
     const countAttempt = () => this.#lostResponses++;
     let sent = new Date();
     const json = {

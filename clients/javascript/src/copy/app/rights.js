@@ -8,7 +8,7 @@ import { COLLECTIONS, stripOutcomes } from "../synced_store.js";
 /** @import { Access } from "../synced_store.js" */
 
 /** Replaces the id of the rights in the key of a position from which no download may continue. */
-const FORMER_RIGHTS = "former";
+export const FORMER_RIGHTS = "former";
 
 /**
  * Edits that wait or were not applied stay.

@@ -8,6 +8,7 @@ import { openDatabase } from "../database.js";
 import { checkEdit, isSame } from "../edits.js";
 import { SyncedStore } from "../synced_store.js";
 import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accounts.js";
+import { CopyFilter } from "./copy_filter.js";
 import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
 import { ReadVersions } from "./read_versions.js";
@@ -59,7 +60,8 @@ export class Session {
   /** @param {Grapevine} client @param {CopyOptions} options @param {EventTarget} target */
   constructor(client, options, target) {
     this.client = client;
-    this.#options = { ...options, loadRecovery: async () => recovery };
+    const filter = new CopyFilter(options.where);
+    this.#options = { ...options, filter, loadRecovery: async () => recovery };
     this.#target = target;
     /** @type {Files} */
     this.files = new Files(this, options);

@@ -44,7 +44,10 @@ export class FileSync {
   constructor(client, records, database, context) {
     const store = new FileStore(database);
     const isAttached = async (/** @type {Attachment} */ attachment) => {
-      const record = await records.get("maps", recordKey(attachment.file));
+      const key = recordKey(attachment.file);
+      const record = await records.get("maps", key);
+      // The record may only have left the filter.
+      if (!record && records.filter?.appliesTo({ collection: "maps", key })) return true;
       // The record may have died with the same node, and is then set aside.
       const sources = [record, await records.outcomes()];
       return formatJson(sources).includes(memberName(attachment));
