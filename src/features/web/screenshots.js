@@ -34,6 +34,23 @@ async function portrait(browser, [background, skin, hair, shirt]) {
   return new Blob([new Uint8Array(image)], { type: "image/png" });
 }
 
+/** One order is older than the schema, and does not match it. @param {Grapevine} grapevine */
+async function addOrders(grapevine) {
+  const titles = ["Replace the pump", "Check the radio", "Paint the deck", "Change the oil", "Test the lifeboat"];
+  const states = ["open", "started", "done", "open"];
+  for (let index = 0; index < 16; index++)
+    await grapevine.maps.put(`orders/${1001 + index}`, {
+      title: titles[index % 5],
+      status: index === 2 ? "later" : states[index % 4],
+      team: index % 3 ? "blue" : "red",
+      due: `2027-01-${10 + ((index * 3) % 19)}`,
+      hours: 1 + ((index * 5) % 12),
+    });
+  const text = { type: "string" };
+  const properties = { title: text, status: { enum: states.slice(0, 3) }, team: text, due: text, hours: { type: "integer" } };
+  await grapevine.schemas.put("orders/", { required: ["title", "status"], properties, "x-indexes": ["due"] });
+}
+
 /** @param {Grapevine} grapevine @param {Grapevine} phone Another person's device. */
 async function fill(grapevine, phone) {
   for (const line of PEOPLE.replace(/\s+/g, " ").split(";")) {
@@ -82,16 +99,8 @@ async function fill(grapevine, phone) {
     ["Cy Dahl", "Dahl Marine"],
   ])
     await phone.contacts.delete((await phone.contacts.create({ name, organization })).id);
-  const cargo = { containers: 3, "spare parts": 12 };
-  await grapevine.maps.put("ship/northern-light", { captain: "Zoë Petrov", port: "Bergen", crew: 14, cargo });
-  await grapevine.maps.put("ship/southern-cross", { captain: "Yuki Tanaka", port: "Nha Trang", crew: 9 });
-  const elsewhere = {
-    ...edits[0],
-    id: crypto.randomUUID(),
-    collection: "maps",
-    key: "ship/northern-light",
-    patch: { port: "Oslo" },
-  };
+  await addOrders(grapevine);
+  const elsewhere = { ...edits[0], id: crypto.randomUUID(), collection: "maps", key: "orders/1006", patch: { team: "red" } };
   await grapevine.request("POST", "/v1/merge", { json: { now: now.toISOString(), edits: [elsewhere] } });
   for (const [author, body] of [
     ["ada", "The weather report is in."],
@@ -112,7 +121,7 @@ const PICTURES = /** @type {const} */ ([
   ["trash", "contacts/trash", { width: 1200, height: 720, colorScheme: "dark" }],
   ["import", "contacts/import", { width: 1200, height: 900 }],
   ["connect", "contacts/connect", { width: 1200, height: 720 }],
-  ["data", "maps/id/ship%2Fnorthern-light", { width: 1000, height: 680 }],
+  ["data", "maps/id/orders%2F1003?prefix=orders/&filter=status!=done&order=due", { width: 1300, height: 680 }],
   ["topics", "topics/id/bridge", { width: 1000, height: 420 }],
   ["cluster", "cluster", { width: 1000, height: 680, colorScheme: "dark" }],
   ["layout", "cluster", { width: 1000, height: 520 }],

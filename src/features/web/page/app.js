@@ -16,7 +16,7 @@ const VIEWS = {
   contacts: Contacts,
   counters: lazy("data/counters"),
   keys: lazy("data/keys"),
-  maps: lazy("data/maps"),
+  maps: lazy("maps/maps"),
   sets: lazy("data/sets"),
   topics: lazy("data/topics"),
   cluster: lazy("admin/cluster"),

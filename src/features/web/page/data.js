@@ -134,7 +134,7 @@ export const mayManage = [undefined, "admin"].includes(rights.role);
 export const userName = rights.issuer || rights.rights?.some((right) => right.collection) ? rights.name || rights.id : undefined;
 
 /** The kinds of data that have a key. They are one part of the page. */
-export const DATA = /** @type {const} */ (["counters", "keys", "maps", "sets"]);
+export const DATA = /** @type {const} */ (["maps", "counters", "keys", "sets"]);
 
 /** The view that shows a collection. @param {string} collection */
 export function viewOf(collection) {
@@ -379,11 +379,11 @@ export class RejectedEdit extends Error {
  * @param {Contact | import("../../../../clients/javascript/src/client.js").MapEntry} [seen] What the person saw.
  * @param {number} [replaces] The `seq` of the outcome that this edit corrects.
  */
-export async function edit(change, seen, replaces) {
+export async function edit(change, seen, replaces, waitMs = EDIT_WAIT_MS) {
   if (!copy) throw new Error(t.errors.storage);
   const id = await (replaces ? copy.resend(replaces, change, seen) : copy.edit(change, seen));
   if (isOffline()) return void navigator.storage?.persist?.().catch(() => {});
-  await Promise.race([copy.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
+  await Promise.race([copy.sync().catch(() => {}), sleep(waitMs)]);
   const outcome = (await copy.outcomes()).find((outcome) => outcome.edit.id === id && !isMerged(outcome));
   if (outcome) throw new RejectedEdit(outcome);
 }

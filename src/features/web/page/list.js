@@ -18,10 +18,9 @@ const MAX_PAGES = 50;
  */
 
 /** The rows that were read so far. @template T */
-class Rows {
+export class Rows {
   /** @type {Part<T>[]} */
   #parts = [{ cursor: null, start: 0, count: 0 }];
-  #read;
   #onUpdate;
   /** @type {Set<Part<T>>} */
   #reading = new Set();
@@ -37,7 +36,7 @@ class Rows {
    * @param {() => void} onUpdate
    */
   constructor(read, onUpdate) {
-    this.#read = read;
+    this.read = read;
     this.#onUpdate = onUpdate;
     this.#load(this.#parts[0]);
   }
@@ -64,11 +63,13 @@ class Rows {
   refresh() {
     const [first, last] = this.visibleRange;
     this.error = undefined;
+    const loads = [];
     for (const part of this.#parts) {
       const isVisible = part.start <= last && part.start + part.count >= first;
-      if (isVisible) this.#load(part, true);
+      if (isVisible) loads.push(this.#load(part, true));
       else part.isOld = true;
     }
+    return Promise.all(loads);
   }
 
   /** @param {Part<T>} part @param {boolean} [again] */
@@ -77,7 +78,7 @@ class Rows {
     this.#reading.add(part);
     const requestId = ++this.#lastRequestId;
     try {
-      const { items, next } = await this.#read(part.cursor);
+      const { items, next } = await this.read(part.cursor);
       const index = this.#parts.indexOf(part);
       // A later read may have completed first.
       if (index < 0 || requestId < (part.requestId ?? 0)) return;
@@ -113,7 +114,7 @@ class Rows {
  * @param {unknown[]} inputs
  * @returns {Rows<T> | undefined}
  */
-export function useRows(read, inputs) {
+export function useRows(read, inputs, subscribe = onChange) {
   const [, draw] = useState(0);
   const rowsRef = useRef(/** @type {Rows<T> | undefined} */ (undefined));
   useEffect(() => {
@@ -123,7 +124,7 @@ export function useRows(read, inputs) {
       rowsRef.current = rows;
       draw((count) => count + 1);
     });
-    const stop = onChange(() => rows.refresh());
+    const stop = subscribe(() => rows.refresh());
     return () => {
       stop();
       isCurrent = false;
@@ -134,16 +135,17 @@ export function useRows(read, inputs) {
 
 /**
  * A list whose rows have one height. The arrow keys choose a row, and Enter opens it. With `check`, a person can select several
- * rows: with Space, with Ctrl or Shift and a click, or with a click on an element that has `data-check`.
- * @param {{ rows: Rows<any>, height: number, label: string, selected?: string, idOf: (item: any) => string, open: (item: any) => void, checked?: Map<string, unknown>, check?: (items: any[], isChecked: boolean) => void, children: (item: any) => any }} properties
+ * rows: with Space, with Ctrl or Shift and a click, or with a click on an element that has `data-check`. With `header`, the
+ * list is a table: `header` and `children` give the cells of a row.
+ * @param {{ rows: Rows<any>, height: number, label: string, header?: any, selected?: string, idOf: (item: any) => string, open: (item: any) => void, checked?: Map<string, unknown>, check?: (items: any[], isChecked: boolean) => void, children: (item: any) => any }} properties
  */
-export function List({ rows, height, label, selected, idOf, open, checked, check, children }) {
+export function List({ rows, height, label, header, selected, idOf, open, checked, check, children }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [{ top, viewHeight }, setView] = useState({ top: 0, viewHeight: 800 });
   const [active, setActive] = useState(-1);
   const measure = () => {
     const { scrollTop = 0, clientHeight = 0 } = box.current ?? {};
-    setView({ top: scrollTop, viewHeight: clientHeight });
+    setView({ top: scrollTop, viewHeight: clientHeight - (header ? height : 0) });
   };
   useLayoutEffect(() => {
     const observer = new ResizeObserver(measure);
@@ -170,6 +172,7 @@ export function List({ rows, height, label, selected, idOf, open, checked, check
   };
 
   const move = (/** @type {KeyboardEvent} */ event) => {
+    if (event.target !== box.current) return;
     const page = Math.floor(viewHeight / height) - 1;
     const steps = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
     const step = steps[/** @type {keyof typeof steps} */ (event.key)];
@@ -203,12 +206,11 @@ export function List({ rows, height, label, selected, idOf, open, checked, check
       html`<div
         key=${index}
         id=${`row-${index}`}
-        role="option"
+        role=${header ? "row" : "option"}
         class=${`row ${index === active ? "active" : ""}`}
         aria-selected=${checked ? undefined : id !== undefined && id === selected}
         aria-checked=${checked?.has(id)}
-        aria-posinset=${index + 1}
-        aria-setsize=${rows.isDone ? rows.length : -1}
+        ...${header ? { "aria-rowindex": index + 2 } : { "aria-posinset": index + 1, "aria-setsize": rows.isDone ? rows.length : -1 }}
         style=${style}
         onClick=${item && choose}
       >
@@ -220,7 +222,8 @@ export function List({ rows, height, label, selected, idOf, open, checked, check
   return html`<div
     ref=${box}
     class="list"
-    role="listbox"
+    role=${header ? "grid" : "listbox"}
+    aria-rowcount=${header && (rows.isDone ? rows.length + 1 : -1)}
     tabindex="0"
     aria-label=${label}
     aria-multiselectable=${checked && true}
@@ -229,6 +232,7 @@ export function List({ rows, height, label, selected, idOf, open, checked, check
     onKeyDown=${move}
     onFocus=${() => active < 0 && setActive(first + (first > 0 ? MARGIN : 0))}
   >
+    ${header && html`<div role="row" class="row head" aria-rowindex="1" style=${`height: ${height}px`}>${header}</div>`}
     <div role="presentation" class="list-space" style=${`height: ${drawn}px`}>${drawnRows}</div>
   </div>`;
 }

@@ -33,7 +33,8 @@ async function keepForOffline() {
   const { active } = await navigator.serviceWorker.ready;
   const loaded = performance.getEntriesByType("resource").map(({ name }) => new URL(name).pathname);
   const texts = Object.keys(LANGUAGES).map((id) => new URL(`texts/${id}.js`, import.meta.url).pathname);
-  const files = [...loaded.filter((name) => name.startsWith(`${PATH}/web/`)), ...texts, ...lazyModules];
+  const styles = new URL("maps.css", import.meta.url).pathname;
+  const files = [...loaded.filter((name) => name.startsWith(`${PATH}/web/`)), ...texts, styles, ...lazyModules];
   const version = import.meta.url.split("/").at(-3);
   active?.postMessage({ version, files: ["./", ...new Set(files)] });
 }

@@ -203,10 +203,13 @@ export function useAction() {
   return { run, ...state };
 }
 
-/** The path after `#`, in parts. */
+/** The path after `#`, in parts, without its query. */
 export function useRoute() {
   const hash = useLatest(globalThis, "hashchange", () => location.hash);
-  return hash.replace(/^#\/?/, "").split("/").map(decode);
+  return hash
+    .replace(/^#\/?|\?.*/g, "")
+    .split("/")
+    .map(decode);
 }
 
 /** @param {string} part */

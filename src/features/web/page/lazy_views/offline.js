@@ -2,11 +2,12 @@
 import { isMerged } from "../../../../../clients/javascript/src/copy/edits.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { copy, mayWrite, readContact } from "../data.js";
+import { texts } from "../texts/maps.js";
 import { chooseLanguage, LANGUAGES, language, t } from "../texts.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
 import { Value } from "./contacts/conflicts.js";
 import ContactForm from "./contacts/contact_form.js";
-import { formatPath, patchRows, write } from "./data/map_values.js";
+import { formatPath, patchRows, write } from "./maps/values.js";
 
 /** @typedef {import("../../../../../clients/javascript/src/client.js").Outcome} Outcome */
 /** @typedef {import("../../../../../clients/javascript/src/client.js").PendingEdit} PendingEdit */
@@ -89,7 +90,7 @@ async function resend(outcomes) {
 
 /** @param {Outcome} outcome */
 function reasonOf(outcome) {
-  if (outcome.deleted) return t.maps.editHidden;
+  if (outcome.deleted) return texts.editHidden;
   return `${isMerged(outcome) ? t.offline.later : t.offline[/** @type {"lost"} */ (outcome.status)]} ${outcome.why ?? ""}`;
 }
 

@@ -159,6 +159,7 @@ export default {
       [author && `by ${author}`, node && `on ${node}`].filter(Boolean).join(" "),
   },
   conflicts: {
+    more: "More conflicts appear when you have settled these.",
     title: "Conflicts",
     help: "Two people changed the same field, and neither had seen the other's change. Choose the value to keep.",
     empty: "No conflicts",
@@ -301,22 +302,6 @@ export default {
     binary: "This value is not a text.",
     large: "This value is too large to show.",
     format: "Format",
-  },
-  maps: {
-    add: "New map",
-    empty: "No maps yet",
-    emptyHelp: "A map has fields, such as the settings of a person. Two people can change different fields at the same time.",
-    choose: "No map selected",
-    chooseHelp: "Choose one to see its fields.",
-    fields: (/** @type {number} */ n) => (n === 1 ? "1 field" : `${n.toLocaleString("en")} fields`),
-    field: "New field",
-    help: "A value is a text, a number, true, false, or JSON.",
-    allConflicts: "Conflicts of maps",
-    moreConflicts: "More conflicts appear when you have settled these.",
-    deletedHelp:
-      "One person deleted this map while another changed it. If you keep a change, the map comes back with only the changed values.",
-    editHidden: "Somebody has deleted this map. Your change is kept as a conflict.",
-    confirmDelete: (/** @type {string} */ key) => `Delete the map ${key}?`,
   },
   sets: {
     add: "New set",

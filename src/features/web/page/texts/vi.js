@@ -158,6 +158,7 @@ export default {
     by: (author, node) => [author && `bởi ${author}`, node && `trên ${node}`].filter(Boolean).join(" "),
   },
   conflicts: {
+    more: "Các xung đột khác sẽ hiện ra sau khi bạn giải quyết những xung đột này.",
     title: "Xung đột",
     help: "Hai người đã sửa cùng một mục mà không thấy thay đổi của nhau. Hãy chọn giá trị cần giữ.",
     empty: "Không có xung đột",
@@ -298,23 +299,6 @@ export default {
     binary: "Giá trị này không phải là văn bản.",
     large: "Giá trị này quá lớn để hiển thị.",
     format: "Định dạng",
-  },
-  maps: {
-    add: "Bản ghi mới",
-    empty: "Chưa có bản ghi nào",
-    emptyHelp:
-      "Một bản ghi có nhiều trường, chẳng hạn cài đặt của một người. Hai người có thể sửa các trường khác nhau cùng một lúc.",
-    choose: "Chưa chọn bản ghi",
-    chooseHelp: "Hãy chọn một bản ghi để xem các trường.",
-    fields: (n) => `${n.toLocaleString("vi")} trường`,
-    field: "Trường mới",
-    help: "Giá trị là văn bản, số, true, false hoặc JSON.",
-    allConflicts: "Xung đột của các bản ghi",
-    moreConflicts: "Các xung đột khác sẽ hiện ra sau khi bạn giải quyết những xung đột này.",
-    deletedHelp:
-      "Một người đã xóa bản ghi này trong khi người khác sửa nó. Nếu bạn giữ một thay đổi, bản ghi sẽ trở lại và chỉ có các giá trị đã sửa.",
-    editHidden: "Người khác đã xóa bản ghi này. Thay đổi của bạn được giữ dưới dạng xung đột.",
-    confirmDelete: (key) => `Xóa bản ghi ${key}?`,
   },
   sets: {
     add: "Tập hợp mới",

@@ -85,15 +85,16 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
     await page.goto(`${url}/#/${route}`);
     await untilCopied(page, key);
     await field(page, name).fill("typed");
+    const row = page.getByRole(key === "ship" ? "row" : "option", { selected: true });
     await remove();
-    await page.getByRole("option", { selected: true }).waitFor({ state: "detached" });
+    await row.waitFor({ state: "detached" });
     await page.getByRole("link", { name: "Cluster" }).click();
     await click(page, "Keep editing");
     assert.equal(await field(page, name).inputValue(), "typed");
     await click(page, "Save");
     // An edit does not bring back a deleted map. It is a conflict until somebody keeps it.
     if (key === "ship") await page.locator(".card", { hasText: "typed" }).getByRole("button", { name: "Keep this one" }).click();
-    await page.getByRole("option", { selected: true }).waitFor();
+    await row.waitFor();
     await until(async () => !(await page.locator("main button:disabled").count()), "the form is saved");
   }
   assert.equal((await grapevine.contacts.get("cy")).note, "typed");

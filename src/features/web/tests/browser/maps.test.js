@@ -57,7 +57,7 @@ test("the edit of a deleted map is found in the list of conflicts, and is kept o
     await show("offline");
     await page.getByText("Somebody has deleted this map").waitFor();
     await show("maps");
-    await page.getByRole("link", { name: "Conflicts of maps" }).click();
+    await page.getByRole("link", { name: /^Conflicts/ }).click();
     await page.getByRole("heading", { name: `${key} · checks › brakes` }).waitFor();
     assert.deepEqual(await barriers(page), []);
     await keep(page, choice);

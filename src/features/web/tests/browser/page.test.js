@@ -91,6 +91,7 @@ const VIEWS = [
     "keys/id/config",
     "maps",
     "maps/id/profile",
+    "maps/schema",
     "sets/id/online",
     "topics/id/news",
     "cluster",
@@ -533,7 +534,7 @@ test("an open item is deleted and leaves its list, and the page reads no missing
   });
   for (const view of ["keys", "counters", "maps", "sets", "topics"]) {
     await page.goto(`${urls[0]}/#/${view}/id/${key}`);
-    const row = page.getByRole("option").filter({ hasText: key });
+    const row = page.getByRole(view === "maps" ? "row" : "option").filter({ hasText: key });
     await row.waitFor();
     await page.getByRole("button", { name: view === "topics" ? "Delete topic" : "Delete", exact: true }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();

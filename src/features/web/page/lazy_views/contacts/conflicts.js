@@ -21,7 +21,7 @@ export default function Conflicts() {
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.conflicts.empty} help=${t.conflicts.emptyHelp} />` : html`<p class="muted">${t.conflicts.help}</p>`}
     ${data?.items.map((conflict) => html`<${OfContact} key=${conflict.key + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}
-    ${data?.next && html`<p class="muted">${t.maps.moreConflicts}</p>`}`;
+    ${data?.next && html`<p class="muted">${t.conflicts.more}</p>`}`;
 }
 
 /** The conflicts of one contact. @param {{ id: string, changed: () => void }} properties */

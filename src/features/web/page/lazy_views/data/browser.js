@@ -8,22 +8,21 @@ import { Empty, Failure, go, html, Icon, link, NewLink } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 
 /** The most letters of a name. */
-const MAX_NAME = { counters: 1_024, keys: 1_024, maps: 1_024, sets: 512, topics: 128 };
+const MAX_NAME = { counters: 1_024, keys: 1_024, sets: 512, topics: 128 };
 
 /**
  * @typedef {object} Browsed
- * @property {(typeof DATA)[number] | "topics"} name The view. Its texts have the same name.
- * @property {string[]} route What is chosen: `id` and the id of an item, `new`, or `conflicts`.
+ * @property {keyof typeof MAX_NAME} name The view. Its texts have the same name.
+ * @property {string[]} route What is chosen: `id` and the id of an item, or `new`.
  * @property {(prefix: string, cursor: string | null) => Promise<{ items: any[], next: string | null }>} read
  * @property {(item: any) => string} idOf
  * @property {(item: any) => any} detail What is shown to the right of an item in the list.
  * @property {any} Item The view of an item. Its `name` is the id.
  * @property {any} [New] The view for a new item. Most items begin with their name alone.
- * @property {any} [Conflicts] The view of the conflicts of all items that begin with its `prefix`.
  */
 
 /** @param {Browsed} properties */
-export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail, Item, New, Conflicts }) {
+export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail, Item, New }) {
   const texts = t[name];
   const [prefix, setPrefix] = useState("");
   const rows = useRows((cursor) => read(prefix, cursor), [prefix]);
@@ -44,10 +43,6 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
         <${NewLink} view=${name} label=${texts.add} />
       </header>
       ${name !== "topics" && html`<${Kinds} chosen=${name} />`}
-      ${
-        Conflicts &&
-        html`<p class="tasks"><a href=${link(name, "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.maps.allConflicts}<${ConflictCount} collection="maps" /></a></p>`
-      }
       ${rows && html`<${Failure} error=${rows.error} />`}
       ${isEmpty && html`<${Empty} title=${texts.empty} help=${texts.emptyHelp} />`}
       ${
@@ -63,14 +58,13 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
     <section class="detail">
       ${kind && html`<a class="back" href=${link(name)}><${Icon} name="back" />${t.nav[name]}</a>`}
       ${kind === "new" && html`<h2>${texts.add}</h2>${New ? html`<${New} />` : html`<${NewItem} name=${name} />`}`} ${kind === "id" && html`<${Item} key=${id} name=${id} />`}
-      ${kind === "conflicts" && Conflicts && html`<${Conflicts} prefix=${prefix} />`}
       ${!kind && html`<${Empty} title=${texts.choose} help=${texts.chooseHelp} />`}
     </section>
   </div>`;
 }
 
 /** The kinds of data to choose from. @param {{ chosen: string }} properties */
-function Kinds({ chosen }) {
+export function Kinds({ chosen }) {
   return html`<nav class="tasks" aria-label=${t.nav.data}>
     ${DATA.filter(mayOpen).map(
       (kind) =>

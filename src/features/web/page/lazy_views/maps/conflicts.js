@@ -1,9 +1,10 @@
 // The conflicts of maps. A deleted map can have some too: the edits that its deletion hides.
 import { grapevine } from "../../data.js";
+import { texts } from "../../texts/maps.js";
 import { t } from "../../texts.js";
 import { Empty, Failure, html, link, useData } from "../../ui.js";
 import { Choice } from "../contacts/conflicts.js";
-import { formatPath, write } from "./map_values.js";
+import { formatPath, write } from "./values.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Conflict} Conflict */
 
@@ -15,7 +16,7 @@ export function AllMapConflicts({ prefix }) {
     <${Failure} error=${error} />
     ${isEmpty ? html`<${Empty} title=${t.conflicts.empty} help=${t.conflicts.emptyHelp} />` : html`<p class="muted">${t.conflicts.help}</p>`}
     ${data?.items.map((conflict) => html`<${OfMap} key=${conflict.key + conflict.id} conflict=${conflict} isNamed changed=${reload} />`)}
-    ${data?.next && html`<p class="muted">${t.maps.moreConflicts}</p>`}`;
+    ${data?.next && html`<p class="muted">${t.conflicts.more}</p>`}`;
 }
 
 /** The conflicts of one map. @param {{ name: string, isAbsent: boolean, changed: () => void }} properties */
@@ -30,7 +31,7 @@ export function MapConflicts({ name, isAbsent, changed }) {
   };
   if (!conflicts?.length) return null;
   return html`<section class="conflicts" aria-label=${t.conflicts.title}>
-    <p>${isAbsent ? t.maps.deletedHelp : t.conflicts.help}</p>
+    <p>${isAbsent ? texts.deletedHelp : t.conflicts.help}</p>
     ${conflicts.map((conflict) => html`<${OfMap} key=${conflict.id} conflict=${conflict} changed=${settled} />`)}
   </section>`;
 }

@@ -44,16 +44,29 @@ export function formatPath(path) {
   return path.join(" › ");
 }
 
-/** Writes a value as people read it: a text stands in quotation marks only if it would otherwise be read as JSON. @param {any} value */
-export function write(value) {
-  return typeof value === "string" && parse(value) === value ? value : formatJson(value, 2);
+/**
+ * Writes a value as people read it: a text stands in quotation marks only if it would otherwise be read as JSON.
+ * @param {any} value @param {any} [property] The schema of the field.
+ */
+export function write(value, property) {
+  return typeof value === "string" && parse(value, property) === value ? value : formatJson(value, 2);
 }
 
-/** @param {string} text */
-export function parse(text) {
+/** Reads JSON or a text. If the schema of the field asks for a text, 5003 is one. @param {string} text @param {any} [property] */
+export function parse(text, property) {
+  const types = [property?.type ?? property?.enum?.map(typeOf)].flat();
   try {
-    return readJson(text);
+    const value = readJson(text);
+    const isText = types.filter((type) => type !== "null").every((type) => type === "string");
+    return isText && typeof value !== "string" && value !== null ? text : value;
   } catch {
     return text;
   }
+}
+
+/** Returns the type of a value, as JSON Schema names it. @param {unknown} value */
+export function typeOf(value) {
+  if (value === null) return "null";
+  if (Array.isArray(value)) return "array";
+  return typeof value === "bigint" ? "number" : typeof value;
 }

@@ -1,0 +1,164 @@
+// The maps under a prefix as a table. A panel beside it has one map, the conflicts, or a schema.
+import { formatJson, uuid } from "../../../../../../clients/javascript/src/util.js";
+import { ConflictCount } from "../../counts.js";
+import { mayManage } from "../../data.js";
+import { texts } from "../../texts/maps.js";
+import { t } from "../../texts.js";
+import { Empty, Failure, go, html, IconButton, link, NewLink, useData } from "../../ui.js";
+import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
+import { Kinds } from "../data/browser.js";
+import { KEY } from "./columns.js";
+import { AllMapConflicts } from "./conflicts.js";
+import { parseFilter, useQuery } from "./query.js";
+import { RecordForm } from "./record_form.js";
+import { SchemaEditor } from "./schema_editor.js";
+import { readSchemas, schemasOf } from "./schemas.js";
+import { useRecords } from "./source.js";
+import { Table } from "./table.js";
+
+/** @typedef {import("./query.js").Query} Query */
+/** @typedef {import("./schemas.js").StoredSchema} StoredSchema */
+
+/** No event says that a schema has changed, or that an index is ready. */
+const SCHEMAS_PERIOD_MS = 5_000;
+
+// The first load of the page does not need these styles.
+await new Promise((resolve) => {
+  const href = new URL("../../maps.css", import.meta.url).href;
+  document.head.append(
+    Object.assign(document.createElement("link"), { rel: "stylesheet", href, onload: resolve, onerror: resolve }),
+  );
+});
+
+/** @param {{ route: string[] }} properties */
+export default function Maps({ route: [kind = "", id = ""] }) {
+  const [query, update] = useQuery();
+  const stored = useData(readSchemas, [], { everyMs: SCHEMAS_PERIOD_MS, isLive: false });
+  const all = stored.data ?? [];
+  const schemas = schemasOf(all, query.prefix);
+  const where = parseFilter(query.filter, schemas);
+  const rules = formatJson(all.map(({ prefix, schema }) => [prefix, schema]));
+  const { rows, isLoading, count, sample, cache } = useRecords(query, where ?? {}, schemas, rules);
+  const isEmpty = !isLoading && rows?.length === 0 && rows.isDone && !rows.error;
+  const isNarrowed = query.prefix || query.filter || query.invalid;
+  const total = isLoading || count === undefined ? !rows?.error && texts.loading : texts.count(count);
+  return html`<div class=${`maps ${kind ? "chosen" : ""}`}>
+    <h1 class="visually-hidden">${t.nav.maps}</h1>
+    <section class="maps-table" aria-label=${t.nav.maps}>
+      <header class="bar">
+        <input
+          type="search"
+          placeholder=${texts.prefix}
+          aria-label=${texts.prefix}
+          autocapitalize="off"
+          value=${query.prefix}
+          onInput=${(/** @type {any} */ event) => update({ prefix: event.target.value })}
+        />
+        <${Filter} filter=${query.filter} isValid=${Boolean(where)} update=${update} />
+        <${NewLink} view="maps" label=${texts.add} />
+      </header>
+      <div class="maps-links">
+        <${Kinds} chosen="maps" />
+        <p class="tasks">
+          ${(mayManage || schemas.length > 0) && html`<a href=${link("maps", "schema", schemas.at(-1)?.prefix ?? query.prefix)} aria-current=${kind === "schema" ? "page" : undefined}>${texts.schema}</a>`}
+        </p>
+      </div>
+      <${Prefixes} prefix=${query.prefix} schemas=${all} folders=${sample.folders} update=${update} />
+      <${Failure} error=${where ? !isLoading && rows?.error : texts.badFilter} />
+      ${cache?.isTruncated && html`<p class="note" role="alert">${texts.truncated}</p>`}
+      <div class="maps-rows">
+        ${rows && html`<${Table} ...${{ rows, sample, schemas, query, update, isLoading }} selected=${kind === "id" ? id : undefined} />`}
+        ${isEmpty && html`<${Empty} title=${isNarrowed ? texts.noMatch : texts.empty} help=${isNarrowed ? texts.noMatchHelp : texts.emptyHelp} />`}
+      </div>
+      <footer>
+        <span role="status">${total}</span>
+        ${cache && html`<span class="muted">${texts.noIndex}</span>`}
+        <a href=${link("maps", "conflicts")} aria-current=${kind === "conflicts" ? "page" : undefined}>${t.conflicts.title}<${ConflictCount} collection="maps" /></a>
+        <label class="choice"><input type="checkbox" checked=${query.invalid} onChange=${() => update({ invalid: !query.invalid })} />${texts.onlyInvalid}</label>
+      </footer>
+    </section>
+    ${
+      kind &&
+      html`<${Panel}>
+        ${kind === "new" && html`<${NewKey} prefix=${query.prefix} />`}
+        ${kind === "id" && html`<${RecordForm} key=${id} name=${id} schemas=${schemasOf(all, id)} />`}
+        ${kind === "conflicts" && html`<${AllMapConflicts} prefix=${query.prefix} />`}
+        ${kind === "schema" && html`<${Failure} error=${stored.error} />`}
+        ${kind === "schema" && stored.data && html`<${SchemaEditor} key=${id} prefix=${id} schemas=${all} sample=${sample} changed=${stored.reload} />`}
+      <//>`
+    }
+  </div>`;
+}
+
+/**
+ * A filter applies with Enter, because a half-typed one could start a long scan.
+ * @param {{ filter: string, isValid: boolean, update: (change: Partial<Query>) => void }} properties
+ */
+function Filter({ filter, isValid, update }) {
+  const [text, setText] = useState(filter);
+  useLayoutEffect(() => setText(filter), [filter]);
+  const type = (/** @type {any} */ { target }) => {
+    setText(target.value);
+    if (!target.value) update({ filter: "" });
+  };
+  return html`<input
+    type="search"
+    class="filter"
+    placeholder=${texts.filterExample}
+    aria-label=${texts.filter}
+    aria-invalid=${!isValid}
+    autocapitalize="off"
+    spellcheck=${false}
+    value=${text}
+    onInput=${type}
+    onChange=${(/** @type {any} */ event) => update({ filter: event.target.value })}
+  />`;
+}
+
+/**
+ * Offers the prefixes above and below the current one, and those with a schema.
+ * @param {{ prefix: string, schemas: StoredSchema[], folders: Set<string>, update: (change: Partial<Query>) => void }} properties
+ */
+function Prefixes({ prefix, schemas, folders, update }) {
+  const parents = [...prefix.matchAll(/\//g)].map(({ index }) => prefix.slice(0, index + 1));
+  const choices = [...new Set(["", ...parents, ...folders, ...schemas.map((schema) => schema.prefix.split("*")[0])])].sort();
+  if (choices.length === 1) return null;
+  const choose = (/** @type {string} */ prefix) => update({ prefix, filter: "", order: KEY, descending: false });
+  return html`<nav class="prefixes" aria-label=${texts.prefixes}>
+    ${choices.map((choice) => html`<button key=${choice} type="button" class="link" aria-current=${choice === prefix} onClick=${() => choose(choice)}>${choice || texts.all}</button>`)}
+  </nav>`;
+}
+
+/** Takes the focus, and gives it back when it closes. @param {{ children: any }} properties */
+function Panel({ children }) {
+  const panel = useRef(/** @type {HTMLElement | null} */ (null));
+  const [opener] = useState(/** @type {HTMLElement | null} */ (document.activeElement));
+  useLayoutEffect(() => {
+    if (!panel.current?.contains(document.activeElement)) panel.current?.focus();
+    return () => queueMicrotask(() => document.activeElement === document.body && opener?.focus());
+  }, []);
+  const press = (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && go("maps");
+  return html`<section ref=${panel} class="detail" tabindex="-1" aria-label=${t.contacts.details} onKeyDown=${press}>
+    <${IconButton} icon="close" label=${texts.close} onClick=${() => go("maps")} />
+    ${children}
+  </section>`;
+}
+
+/** Proposes a key for a new map, and opens its form. @param {{ prefix: string }} properties */
+function NewKey({ prefix }) {
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const [key, setKey] = useState(() => prefix + uuid());
+  useLayoutEffect(() => {
+    input.current?.focus();
+    input.current?.setSelectionRange(prefix.length, key.length);
+  }, []);
+  const submit = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    go("maps", "id", key);
+  };
+  return html`<h2>${texts.add}</h2>
+    <form onSubmit=${submit}>
+      <label>${t.keys.key}<input ref=${input} required maxlength="1024" autocomplete="off" value=${key} onInput=${(/** @type {any} */ event) => setKey(event.target.value)} /></label>
+      <div class="actions"><button class="main">${t.common.add}</button></div>
+    </form>`;
+}

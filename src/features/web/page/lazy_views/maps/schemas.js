@@ -1,0 +1,49 @@
+// The stored schemas, as far as the page needs them for columns and forms. Only nodes validate.
+import { memberOf } from "../../../../../../clients/javascript/src/copy/edits.js";
+import { grapevine, userName } from "../../data.js";
+
+/** @typedef {{ prefix: string, schema: any, indexes: { field: string, ready: boolean }[] }} StoredSchema */
+/** @typedef {{ path: string, reason: string }} Violation */
+
+/** A limited token may read none. */
+export async function readSchemas() {
+  /** @type {StoredSchema[]} */
+  const schemas = [];
+  if (!userName) for await (const schema of grapevine.pages("/v1/schemas")) schemas.push(/** @type {StoredSchema} */ (schema));
+  return schemas;
+}
+
+/** Returns the schemas that apply to all keys with a prefix. @param {StoredSchema[]} schemas @param {string} prefix */
+export function schemasOf(schemas, prefix) {
+  const segments = prefix.split("/");
+  return schemas.filter((schema) => {
+    const pattern = schema.prefix.split("/");
+    const matches = (/** @type {string} */ part, /** @type {number} */ index) =>
+      part === "*" || (index === pattern.length - 1 ? segments[index].startsWith(part) : segments[index] === part);
+    return pattern.length <= segments.length && pattern.every(matches);
+  });
+}
+
+/** Returns the names of the top-level fields, the required ones first. @param {StoredSchema[]} schemas @returns {string[]} */
+export function fieldsOf(schemas) {
+  return [...new Set(schemas.flatMap(({ schema }) => [...(schema.required ?? []), ...Object.keys(schema.properties ?? {})]))];
+}
+
+/** Returns the keywords of all schemas for one field. @param {StoredSchema[]} schemas @param {string[]} path */
+export function propertyOf(schemas, path) {
+  const found = schemas.map(({ schema }) => path.reduce((parent, name) => memberOf(parent?.properties, name), schema));
+  return Object.assign({}, ...found);
+}
+
+/** Returns the names in the JSON pointer of a violation. @param {Violation} violation */
+export function pathOf({ path }) {
+  return path
+    .split("/")
+    .slice(1)
+    .map((name) => name.replaceAll("~1", "/").replaceAll("~0", "~"));
+}
+
+/** @param {Violation} violation */
+export function formatViolation(violation) {
+  return [pathOf(violation).join("."), violation.reason].filter(Boolean).join(": ");
+}
