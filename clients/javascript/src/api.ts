@@ -1281,12 +1281,6 @@ export interface EntityClock {
    */
   paths?: PathWrite[];
   /**
-   * In `counters`: the sum of the counts of each writer, as digits.
-   */
-  sums?: {
-    [k: string]: string;
-  };
-  /**
    * In `kv`: the time of the value or the deletion, in milliseconds since 1970.
    */
   time_ms?: number;

@@ -50,6 +50,9 @@ describe("without a layout", () => {
     await ann.kv.delete("a/unset");
     for (const key of ["count", "sum"]) await ann.counters.decrement(`a/${key}`, 3);
     await notes.put("own", { text: "own" });
+    await copy.batch((batch) => {
+      for (const key of ["a/repeated", "a/sum"]) batch.counter(key).increment(100);
+    });
     await untilSynced(copy);
 
     client.addNode(cluster.urls[1]);
@@ -60,12 +63,13 @@ describe("without a layout", () => {
     await bob.maps.patch("a/both", { x: null, y: { b: 2 } });
     await bob.maps.delete("a/doomed");
     await bob.counters.increment("a/sum", 1);
+    await copy.counter("a/sum").increment(20);
     await bob.maps.put("a/live", { x: 2 });
     await until(() => copy.get("maps", "a/live"), "a change arrives by itself", 60);
     await untilSynced(copy);
     const expected = {
       ...{ newer: { x: 1 }, created: { x: 1, rank: 2 }, both: { y: { a: 1, b: 2 } }, live: { x: 2 } },
-      ...{ own: { text: "own" }, value: "new", count: 7, sum: 8 },
+      ...{ own: { text: "own" }, value: "new", count: 7, repeated: 100, sum: 127 },
     };
     assert.deepEqual(await contents(copy), expected);
     assert.deepEqual(await bob.maps.get("a/own"), { text: "own" });
@@ -82,7 +86,11 @@ describe("without a layout", () => {
     await cluster.heal();
     for (const reloaded of copies) {
       await until(async () => (await untilSynced(reloaded)) && !reloaded.state.isBehind, "the node has caught up");
-      assert.deepEqual(await contents(reloaded), { ...expected, unseen: { x: 3 } });
+      await until(async () => {
+        const { repeated, sum } = await contents(reloaded);
+        return repeated === 100 && sum === 128;
+      }, "the nodes have merged the counts");
+      assert.deepEqual(await contents(reloaded), { ...expected, sum: 128, unseen: { x: 3 } });
       assert.deepEqual(await reloaded.outcomes(), []);
     }
   });

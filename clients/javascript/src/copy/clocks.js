@@ -1,10 +1,9 @@
 // Keeps a change from replacing newer data. `docs/design/requests.md` explains the rules.
 
-import { exactInteger } from "../util.js";
 import { memberOf, mergePatch } from "./edits.js";
 
 /** @import { EntityClock } from "../api.js" */
-/** @import { Counter, MapEntry } from "../types.js" */
+/** @import { MapEntry } from "../types.js" */
 
 /** @typedef {EntityClock & { isCombined?: boolean, hasLeft?: boolean }} Clock */
 /** @typedef {{ value?: unknown, clock?: Clock }} RowState A deleted row has no value. */
@@ -36,18 +35,10 @@ export function newerState(collection, ours, theirs, isBehind) {
   if (collection === "kv") return (remote.time_ms ?? 0) < (local.time_ms ?? 0) ? ours : theirs;
   if (!missing.length) return theirs;
   if (!ours.value) return collection === "maps" ? ours : theirs;
-  if (!theirs.value) return ours;
-  const clock = { writes: { ...remote.writes }, sums: { ...remote.sums }, isCombined: true };
+  // Both nodes may have the same count, so the sum of two counters can be too high.
+  if (!theirs.value || collection !== "maps") return ours;
+  const clock = { writes: { ...remote.writes }, isCombined: true };
   for (const writer of missing) clock.writes[writer] = local.writes[writer];
-  if (collection === "counters") {
-    let sum = BigInt(/** @type {Counter} */ (theirs.value).value);
-    for (const writer of missing) {
-      clock.sums[writer] = local.sums?.[writer] ?? "0";
-      sum += BigInt(clock.sums[writer]) - BigInt(remote.sums?.[writer] ?? 0);
-    }
-    return { value: { ...theirs.value, value: exactInteger(sum) }, clock };
-  }
-  if (collection !== "maps") return ours;
   const [stored, changed] = /** @type {MapEntry[]} */ ([ours.value, theirs.value]);
   const isEarlier = Date.parse(changed.updated_at) < Date.parse(stored.updated_at);
   /** @type {unknown} */

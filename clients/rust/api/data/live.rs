@@ -51,9 +51,6 @@ pub struct EntityClock {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub time_ms: Option<u64>,
-    /// In `counters`: the sum of the counts of each writer, as digits.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub sums: BTreeMap<String, String>,
     /// In `maps`, from a node that is behind: the writes to each value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<PathWrite>,

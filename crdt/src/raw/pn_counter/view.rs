@@ -62,13 +62,6 @@ impl<'a> PnCounterView<'a> {
             .fold(sums.fold(0, i128::saturating_add), i128::saturating_sub)
     }
 
-    /// Returns the sum of the live counts of each replica, without corrections.
-    pub fn replica_sums(&self) -> impl Iterator<Item = (Origin, i128)> {
-        self.map
-            .single_slots(Some(""))
-            .filter_map(|stored| Some((stored.slot.owner, stored.slot.sum(self.now_ms)?)))
-    }
-
     /// Returns false if the counter was never changed, was deleted, or has expired.
     #[must_use]
     pub fn exists(&self) -> bool {

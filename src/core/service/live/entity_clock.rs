@@ -3,14 +3,13 @@
 //! A version cannot do that: it names only visible writes, and deletions and counters have none.
 
 use grapevine_api::{EntityClock, PathWrite};
-use grapevine_crdt::raw::{Entity, FieldKey, OrMapView, Origin, PnCounterView};
+use grapevine_crdt::raw::{Entity, FieldKey, OrMapView, Origin};
 use grapevine_model::Collection;
 
 /// Returns the clock of `entity`. Only a node that `is_behind` lists the paths of a map.
 pub(super) fn entity_clock(
     collection: Collection,
     entity: &Entity,
-    now_ms: u64,
     is_behind: bool,
 ) -> EntityClock {
     let mut dots = entity.last_dots();
@@ -24,12 +23,6 @@ pub(super) fn entity_clock(
     for dot in dots.iter() {
         let writer = Origin::from(dot.replica).to_string();
         clock.writes.insert(writer, dot.seq.get());
-    }
-    if collection == Collection::Counters {
-        let counter = PnCounterView::new(entity, now_ms);
-        for (writer, sum) in counter.replica_sums() {
-            clock.sums.insert(writer.to_string(), sum.to_string());
-        }
     }
     if collection == Collection::Maps && is_behind {
         let map = OrMapView::new(entity);

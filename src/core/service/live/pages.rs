@@ -163,7 +163,7 @@ impl PageRenderer {
             };
             let Some(mut item) = item else { continue };
             if self.has_clocks {
-                let clock = entity_clock(id.collection(), entity, now_ms, self.is_behind);
+                let clock = entity_clock(id.collection(), entity, self.is_behind);
                 item.clock = Some(Box::new(clock));
             }
             bytes += if item.left {
