@@ -176,3 +176,13 @@ test("a group whose responses never arrive holds up nothing, and its count is sh
   await until(() => copy.sync().then(() => copy.state.waiting === 0), "the group is sent");
   assert.equal(await moves.get(), 1);
 });
+
+test("a user has enough CPU time for a full group that edits each record many times", async () => {
+  const { token } = await admin.tokens.create({ rights: [{ role: "write", prefix: "full/" }] });
+  const user = new Grapevine({ nodes: admin.nodes, token, timeoutMs: 120_000 });
+  const now = Date.now();
+  const edit = { at: now, group: "full", collection: "maps", op: "patch" };
+  const edits = Array.from({ length: 1_000 }, (_, rank) => ({ ...edit, id: uuid(), key: `full/${rank % 20}`, patch: { rank } }));
+  await user.request("POST", "/v1/merge", { json: { now, edits } });
+  assert.deepEqual(await user.maps.get("full/19"), { rank: 999 });
+});

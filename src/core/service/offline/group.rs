@@ -19,7 +19,8 @@ pub(super) const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 /// The approximate size limit for the changes of a group. A row counts each time that it changes.
 const MAX_GROUP_BYTES: usize = 64 * 1_024 * 1_024;
 /// Each edit adds this to the CPU time of a user's command, so a full group fits on a slow node.
-const TIME_PER_EDIT: Duration = Duration::from_micros(500);
+/// Edits of one key take longest, because each reads the traces of the earlier ones.
+const TIME_PER_EDIT: Duration = Duration::from_millis(if cfg!(debug_assertions) { 20 } else { 2 });
 /// The result of each edit repeats the reason, which can quote the request.
 const MAX_REASON_CHARS: usize = 300;
 
