@@ -32,7 +32,7 @@ pub struct Change {
     #[schema(nullable = false)]
     pub conflicts: Option<u64>,
     /// The current value. It is missing if the entity is deleted or has left, or if the value is
-    /// too large for an event.
+    /// too large for an event or for `max_value_bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub value: Option<Value>,

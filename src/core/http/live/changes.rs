@@ -29,6 +29,11 @@ pub(crate) struct ChangesQuery {
     /// maximum are 8 MiB.
     #[param(value_type = Option<u32>, example = 250_000)]
     max_bytes: Option<String>,
+    /// Leave out each `value` with more bytes of JSON, except in `sets`. Get it later with `key`.
+    #[param(value_type = Option<u32>, example = 250_000)]
+    max_value_bytes: Option<String>,
+    /// Only this key. The token is then valid only for this key.
+    key: Option<String>,
     /// Only this collection.
     #[param(example = "kv", pattern = "^(contacts|counters|kv|maps|sets)$")]
     collection: Option<String>,
@@ -73,13 +78,6 @@ pub(crate) struct ChangesQuery {
 pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     let query = &request.query;
     let since = read_position("since", query.since.as_deref())?;
-    let max_bytes = query
-        .max_bytes
-        .as_deref()
-        .map(str::parse::<usize>)
-        .transpose();
-    let max_bytes = max_bytes
-        .map_err(|_| Problem::malformed("max_bytes", "max_bytes must be a whole number"))?;
     let filter = read_filter(
         query.collection.as_deref(),
         &query.prefix,
@@ -101,11 +99,18 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
         since,
         awaited,
         limit: query.limit.0,
-        max_bytes,
+        max_bytes: read_size("max_bytes", query.max_bytes.as_deref())?,
+        max_value_bytes: read_size("max_value_bytes", query.max_value_bytes.as_deref())?,
+        key: query.key.clone(),
         lists_left: flag("list_left", query.list_left.as_deref())?,
     };
     let changes = request
         .state
         .changes(&request.caller, &request.session, page);
     ok_json(&changes.await?).map(compressible)
+}
+
+fn read_size(name: &'static str, text: Option<&str>) -> Result<Option<usize>, Problem> {
+    let size = text.map(str::parse::<usize>).transpose();
+    size.map_err(|_| Problem::malformed(name, format!("{name} must be a whole number")))
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use grapevine_api::{Change, ChangesPage};
-use grapevine_model::{PartitionSet, Role, Since, kv::MAX_VALUE_BYTES};
+use grapevine_model::{Collection, Limit, PartitionSet, Role, Since, kv::MAX_VALUE_BYTES};
 use grapevine_store::DeltaBudget;
 
 use super::{changes::change, entity_clock::entity_clock};
@@ -36,6 +36,10 @@ pub struct ChangesRequest {
     pub limit: usize,
     /// The page ends after the change with which it reaches about this size.
     pub max_bytes: Option<usize>,
+    /// A value with more bytes of JSON is left out.
+    pub max_value_bytes: Option<usize>,
+    /// Only this key.
+    pub key: Option<String>,
     /// If true, a first reading also lists the maps that fail the field filter.
     pub lists_left: bool,
 }
@@ -56,7 +60,11 @@ impl Service {
         } = request;
         caller.require(Role::Read)?;
         filter.check(caller, &self.features)?;
-        let selection = filter.selection(caller);
+        let mut selection = filter.selection(caller);
+        if let Some(key) = &request.key {
+            let limits = Collection::ALL.map(|collection| Limit::key(collection, key));
+            selection = selection.allowed_by(&limits);
+        }
         let needs = self
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
@@ -98,6 +106,7 @@ impl Service {
             signer: self.signer.clone(),
             filter,
             now_ms: self.now_ms(),
+            max_value_bytes: request.max_value_bytes,
             has_clocks: awaited.is_some(),
             is_behind,
             // The missing writes may be those that make a map match.
@@ -135,6 +144,7 @@ struct PageRenderer {
     signer: VersionSigner,
     filter: Filter,
     now_ms: u64,
+    max_value_bytes: Option<usize>,
     has_clocks: bool,
     is_behind: bool,
     lists_left: bool,
@@ -162,6 +172,14 @@ impl PageRenderer {
                 )
             };
             let Some(mut item) = item else { continue };
+            // The value of a set's change names its member.
+            if let Some(max_bytes) = self.max_value_bytes
+                && id.collection() != Collection::Sets
+            {
+                item.value = item
+                    .value
+                    .filter(|json| json.to_string().len() <= max_bytes);
+            }
             if self.has_clocks {
                 let clock = entity_clock(id.collection(), entity, self.is_behind);
                 item.clock = Some(Box::new(clock));
