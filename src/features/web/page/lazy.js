@@ -38,9 +38,9 @@ const NESTED = [
   "texts/users",
   "vendor/qr",
   "../client/copy/app/patches",
-  "../client/copy/app/over_quota",
   "../client/copy/app/recovery",
   "../client/copy/app/set_aside",
+  "../client/copy/app/suspension",
   "../client/copy/app/where",
 ];
 /** The paths of the modules that are loaded on demand. */
