@@ -260,10 +260,7 @@ export class Grapevine {
    */
   request(method, path, call = {}) {
     return this.#send(method, path, call, async (response, onProgress) => {
-      const body = await readBody(response, onProgress).catch((error) => {
-        call.onInterrupted?.();
-        throw error;
-      });
+      const body = await readBody(response, onProgress);
       if (!call.isRaw && response.headers.get("Content-Type")?.includes("json"))
         return readJson(await new Response(body).text());
       return /** @type {T} */ (response.status === 204 ? undefined : new Response(body, response));
@@ -362,6 +359,7 @@ export class Grapevine {
             if (token !== this.token && !inDoubt)
               return this.#send(method, path, call, read, false);
           }
+          if (error.kind === "unreachable" && error.mayHaveHappened) call.onInterrupted?.();
           const isWrite = method !== "GET" && error.mayHaveHappened;
           error.mayHaveHappened ||= inDoubt;
           if (!error.isTemporary || error.isThrottled || (isWrite && !repeatable)) throw error;

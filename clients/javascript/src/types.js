@@ -40,7 +40,7 @@
  * @property {number} [timeoutMs]
  * @property {boolean} [isRaw] `request` returns a `Response` also for JSON.
  * @property {boolean} [withoutSession] If true, the node does not wait for earlier own writes.
- * @property {() => void} [onInterrupted] Called when a response breaks off, before any retry.
+ * @property {() => void} [onInterrupted] Called when a response is lost or cut, before any retry.
  * @property {number} [skip] How many nodes after the preferred one the first attempt goes.
  * @property {string} [node] Asks only this one of `nodes`, and only once.
  */
@@ -209,6 +209,7 @@
  * @property {boolean} isOnline Whether a node responded last time. True until the first attempt.
  * @property {boolean} isBehind True while the copy goes on with a node that lacks writes which
  *   another node had.
+ * @property {number} deferred The number of large records that have not crossed a bad line yet.
  * @property {string[]} complete The collections that were copied to their end.
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
  *   copy then has only those that were given to `keep`, or edited.

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { createServer as createHttpServer } from "node:http";
 import { connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
@@ -73,6 +74,46 @@ test("an edit that cannot cross the line waits, and holds up no other record", a
   assert.deepEqual([copy.state.error?.kind, copy.state.waiting, copy.state.failed], ["blocked", 1, 0]);
   assert.deepEqual([await ids(), await direct.maps.get(`${prefix}status`)], [["large", "status", "theirs"], { text: "done" }]);
 });
+
+for (const failure of ["in the body", "before the headers", "with a 502"])
+  test(`a record whose download fails ${failure} holds up no other, and arrives later`, async (t) => {
+    let maxBytes = 100_000;
+    const proxy = createHttpServer(async ({ url = "" }, response) => {
+      const upstream = url.startsWith("/v1/watch") ? undefined : await fetch(cluster.nodes[0].url + url).catch(() => {});
+      const body = await upstream?.text().catch(() => {});
+      if (!upstream || body === undefined) return;
+      const headers = { "Content-Type": "application/json", "Grapevine-Api": upstream.headers.get("Grapevine-Api") ?? "" };
+      if (body.length <= maxBytes) response.writeHead(upstream.status, headers).end(body);
+      else if (failure === "in the body") response.writeHead(200, headers).write("{", () => response.destroy());
+      else if (failure === "with a 502") response.writeHead(502).end();
+      else response.destroy();
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    t.after(() => proxy.close().closeAllConnections());
+    const { port } = /** @type {import("node:net").AddressInfo} */ (proxy.address());
+    const prefix = `${uuid()}/`;
+    const large = photo(200_000);
+    for (const id of ["a", "doomed"]) await direct.maps.put(prefix + id, large);
+    for (const id of ["a1", "a2"]) await direct.maps.put(prefix + id, photo(50_000));
+    const open = () => openDevice(t, { http: `127.0.0.1:${port}` }, { name: prefix, prefix, isOffline: true });
+    const first = await open();
+    first.link.set("open");
+    await until(async () => (await untilSynced(first.copy)) && first.copy.state.deferred === 2, "two records remain", 60);
+    assert.deepEqual(await first.ids(), ["a1", "a2"]);
+
+    await direct.maps.put(`${prefix}a1`, large);
+    await direct.maps.delete(`${prefix}doomed`);
+    await direct.maps.put(`${prefix}status`, { text: "done" });
+    await untilSynced(first.copy, 60);
+    assert.deepEqual([first.copy.state.deferred, await first.ids()], [2, ["a1", "a2", "status"]]);
+    first.copy.close();
+
+    maxBytes = 300_000;
+    const { copy, link } = await open();
+    link.set("open");
+    await until(() => copy.state.deferred === 0, "the records arrive by themselves", 60);
+    for (const id of ["a", "a1"]) assert.deepEqual((await copy.get("maps", prefix + id))?.fields, large);
+  });
 
 test("an edit that is too large for a node is refused at the call", async (t) => {
   const { copy, notes } = await openBehindLine(t, `${uuid()}/`);

@@ -1,7 +1,7 @@
 // Brings the changes of a collection into a local copy. Several tabs may download at once.
 
 import { requestPage } from "./page_request.js";
-import { inheritProgress, progressKey, readProgress, storePage } from "./progress.js";
+import { deferredKeys, inheritProgress, progressKey, readProgress, storePage } from "./progress.js";
 import { isSuspended } from "./queue.js";
 
 /** @import { ChangesPage } from "../api.js" */
@@ -16,8 +16,6 @@ import { isSuspended } from "./queue.js";
 const PAGE_SIZE = 1_000;
 /** With this many deferred records, pages have all their values again. */
 const MAX_DEFERRED = 10_000;
-/** A tab with another filter can make a download repeat this many requests. */
-const MAX_OVERTAKEN_PAGES = 3;
 const TABLES = ["entities", "meta", "edits", "outcomes"];
 
 /**
@@ -34,12 +32,18 @@ export async function download(client, database, scope, options) {
   const { loadRecovery, signal, onChange, upload, repeat } = options;
   const { collection, prefix, filter } = scope;
   const query = { collection, prefix, where_by_prefix: filter?.json };
+  let mayDefer = true;
   /** @type {(cursor: Cursor) => Promise<ChangesPage>} */
   const request = (cursor) =>
-    requestPage(client, scope, {
-      query: { ...query, ...cursor, allow_behind: true, limit: PAGE_SIZE },
-      signal,
-    });
+    requestPage(
+      client,
+      scope,
+      {
+        query: { ...query, ...cursor, allow_behind: true, limit: PAGE_SIZE },
+        signal,
+      },
+      mayDefer,
+    );
   /** @type {{ since: string, response: Promise<ChangesPage> } | undefined} */
   let prefetched;
   let hasRepeated = false;
@@ -50,6 +54,7 @@ export async function download(client, database, scope, options) {
     const progress = await database.read(["meta"], ({ meta }) => inheritProgress(meta, scope));
     const { isComplete, detour, overflow, awaited } = progress;
     const since = positionOf(progress);
+    mayDefer = deferredKeys(progress).length < MAX_DEFERRED;
     const setAside = progress.mayBeLost ? (await loadRecovery()).setAside : undefined;
     // A record that has left must not look like a lost one.
     const recovery = filter && setAside && { list_left: true };
@@ -113,15 +118,23 @@ export async function download(client, database, scope, options) {
     if (result === "too large") return false;
     if (result === "upload") await upload();
     if (!page || typeof result === "string") continue;
-    const { fits, values, waiting, lastEdit } = result;
+    const { fits, values, deferred = [], waiting, lastEdit } = result;
     // Without edits that wait, readers can take the values as they are.
     const changes = values?.flatMap((value, index) => {
       const { key } = page.items[index];
       const current = waiting || filter?.excludes({ key, value }) ? undefined : { value, lastEdit };
       return value === null ? [] : { collection, key, current };
     });
-    if (changes?.length !== 0 || !isComplete || awaited !== page.awaited) await onChange(changes);
-    if (fits === false || (fits && page.next === null)) return fits;
+    const hasNewState =
+      awaited !== page.awaited || deferred.length !== deferredKeys(progress).length;
+    if (changes?.length !== 0 || !isComplete || hasNewState) await onChange(changes);
+    if (fits === false) return false;
+    if (!fits || page.next !== null) continue;
+    if (!deferred.length) return true;
+    const { requestDeferred } = await loadRecovery();
+    const extra = await requestDeferred(client, { query, signal }, page, deferred);
+    if (!extra) return true;
+    prefetched = { since: page.token, response: Promise.resolve(extra) };
   }
 }
 

@@ -5,6 +5,9 @@ import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 /** @import { Grapevine } from "../grapevine.js" */
 /** @import { Call } from "../types.js" */
 
+/** A value up to this size is never deferred. */
+const SMALL_VALUE_BYTES = 16_000;
+
 /** @type {WeakMap<object, TransferSize>} */
 const sizes = new WeakMap();
 /** @type {WeakMap<Grapevine, Promise<unknown>>} */
@@ -15,17 +18,24 @@ const lastRequests = new WeakMap();
  * @param {Grapevine} client
  * @param {object} scope The pages of one scope share their size.
  * @param {Call} call
+ * @param {boolean} [mayDefer] On a bad line, the page may leave large values out.
  * @returns {Promise<Page>}
  */
-export function requestPage(client, scope, call) {
+export function requestPage(client, scope, call, mayDefer) {
   const size = sizes.get(scope) ?? new TransferSize();
   sizes.set(scope, size);
   const request = async () => {
-    const query = { ...call.query, max_bytes: size.bytes };
+    const query = { ...call.query };
+    const setLimits = () => {
+      query.max_bytes = size.bytes;
+      if (mayDefer && size.bytes < INITIAL_BYTES)
+        query.max_value_bytes = Math.max(size.bytes, SMALL_VALUE_BYTES);
+    };
+    setLimits();
     // The client's next attempt reads the query again.
     const onInterrupted = () => {
       size.shrink();
-      query.max_bytes = size.bytes;
+      setLimits();
     };
     const start = performance.now();
     /** @type {Page} */

@@ -28,8 +28,9 @@ import { rowWriter } from "./rows.js";
  * @property {number} [storedMs] The time of the last page.
  * @property {boolean} [hasDoubtfulRows] A node that is behind has added rows under a filter.
  * @property {string} [awaited] Further positions whose writes the rows contain.
- * @property {{ since: string, isComplete: boolean }} [detour] The progress on nodes that are
- *   behind. Meanwhile `since` stays as it is, and no row is swept.
+ * @property {string[]} [deferred] The keys whose large values the pages have left out.
+ * @property {{ since: string, isComplete: boolean, deferred?: string[] }} [detour] The progress on
+ *   nodes that are behind. Meanwhile `since` stays as it is, and no row is swept.
  * @property {[string, Clock | undefined][]} [deletions] The rows that were deleted last.
  * @property {{ limit: number, excess: number, since: string, skipsRest: boolean }} [overflow] The
  *   collection exceeds `limit`. It may fit after `excess` more deletions.
@@ -38,6 +39,9 @@ import { rowWriter } from "./rows.js";
 const MAX_DELETIONS = 1_000;
 /** A node takes this many awaited positions. */
 const MAX_AWAITED = 8;
+
+/** @param {Progress} progress */
+export const deferredKeys = (progress) => (progress.detour ?? progress).deferred ?? [];
 
 /** @param {Scope} scope */
 export function progressKey({ collection, prefix, access, filter }) {
@@ -83,7 +87,8 @@ export async function overlappingKeys(meta, { collection, prefix }) {
 
 /**
  * Returns the stored value for each change, unless other rows have changed too. It is null for a
- * record that was outside the filter already. If the collection does not fit, its rows are deleted.
+ * record that is deferred, or was outside the filter already. If the collection does not fit, its
+ * rows are deleted.
  * @param {Record<string, Table>} tables
  * @param {Scope} scope
  * @param {Progress} progress
@@ -108,13 +113,21 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
   );
   const putRow = await rowWriter({ entities, meta });
   const deleted = new Map(progress.deletions);
+  const omitted = new Set(deferredKeys(progress));
   const unknown = new Set();
   const values = page.items.map((change, index) => {
     const key = keys[index];
+    if (!change.value && !change.deleted && !change.left) {
+      omitted.add(key);
+      return null;
+    }
     const ours = rows[index] ?? { clock: deleted.get(key) };
     const theirs = { value: change.deleted ? undefined : change.value, clock: change.clock };
+    // This value completes a full read, which replaces even a newer row.
+    const replaces = omitted.delete(key) && !awaited && ours.value && isOld(ours);
     if (change.left && (ours.value ? isForeign?.(ours) : !ours.clock)) return null;
-    const state = compares ? newerState(collection, ours, theirs, Boolean(awaited)) : theirs;
+    const state =
+      compares && !replaces ? newerState(collection, ours, theirs, Boolean(awaited)) : theirs;
     if (awaited && ours.value && !theirs.value && isUnrelated(ours, theirs)) unknown.add(key);
     if (state === ours) return ours.value;
     const mayBeLost = !change.left || filter?.isRolledBack(ours, theirs);
@@ -139,19 +152,24 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
   const hasSwept = isComplete && !compares && !wasEmpty;
   for (const row of hasSwept ? await entities.list(range) : []) {
     if (!isOld(row) || !access.allows(collection, row.key) || isForeign?.(row)) continue;
+    if (omitted.has(row.key)) continue;
     setAside?.(outcomes, row);
     entities.delete([collection, row.key]);
   }
   let excess = maxEntities === Infinity ? 0 : (await entities.count(range)) - maxEntities;
   if (filter && excess > 0) excess = (await filter.count(entities, prefix)) - maxEntities;
   if (excess <= 0) {
-    const fullRead = !isComplete && { wasEmpty, mayBeLost: progress.mayBeLost };
+    const deferred = [...omitted];
+    const fullRead = (!isComplete || omitted.size > 0) && {
+      wasEmpty,
+      mayBeLost: progress.mayBeLost,
+    };
     const next = awaited
-      ? { ...progress, awaited, hasDoubtfulRows, detour: { since, isComplete } }
-      : { since, round: firstRound, isComplete, ...fullRead };
+      ? { ...progress, awaited, hasDoubtfulRows, detour: { since, isComplete, deferred } }
+      : { since, round: firstRound, isComplete, deferred, ...fullRead };
     const deletions = [...deleted].slice(-MAX_DELETIONS);
     meta.put({ ...next, deletions, storedMs: Date.now() }, progressKey(scope));
-    return { fits: true, values: hasSwept ? undefined : values };
+    return { fits: true, deferred, values: hasSwept ? undefined : values };
   }
   entities.clear(range);
   // The positions of other prefixes count on these rows.

@@ -6,7 +6,7 @@ import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./d
 import { download } from "./download.js";
 import { applyEdit, checkEdit, isMerged } from "./edits.js";
 import { enqueue, takeOutcomes } from "./enqueue.js";
-import { readProgress } from "./progress.js";
+import { deferredKeys, readProgress } from "./progress.js";
 import { unitRange } from "./queue.js";
 import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
@@ -92,6 +92,7 @@ export class SyncedStore extends EventTarget {
   state = {
     isOnline: true,
     isBehind: false,
+    deferred: 0,
     complete: [],
     partial: [],
     waiting: 0,
@@ -144,9 +145,11 @@ export class SyncedStore extends EventTarget {
   async start(opening) {
     await Promise.all([this.#count(), opening]);
     const { signal } = this.#stopping;
-    // No event says that the nodes have space again, or have got the missing writes.
+    // No event says that the nodes have space again or the missing writes, or that a line is good.
     const sync = () =>
-      this.#queueSync().then(() => !this.#uploader.suspensionError && !this.state.isBehind);
+      this.#queueSync().then(
+        () => !this.#uploader.suspensionError && !this.state.isBehind && !this.state.deferred,
+      );
     if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
   }
 
@@ -479,10 +482,12 @@ export class SyncedStore extends EventTarget {
       this.#outcomeKeys = outcomeKeys;
       const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
       const isBehind = progress.some(({ detour }) => detour);
+      const deferred = progress.flatMap(deferredKeys).length;
       // The loop must begin to poll.
-      if (isBehind && !this.state.isBehind) this.#syncSoon();
+      if ((isBehind && !this.state.isBehind) || (deferred && !this.state.deferred))
+        this.#syncSoon();
       const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-      this.#set({ waiting, unread, failed, complete, isBehind });
+      this.#set({ waiting, unread, failed, complete, isBehind, deferred });
     });
   }
 

@@ -37,6 +37,7 @@ const NESTED = [
   "texts/maps",
   "texts/users",
   "vendor/qr",
+  "../client/copy/app/deferred",
   "../client/copy/app/patches",
   "../client/copy/app/recovery",
   "../client/copy/app/set_aside",

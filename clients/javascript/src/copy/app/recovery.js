@@ -3,5 +3,6 @@
 // Applications import it with the rest. For an `import()`, a bundler would make a separate file,
 // which is missing after a reload without a network.
 
+export * from "./deferred.js";
 export * from "./set_aside.js";
 export * from "./suspension.js";
