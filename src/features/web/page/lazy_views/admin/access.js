@@ -1,6 +1,6 @@
 // Access tokens: who may do what.
 import { createFirstToken, grapevine } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Ago, ask, Empty, Failure, html, link, nameOfCollection, notify, useAction, useData } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 

@@ -1,7 +1,8 @@
 // The cluster: whether all nodes have the same data, and what is wrong if not. It follows changes by itself.
 import { Grapevine } from "../../../../../../clients/javascript/src/grapevine.js";
 import { grapevine, mayManage } from "../../data.js";
-import { formatAgo, formatDuration, formatNumber, formatSize, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatAgo, formatDuration, formatNumber, formatSize } from "../../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
 import { Layout } from "./layout.js";

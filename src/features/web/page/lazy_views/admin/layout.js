@@ -1,6 +1,6 @@
 // The layout of a sharded cluster: one strip for each node, with the partitions that it has and those that move.
 import { grapevine } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { html, useData } from "../../ui.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").MemberPartitions} MemberPartitions */

@@ -2,7 +2,8 @@
 import { ConflictCount, useConflictCounts } from "../../counts.js";
 import { mayOpen } from "../../data.js";
 import { refusalOf, TEXTS } from "../../texts/transfer.js";
-import { formatSize, language, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatSize, language } from "../../texts.js";
 import { Failure, html, Icon, link, useLatest } from "../../ui.js";
 import { useEffect, useRef } from "../../vendor/hooks.js";
 import { cancel, download, jobEvents, jobs, upload } from "./transfer_job.js";

@@ -1,7 +1,8 @@
 // Shows who stores and requests the most. An admin sets quotas, blocks users and purges prefixes here.
 import { grapevine } from "../../data.js";
 import { TEXTS } from "../../texts/users.js";
-import { formatNumber, formatSize, language, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber, formatSize, language } from "../../texts.js";
 import { Ago, ask, Failure, html, notify, useAction, useData } from "../../ui.js";
 
 const texts = TEXTS[language];

@@ -1,6 +1,7 @@
 // Conflicts: two values of one field, side by side, until somebody chooses.
 import { grapevine, mayWrite } from "../../data.js";
-import { formatBirthday, formatLabel, formatSize, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatBirthday, formatLabel, formatSize } from "../../texts.js";
 import { Ago, Empty, Failure, html, link, notify, useAction, useData } from "../../ui.js";
 import { addressLines } from "./contact_details.js";
 

@@ -1,7 +1,7 @@
 // One contact: its data, its conflicts and its history.
 import { copy, edit, grapevine, mayWrite, readContact } from "../../data.js";
 import { lazy } from "../../lazy.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Ago, ask, deleteOpenItem, Empty, Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
 import { ContactConflicts } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";

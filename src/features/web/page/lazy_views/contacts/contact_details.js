@@ -1,5 +1,6 @@
 // The fields of a contact, each with an icon.
-import { formatBirthday, formatLabel, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatBirthday, formatLabel } from "../../texts.js";
 import { html, Icon, link } from "../../ui.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Contact} Contact */

@@ -2,7 +2,7 @@
 import { applyEdit } from "../../../../../../clients/javascript/src/copy/edits.js";
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { copy, edit, RejectedEdit } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, go, html, IconButton, link, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useRef, useState } from "../../vendor/hooks.js";

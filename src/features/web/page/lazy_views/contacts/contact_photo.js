@@ -1,6 +1,6 @@
 // The photo at the top of a contact, and how a person changes it.
 import { grapevine, mayWrite } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { html, Icon, IconButton } from "../../ui.js";
 import { Avatar } from "../../views/avatar.js";
 

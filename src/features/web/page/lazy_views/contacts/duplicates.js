@@ -1,6 +1,6 @@
 // Contacts that may be the same person.
 import { grapevine, mayWrite } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Empty, Failure, html, link, useData } from "../../ui.js";
 import { Avatar } from "../../views/avatar.js";
 

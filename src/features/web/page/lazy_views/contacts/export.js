@@ -1,6 +1,6 @@
 // The export of all contacts to a file.
 import { grapevine, saveFile } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, html, useAction } from "../../ui.js";
 
 export default function Export() {

@@ -1,6 +1,6 @@
 // The history of a contact: what changed, when, and by whom.
 import { grapevine, mayWrite } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Ago, Empty, Failure, html, notify, useAction, useData } from "../../ui.js";
 import { Value } from "./conflicts.js";
 

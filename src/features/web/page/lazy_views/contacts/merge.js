@@ -1,6 +1,6 @@
 // Merges contacts into one, after a preview of the result.
 import { grapevine, mayWrite } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
 import { Avatar } from "../../views/avatar.js";

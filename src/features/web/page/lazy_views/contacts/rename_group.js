@@ -1,6 +1,6 @@
 // The form that renames a group of contacts.
 import { grapevine } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, go, html, link, notify, useAction } from "../../ui.js";
 import { useLayoutEffect, useRef } from "../../vendor/hooks.js";
 

@@ -2,7 +2,7 @@
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
 import { useSummary } from "../../counts.js";
 import { copy, edit, grapevine, isUnreachable, listContacts, mayWrite, saveFile } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { ask, describe, go, html, IconButton, notify } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { MAX_SELECTED } from "../../views/contacts.js";

@@ -1,6 +1,7 @@
 // The trash: deleted contacts and groups, and how to restore them.
 import { grapevine, mayWrite } from "../../data.js";
-import { formatDuration, formatTime, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatDuration, formatTime } from "../../texts.js";
 import { Ago, ask, Empty, Failure, go, html, Icon, notify, useAction, useData } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 import { Avatar } from "../../views/avatar.js";

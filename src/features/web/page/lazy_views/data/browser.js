@@ -3,7 +3,7 @@
 import { ConflictCount } from "../../counts.js";
 import { DATA, mayOpen } from "../../data.js";
 import { List, useRows } from "../../list.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Empty, Failure, go, html, Icon, link, NewLink } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 

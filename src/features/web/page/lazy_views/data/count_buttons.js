@@ -1,6 +1,6 @@
 // The buttons that add to a number, and take from it.
 import { mayWrite } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { html, Icon } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 

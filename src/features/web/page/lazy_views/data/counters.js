@@ -1,6 +1,7 @@
 // Counters: all of them with their values, and one to change.
 import { grapevine, list, mayWrite, now } from "../../data.js";
-import { formatNumber, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber } from "../../texts.js";
 import { ask, deleteOpenItem, Failure, html, useAction, useData } from "../../ui.js";
 import { Browser } from "./browser.js";
 import { CountButtons } from "./count_buttons.js";

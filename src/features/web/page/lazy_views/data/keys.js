@@ -1,7 +1,8 @@
 // Key-values: browse by prefix, look at a value, and change it.
 import { indentJson } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, list, mayWrite, now, read, saveFile } from "../../data.js";
-import { formatNumber, formatSize, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber, formatSize } from "../../texts.js";
 import { Ago, ask, deleteOpenItem, Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";

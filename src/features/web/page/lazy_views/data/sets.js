@@ -1,6 +1,7 @@
 // Sets: members that every node can add and remove.
 import { grapevine, list, mayWrite, now, read } from "../../data.js";
-import { formatNumber, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber } from "../../texts.js";
 import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useRef, useState } from "../../vendor/hooks.js";

@@ -1,6 +1,6 @@
 // Topics: read live, and write.
 import { changes, grapevine, mayWrite, userName } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Ago, ask, deleteOpenItem, Empty, Failure, html, IconButton, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";

@@ -1,6 +1,6 @@
 // The import of contacts from a file: first a preview, then the import and its report.
 import { texts } from "../../texts/import.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, html } from "../../ui.js";
 import { useEffect, useRef } from "../../vendor/hooks.js";
 import { openFiles, openSources, preview, startImport, TYPES, useJob } from "./import_job.js";

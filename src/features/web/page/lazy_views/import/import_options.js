@@ -1,6 +1,7 @@
 // The choices in the preview of an import. Each change makes a new preview.
 import { texts } from "../../texts/import.js";
-import { formatLabel, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatLabel } from "../../texts.js";
 import { html } from "../../ui.js";
 import { preview } from "./import_job.js";
 

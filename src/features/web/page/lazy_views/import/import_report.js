@@ -1,6 +1,7 @@
 // The result of an import or of its preview: who is new, changed, unchanged or rejected.
 import { texts } from "../../texts/import.js";
-import { formatNumber, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber } from "../../texts.js";
 import { html, link } from "../../ui.js";
 import { useState } from "../../vendor/hooks.js";
 import { Avatar } from "../../views/avatar.js";

@@ -1,7 +1,8 @@
 // The imports that can be undone, and the result of an undo.
 import { grapevine } from "../../data.js";
 import { texts } from "../../texts/import.js";
-import { formatNumber, t } from "../../texts.js";
+import { t } from "../../texts/views.js";
+import { formatNumber } from "../../texts.js";
 import { Ago, ask, Failure, html, link, useData, useLatest } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { refreshAfterUndo } from "./import_job.js";

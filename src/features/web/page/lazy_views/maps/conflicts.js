@@ -1,7 +1,7 @@
 // The conflicts of maps. A deleted map can have some too: the edits that its deletion hides.
 import { grapevine } from "../../data.js";
 import { texts } from "../../texts/maps.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Empty, Failure, html, link, useData } from "../../ui.js";
 import { Choice } from "../contacts/conflicts.js";
 import { formatPath, write } from "./values.js";

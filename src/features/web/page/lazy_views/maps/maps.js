@@ -3,7 +3,7 @@ import { formatJson, uuid } from "../../../../../../clients/javascript/src/util.
 import { ConflictCount } from "../../counts.js";
 import { mayManage } from "../../data.js";
 import { texts } from "../../texts/maps.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Empty, Failure, go, html, IconButton, link, NewLink, useData } from "../../ui.js";
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
 import { Kinds } from "../data/browser.js";

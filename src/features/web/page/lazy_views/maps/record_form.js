@@ -2,7 +2,7 @@
 import { isSame, memberOf } from "../../../../../../clients/javascript/src/copy/edits.js";
 import { copy, edit, grapevine, list, mayWrite, RejectedEdit } from "../../data.js";
 import { texts } from "../../texts/maps.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useId, useLayoutEffect, useState } from "../../vendor/hooks.js";

@@ -3,7 +3,7 @@ import { isSame } from "../../../../../../clients/javascript/src/copy/edits.js";
 import { formatJson, readJson } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayManage } from "../../data.js";
 import { texts } from "../../texts/maps.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { ask, Failure, go, html, link, notify, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useState } from "../../vendor/hooks.js";

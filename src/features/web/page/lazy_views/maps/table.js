@@ -1,7 +1,7 @@
 // Draws records as rows, under headers that sort them.
 import { List } from "../../list.js";
 import { texts } from "../../texts/maps.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Ago, go, html, Icon } from "../../ui.js";
 import { useLayoutEffect, useRef } from "../../vendor/hooks.js";
 import { cellText, cellValue, KEY, UPDATED } from "./columns.js";

@@ -1,7 +1,7 @@
 // Connects a phone: makes an access token for it, and shows what to enter, also as a QR code.
 import { nodeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayManage, NODE_URL } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { Failure, html, link, useAction } from "../../ui.js";
 import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { generate } from "../../vendor/qr.js";

@@ -1,6 +1,6 @@
 // The settings for a phone. The QR code of "Connect a phone" opens this view there, without signing in.
 import { NODE_URL, PATH } from "../../data.js";
-import { t } from "../../texts.js";
+import { t } from "../../texts/views.js";
 import { html, IconButton, notify, Overlay } from "../../ui.js";
 
 /** Nodes do not check the user name, but phones ask for one. */
