@@ -1,0 +1,88 @@
+// The page of a technician: see docs/guides/work-orders.md.
+import { attachmentsOf, Grapevine, LocalCopy } from "http://127.0.0.1:7801/client.js";
+
+// A real application gets both from its login.
+const { team, token } = Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+
+const copy = await LocalCopy.open(new Grapevine({ token }), {
+  name: team,
+  collections: ["maps"],
+  prefix: "acme/orders/",
+  where: { "acme/orders/": { team } },
+});
+const orders = copy.collection("acme/orders/");
+
+document.querySelector("h1").textContent = `Orders of team ${team}`;
+copy.status.subscribe(({ isOnline, waiting, waitingFiles }) => {
+  const text = `${isOnline ? "Online" : "Offline"}, ${waiting + waitingFiles} to send`;
+  document.querySelector("[role=status]").textContent = text;
+});
+orders.query().subscribe((records) => showForms("order", records, "_id", showOrder));
+copy.addEventListener("change", showRefusals);
+await showRefusals();
+
+/** Shows one form for each item. Existing forms stay, because somebody may be typing in them. */
+function showForms(name, items, idField, show) {
+  const list = document.getElementById(`${name}s`);
+  const template = document.getElementById(name).content.firstElementChild;
+  const unused = new Map([...list.children].map((form) => [form.dataset.id, form]));
+  for (const item of items) {
+    const id = String(item[idField]);
+    const form = unused.get(id) ?? list.appendChild(template.cloneNode(true));
+    unused.delete(id);
+    form.dataset.id = id;
+    show(form, item);
+  }
+  for (const form of unused.values()) form.remove();
+}
+
+function showOrder(form, order) {
+  const approval = "approved_hours" in order ? `${order.approved_hours} hours` : "not";
+  form.ariaLabel = order.title;
+  form.querySelector("h2").textContent = order.title;
+  form.querySelector("p").textContent = `${order.status}, ${approval} approved`;
+  showPhotos(form.querySelector("figure"), attachmentsOf(order.photos));
+  form.photo.onchange = async () => {
+    for (const file of form.photo.files) await orders.attach(order._id, "photos", file);
+    form.photo.value = "";
+  };
+  // An edited form keeps its draft, so that a value which arrives meanwhile gives a conflict.
+  if ([form.hours, form.note].some((input) => input.value !== input.defaultValue)) return;
+  const draft = orders.draft(order);
+  editWork(form, order, (patch) => orders.update(order._id, patch, draft));
+}
+
+function showPhotos(figure, photos) {
+  const images = photos.map((photo) => {
+    const existing = document.getElementById(photo.file);
+    if (existing) return existing;
+    const image = Object.assign(new Image(), { id: photo.file, alt: photo.name ?? "Photo" });
+    image.onload = () => URL.revokeObjectURL(image.src);
+    const file = orders.file(photo);
+    file.url().then((url) => image.setAttribute("src", url), console.warn);
+    return image;
+  });
+  figure.replaceChildren(...images);
+}
+
+/** Refused edits have their own list, because their orders may have left the device. */
+async function showRefusals() {
+  const refusals = (await copy.outcomes()).filter(({ status }) => status === "rejected");
+  showForms("refusal", refusals, "seq", (form, { seq, edit, why }) => {
+    form.ariaLabel = `Refused edit ${seq}`;
+    form.querySelector("p").textContent = `${edit.key} was not saved: ${why}`;
+    form.discard.onclick = () => copy.forget(seq);
+    editWork(form, edit.patch, (patch) => copy.resend(seq, { ...edit, patch }));
+  });
+}
+
+/** Fills in the hours and the note, and calls `save` with the patch that finishes the order. */
+function editWork(form, work, save) {
+  form.hours.defaultValue = work.hours ?? "";
+  form.note.defaultValue = work.note ?? "";
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    save({ status: "done", hours: form.hours.valueAsNumber, note: form.note.value || null });
+    form.reset();
+  };
+}
