@@ -118,6 +118,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
     };
     let file = file.ok_or_else(|| Problem::not_found(format!("the page has no file {name}")))?;
     let version = VERSION.as_str();
+    let is_code = media_type(name) == SCRIPT || media_type(name) == STYLES;
     let plain = match file.data {
         data if name == PAGE => {
             let html = String::from_utf8_lossy(&data).replace(PRELOADS, &preloads());
@@ -129,8 +130,8 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
             .replace("from \"./", &format!("from \".{FOLDER}{version}/client/"))
             .into(),
         // The comments of libraries name their licenses.
-        data if media_type(name) == SCRIPT && !name.starts_with("page/vendor/") => {
-            without_comments(&String::from_utf8_lossy(&data))
+        data if is_code && !name.starts_with("page/vendor/") => {
+            minified(&String::from_utf8_lossy(&data))
                 .replace(CLIENT_IN_REPOSITORY, "client/")
                 .into()
         }
@@ -158,20 +159,25 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
     Ok(response)
 }
 
-/// Empties the lines that have only a comment. Browsers load less, and report errors with the line
-/// numbers of the source.
-fn without_comments(script: &str) -> String {
+/// Removes indentation, type annotations and the text of comment lines. Browsers load less, and
+/// report errors with the line numbers of the source.
+fn minified(code: &str) -> String {
     let mut output = String::new();
     let mut is_in_block = false;
-    for line in script.split_inclusive('\n') {
-        let text = line.trim();
+    for text in code.lines().map(str::trim) {
         is_in_block |= text == "/**";
-        let is_short_doc = text.starts_with("/** ") && text.find("*/") == Some(text.len() - 2);
-        output.push_str(if is_in_block || is_short_doc || text.starts_with("// ") {
-            "\n"
-        } else {
-            line
-        });
+        let is_short_comment = text.starts_with("/*") && text.find("*/") == Some(text.len() - 2);
+        if !(is_in_block || is_short_comment || text.starts_with("// ")) {
+            let mut rest = text;
+            while let Some((before, annotation)) = rest.split_once("/** @")
+                && let Some((_, after)) = annotation.split_once("*/ ")
+            {
+                output.push_str(before);
+                rest = after;
+            }
+            output.push_str(rest);
+        }
+        output.push('\n');
         is_in_block &= !text.ends_with("*/");
     }
     output
@@ -189,13 +195,14 @@ fn preloads() -> String {
         .concat()
 }
 
+const STYLES: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 fn media_type(name: &str) -> HeaderValue {
     HeaderValue::from_static(match name.rsplit_once('.').map(|(_, end)| end) {
         Some("html") => "text/html; charset=utf-8",
         Some("js") => SCRIPT,
-        Some("css") => "text/css; charset=utf-8",
+        Some("css") => STYLES,
         Some("svg") => "image/svg+xml",
         Some("webmanifest") => "application/manifest+json",
         _ => "text/plain; charset=utf-8",
