@@ -7,48 +7,8 @@ import { useEffect } from "./vendor/hooks.js";
 /** The longest wait for `preload`, and the period at which a view without its module looks for a network. */
 const [PRELOAD_MS, RETRY_MS] = [30_000, 2_000];
 
-/** The modules that other modules import on demand. They are needed without a network too. */
-const NESTED = [
-  "lazy_views/data/browser",
-  "lazy_views/data/count_buttons",
-  "lazy_views/contacts/contact_details",
-  "lazy_views/contacts/contact_draft",
-  "lazy_views/contacts/contact_photo",
-  "lazy_views/contacts/history",
-  "lazy_views/import/import",
-  "lazy_views/import/import_job",
-  "lazy_views/import/import_options",
-  "lazy_views/import/import_report",
-  "lazy_views/import/import_undo",
-  "lazy_views/admin/layout",
-  "lazy_views/maps/columns",
-  "lazy_views/maps/conflicts",
-  "lazy_views/maps/query",
-  "lazy_views/maps/record_form",
-  "lazy_views/maps/schema_editor",
-  "lazy_views/maps/schemas",
-  "lazy_views/maps/sorted_records",
-  "lazy_views/maps/source",
-  "lazy_views/maps/table",
-  "lazy_views/maps/values",
-  "texts/import",
-  "lazy_views/admin/transfer_job",
-  "texts/transfer",
-  "texts/maps",
-  "texts/users",
-  "texts/views",
-  "texts/views_en",
-  "texts/views_vi",
-  "vendor/qr",
-  "../client/copy/app/deferred",
-  "../client/copy/app/patches",
-  "../client/copy/app/recovery",
-  "../client/copy/app/set_aside",
-  "../client/copy/app/suspension",
-  "../client/copy/app/where",
-];
-/** The paths of the modules that are loaded on demand. */
-export const lazyModules = NESTED.map((name) => new URL(`${name}.js`, import.meta.url).pathname);
+/** The paths of the views that are loaded on demand. @type {string[]} */
+export const lazyModules = [];
 
 const pathOf = (/** @type {string} */ name) => new URL(`lazy_views/${name}.js`, import.meta.url).pathname;
 
