@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     access::world::token_of,
     support::{
-        nodes::{TestCluster, TestNode},
+        nodes::{TestCluster, TestNode, all_equal},
         responses::{expect, expect_problem, send},
         wait::eventually,
     },
@@ -36,10 +36,14 @@ async fn put(node: &TestNode, records: impl Iterator<Item = (String, Value)>) {
 
 /// Stores a schema for `o/`, and builds its indexes on all nodes.
 async fn put_schema(node: &TestNode) {
+    put_schema_on(node, &node.replicas).await;
+}
+
+async fn put_schema_on(node: &TestNode, replicas: &[TestNode]) {
     let schema = json!({"x-indexes": ["a", "b", "a.b"], "required": ["a"]});
     let response = node.json("PUT", "/v1/schemas/o%2F", &schema).await;
     assert_eq!(response.status(), 204);
-    for store in node.replicas.iter().chain([node]).map(TestNode::store) {
+    for store in replicas.iter().chain([node]).map(TestNode::store) {
         eventually("the indexes", || async {
             while store.update_indexes().await.expect("the store works") {}
             let snapshot = store.snapshot();
@@ -193,6 +197,21 @@ async fn results_and_cursors_are_the_same_with_and_without_an_index() {
 #[tokio::test]
 async fn results_are_the_same_with_a_layout() {
     check_shared_cases(&TestNode::start_api().sharded(2, 1).await).await;
+}
+
+#[tokio::test]
+async fn one_replica_with_a_ready_index_is_enough_for_an_order() {
+    let node = TestNode::start_api().sharded(2, 2).await;
+    put(
+        &node,
+        (0..6).map(|key: i32| (format!("o/{key}"), json!({"a": -key}))),
+    )
+    .await;
+    all_equal(&[&node.replicas[0], &node.replicas[1]]).await;
+    put_schema_on(&node, &node.replicas[1..]).await;
+    let lister = Lister(&node, None);
+    lister.check("order=a&limit=4", "5 4 3 2 1 0").await;
+    lister.check(r#"where={"a":{"lt":-2}}"#, "3 4 5").await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! A filter means the same in the local copy of the JavaScript client. Both are tested with the
 //! cases in `clients/javascript/tests/filter_cases.json`.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
@@ -161,11 +161,16 @@ impl FieldFilter {
         comparisons.filter_map(|comparison| comparison.path.split('.').next())
     }
 
-    /// Returns true if all comparisons hold. It decodes only the fields that they name.
+    /// Returns true if all comparisons hold. It decodes only the fields that they name, each once.
     #[must_use]
     pub fn matches(&self, map: &Map<'_>) -> bool {
-        let holds = |comparison: &Comparison| comparison.holds(&map.value_at(&comparison.path));
-        self.comparisons.iter().all(holds)
+        let mut fields = BTreeMap::new();
+        self.comparisons.iter().all(|comparison| {
+            let mut names = comparison.path.split('.');
+            let name = names.next().unwrap_or_default();
+            let field: &Value = fields.entry(name).or_insert_with(|| map.value_at(name));
+            comparison.holds(names.fold(field, |value, name| &value[name]))
+        })
     }
 
     /// Like [`Self::matches`], for the fields of a map as a JSON object.

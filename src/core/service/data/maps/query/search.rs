@@ -30,6 +30,8 @@ const TURN_BUDGETS: [usize; 4] = [256, 1_024, 4_096, 16_384];
 const PAGE_BUDGET: usize = 20_000;
 /// A map costs one more read for each such number of bytes.
 const BYTES_PER_READ: usize = 4_096;
+/// The same for a map that is checked against its schemas, which takes much longer.
+const CHECKED_BYTES_PER_READ: usize = 256;
 /// A lookup collects this many bytes of keys for the cost of one read. A row counts at least 64.
 const KEY_BYTES_PER_READ: usize = 512;
 /// The budget for maps that an index cannot sort: those of a user who may not read all of it, and
@@ -230,8 +232,7 @@ impl Search<'_> {
         {
             candidates.extend(self.candidates(prefix, field, budget)?);
         }
-        let fewest = candidates.into_iter().min_by_key(Vec::len);
-        let Some(mut keys) = fewest.filter(|keys| order.is_none() || keys.len() <= budget) else {
+        let Some(mut keys) = candidates.into_iter().min_by_key(Vec::len) else {
             return Ok(false);
         };
         keys.sort_unstable();
@@ -269,7 +270,7 @@ impl Search<'_> {
         };
         let mut keys = Vec::new();
         let mut bytes = 0;
-        let max_bytes = budget * KEY_BYTES_PER_READ;
+        let mut is_too_many = false;
         if !rows.is_empty() {
             index.scan(
                 self.snapshot,
@@ -280,11 +281,14 @@ impl Search<'_> {
                     self.stats.index_rows.inc();
                     bytes += key.len().max(64);
                     keys.extend(key.starts_with(prefix).then(|| key.to_owned()));
-                    break_if(bytes > max_bytes)
+                    // An order by a field must read the map of each key.
+                    is_too_many = bytes > budget * KEY_BYTES_PER_READ
+                        || (self.query.order.is_some() && keys.len() > budget);
+                    break_if(is_too_many)
                 },
             )?;
         }
-        Ok((bytes <= max_bytes).then_some(keys))
+        Ok((!is_too_many).then_some(keys))
     }
 
     fn read(&mut self, key: &str) -> Result<(), ServiceError> {
@@ -300,7 +304,12 @@ impl Search<'_> {
 
     /// Adds a map to the page if it matches.
     fn check(&mut self, id: &EntityId, entity: &Entity) -> Result<(), ServiceError> {
-        self.cost += 1 + entity.encoded_bytes() / BYTES_PER_READ;
+        let unit = if self.query.only_invalid {
+            CHECKED_BYTES_PER_READ
+        } else {
+            BYTES_PER_READ
+        };
+        self.cost += 1 + entity.encoded_bytes() / unit;
         let map = Map::read(entity, self.now_ms);
         let Some(map) = map.filter(|map| self.query.filter.matches(map)) else {
             return Ok(());
