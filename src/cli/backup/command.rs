@@ -31,9 +31,9 @@ use crate::{
 /// The environment variable with the cluster secret.
 const SECRET_VARIABLE: &str = "GRAPEVINE_CLUSTER_SECRET";
 
-/// A cluster with tokens has a secret, so its backups are sealed.
-const UNSEALED_TOKENS: &str = "the backup has access tokens but no seal, so it may be forged; if \
-    its cluster ran with --insecure, add that flag";
+/// Schemas count too: they share a version vector with the tokens, and a forged one hides writes.
+const UNSEALED_TOKENS: &str = "the backup has schemas or access tokens but no seal, so it may be \
+    forged; if its cluster had no secret, add --insecure";
 
 /// Write a consistent backup of all data of a node to a file
 ///
@@ -102,7 +102,7 @@ pub(crate) struct Restore {
         value_name = "FILE"
     )]
     secret_file: Option<PathBuf>,
-    /// Accept the access tokens of a backup without a seal, from a cluster that ran with --insecure
+    /// Accept the schemas and access tokens of a backup without a seal
     #[arg(long)]
     insecure: bool,
     /// Make a separate copy, for tests or to look at old data, instead of a member
