@@ -433,7 +433,9 @@ impl From<StoreError> for ServiceError {
             StoreError::Row { .. } | StoreError::Codec(_) | StoreError::Key(_) => {
                 Self::internal(error)
             }
-            StoreError::EntityTooLarge { .. } => Self::too_large(None, error.to_string()),
+            StoreError::EntityTooLarge { .. } | StoreError::TooManyDeadlines(_) => {
+                Self::too_large(None, error.to_string())
+            }
             StoreError::Overloaded => Self::Overloaded(error.to_string()),
             StoreError::Remote(error) => match error.downcast() {
                 Ok(error) => *error,

@@ -64,6 +64,9 @@ pub enum StoreError {
         /// The maximum number of bytes that a row may have.
         limit: usize,
     },
+    /// The write adds a deadline to an entity with an index that has too many. No state changed.
+    #[error("the values of {0} would expire at too many different times; set its lifetime again")]
+    TooManyDeadlines(Box<grapevine_model::EntityId>),
     /// The replica has written 2^64 - 1 times to one partition, or the clock is exhausted.
     #[error("this incarnation of the node cannot make more writes")]
     Exhausted,

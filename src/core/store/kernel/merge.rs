@@ -3,7 +3,9 @@
 use std::{cmp::Ordering, collections::BTreeSet, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Entity, Fence, FieldCell, FieldKey, VersionVector};
-use grapevine_model::{EntityCells, EntityId, PartitionId, PartitionSet, PartitionState};
+use grapevine_model::{
+    EntityCells, EntityId, FieldIndex, PartitionId, PartitionSet, PartitionState,
+};
 
 use super::{
     WriteBatch,
@@ -95,6 +97,7 @@ impl WriteBatch<'_> {
         let mut entity = stored.entity;
         let is_new = entity.is_empty();
         let old_data_bytes = entity.data_bytes();
+        let max_deadlines = self.max_deadlines(id, &entity);
         let old_entity = self.keeps_history(id).then(|| entity.clone());
 
         if !entity.merge_fence(fence) {
@@ -119,6 +122,9 @@ impl WriteBatch<'_> {
         if !self.has_space && PartitionSet::USER.contains(partition) && (has_grown || is_new) {
             return Err(StoreError::NoSpace(ONLY_DELETIONS.to_owned()));
         }
+        if max_deadlines.is_some_and(|max| FieldIndex::deadline_count(&entity) > max) {
+            return Err(StoreError::TooManyDeadlines(Box::new(id.clone())));
+        }
         self.check_unique_dots(partition, id, &old_rows, &entity)?;
         let row_bytes = self.replace(partition, state, id, &old_rows, &entity)?;
         self.update_history(partition, id, old_entity.as_ref(), &entity)?;
@@ -137,6 +143,13 @@ impl WriteBatch<'_> {
             });
         }
         Ok(true)
+    }
+
+    /// Returns the number of deadlines that `entity` may have after a write, if that is limited.
+    fn max_deadlines(&self, id: &EntityId, entity: &Entity) -> Option<usize> {
+        let is_limited =
+            self.origin == CellOrigin::Local && !self.state.indexes().covering(id).is_empty();
+        is_limited.then(|| FieldIndex::deadline_count(entity).max(FieldIndex::MAX_DEADLINES))
     }
 
     fn keeps_history(&self, id: &EntityId) -> bool {

@@ -5,7 +5,8 @@ use std::{
 };
 
 use grapevine_contacts::SCHEMA;
-use grapevine_model::map::MapEdit;
+use grapevine_crdt::raw::Entity;
+use grapevine_model::{FieldIndex, map::MapEdit};
 use grapevine_store::{Rows as _, Store, StoreOptions, Table};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
@@ -147,6 +148,31 @@ async fn a_query_for_one_user_reads_only_their_entries_also_after_a_rebuild() ->
         assert_eq!(entries(&store, "users/ann/orders/"), expected);
         store.close().await;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_a_map_with_an_index_has_a_limit_of_deadlines() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(directory.path());
+    define(&store, "orders/", &["rank"]).await;
+    finish_builds(&store).await;
+    for (key, expected) in [("orders/1", FieldIndex::MAX_DEADLINES), ("notes/1", 12)] {
+        let mut accepted = 0;
+        for deadline_ms in 1..=12_u64 {
+            let write = store.write(map_id(key), move |edit| {
+                // Like an offline edit, the write has not seen the others.
+                let empty = Entity::default();
+                let map = MapEdit::new(&empty, edit.dot, edit.time, 0);
+                let fields = patch(json!({deadline_ms.to_string(): 1}));
+                Ok::<_, Infallible>((map.put(&fields, Some(deadline_ms)), ()))
+            });
+            accepted += usize::from(write.await.is_ok());
+        }
+        assert_eq!(accepted, expected, "{key}");
+        write(&store, [(key.to_owned(), 1)].into()).await;
+    }
+    store.close().await;
     Ok(())
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the entries of a map depend only on its key and its cells, never on the time.
 
+use std::collections::BTreeMap;
+
 use grapevine_crdt::raw::{Entity, LazyOrMap};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +32,17 @@ impl FieldIndex {
     pub const CATALOG_TAG: u8 = 33;
     /// The first byte of the entries of these indexes.
     pub const ENTRY_TAG: u8 = 34;
+    /// Maximum [`Self::deadline_count`] to which a local write can raise a map with an index. Each
+    /// deadline can add entries, and each offline edit can bring a deadline.
+    pub const MAX_DEADLINES: usize = 8;
+
+    /// Returns the number of different times at which parts of a map expire.
+    #[must_use]
+    pub fn deadline_count(entity: &Entity) -> usize {
+        let times = clean_up_times(entity);
+        // One time without bytes may be that of a clean-up, and no deadline.
+        times.len() - usize::from(times.values().any(|bytes| *bytes == 0))
+    }
 
     /// Returns the indexes that an entity defines.
     #[must_use]
@@ -71,15 +84,20 @@ impl FieldIndex {
             return;
         };
         let end_ms = map.expires_ms.unwrap_or(u64::MAX);
-        let deadlines = entity
-            .may_need_clean_up()
-            .then(|| LazyOrMap::clean_up_times(entity).into_keys());
-        let times = [0].into_iter().chain(deadlines.into_iter().flatten());
+        let times = [0].into_iter().chain(clean_up_times(entity).into_keys());
         for time_ms in times.take_while(|time_ms| *time_ms < end_ms) {
             map.expire_values(time_ms);
             for (position, index) in indexes.clone().enumerate() {
                 visit(position, &index_term(&map.value_at(&index.field)));
             }
         }
+    }
+}
+
+fn clean_up_times(entity: &Entity) -> BTreeMap<u64, usize> {
+    if entity.may_need_clean_up() {
+        LazyOrMap::clean_up_times(entity)
+    } else {
+        BTreeMap::new()
     }
 }
