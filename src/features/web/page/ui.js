@@ -131,9 +131,14 @@ export function deleteOpenItem(remove, view) {
 export function useData(load, inputs, { everyMs, isLive = true } = {}) {
   const [state, setState] = useState(/** @type {{ data?: T, error?: unknown, isLoaded: boolean }} */ ({ isLoaded: false }));
   const lastRequestId = useRef(0);
+  const displayedId = useRef(0);
   const reload = useCallback(() => {
     const requestId = ++lastRequestId.current;
-    const isLatest = () => requestId === lastRequestId.current;
+    // Data can change faster than a node responds, so a view cannot wait for the last request.
+    const isLatest = () => {
+      displayedId.current = Math.max(displayedId.current, requestId);
+      return requestId === displayedId.current;
+    };
     load().then(
       (data) => isLatest() && setState({ data, isLoaded: true }),
       (error) => isLatest() && setState((old) => ({ ...old, error, isLoaded: true })),
@@ -150,7 +155,7 @@ export function useData(load, inputs, { everyMs, isLive = true } = {}) {
     const timer = everyMs ? setInterval(() => document.hidden || reload(), everyMs) : 0;
     return () => {
       isOpen = false;
-      lastRequestId.current++;
+      displayedId.current = ++lastRequestId.current;
       clearInterval(timer);
       stop();
     };
