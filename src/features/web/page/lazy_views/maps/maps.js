@@ -38,7 +38,7 @@ export default function Maps({ route: [kind = "", id = ""] }) {
   const schemas = schemasOf(all, query.prefix);
   const where = parseFilter(query.filter, schemas);
   const rules = formatJson(all.map(({ prefix, schema }) => [prefix, schema]));
-  const { rows, isLoading, count, sample, cache } = useRecords(query, where ?? {}, schemas, rules);
+  const { rows, isLoading, isPartial, count, sample, cache } = useRecords(query, where ?? {}, schemas, rules);
   const isEmpty = !isLoading && rows?.length === 0 && rows.isDone && !rows.error;
   const isNarrowed = query.prefix || query.filter || query.invalid;
   const total = isLoading || count === undefined ? !rows?.error && texts.loading : texts.count(count);
@@ -66,6 +66,7 @@ export default function Maps({ route: [kind = "", id = ""] }) {
       <${Prefixes} prefix=${query.prefix} schemas=${all} folders=${sample.folders} update=${update} />
       <${Failure} error=${where ? !isLoading && rows?.error : texts.badFilter} />
       ${cache?.isTruncated && html`<p class="note" role="alert">${texts.truncated}</p>`}
+      ${isPartial && html`<p class="note" role="alert">${texts.partial}</p>`}
       <div class="maps-rows">
         ${rows && html`<${Table} ...${{ rows, sample, schemas, query, update, isLoading }} selected=${kind === "id" ? id : undefined} />`}
         ${isEmpty && html`<${Empty} title=${isNarrowed ? texts.noMatch : texts.empty} help=${isNarrowed ? texts.noMatchHelp : texts.emptyHelp} />`}

@@ -11,6 +11,17 @@ const MAX_CHARS = 40_000_000;
 /** With more changed keys, one scan is cheaper than a request for each. */
 const MAX_CHANGED_KEYS = 200;
 
+/** One page can be a long scan. A request that ends early leaves the node with its work, and is repeated. */
+const SCAN_TIMEOUT_MS = 30_000;
+
+/**
+ * @param {import("../../../../../../clients/javascript/src/types.js").Call["query"]} query @param {AbortSignal} [signal]
+ * @returns {Promise<{ items: MapEntry[], next: string | null, count?: number }>}
+ */
+export function requestPage(query, signal) {
+  return grapevine.request("GET", "/v1/maps", { query, signal, timeoutMs: SCAN_TIMEOUT_MS });
+}
+
 /** Sorts as a node does. @param {MapEntry[]} records @param {{ order: string, descending: boolean }} query */
 export function sortRecords(records, { order, descending }) {
   const entries = records.map((record) => ({ record, value: cellValue(record, order) }));
@@ -100,6 +111,6 @@ export class RecordCache {
 
   /** @param {object} query @returns {Promise<{ items: MapEntry[], next: string | null }>} */
   #request(query) {
-    return grapevine.request("GET", "/v1/maps", { query: { ...this.#selection, ...query }, signal: this.#closing.signal });
+    return requestPage({ ...this.#selection, ...query }, this.#closing.signal);
   }
 }

@@ -1,14 +1,14 @@
 // The rows of the table and their number: from a node, or from the copy if no node responds.
 import { matches, parseWhere } from "../../../../../../clients/javascript/src/copy/app/where.js";
 import { formatJson, sleep } from "../../../../../../clients/javascript/src/util.js";
-import { grapevine, read } from "../../data.js";
+import { read } from "../../data.js";
 import { useRows } from "../../list.js";
 import { onChange } from "../../ui.js";
 import { useEffect, useMemo, useState } from "../../vendor/hooks.js";
 import { KEY, Sample } from "./columns.js";
-import { RecordCache, sortRecords } from "./sorted_records.js";
+import { RecordCache, requestPage, sortRecords } from "./sorted_records.js";
 
-/** @typedef {{ items: import("./columns.js").MapEntry[], next: string | null, count?: number }} Page */
+/** @typedef {{ items: import("./columns.js").MapEntry[], next: string | null, count?: number, isPartial?: boolean }} Page */
 
 const FIRST_ROWS = 100;
 const MORE_ROWS = 500;
@@ -57,12 +57,13 @@ export function useRecords(query, where, schemas, rules) {
   const cache = useMemo(() => (hasIndex ? undefined : new RecordCache(selection)), [selection, hasIndex]);
   useEffect(() => () => cache?.close(), [cache]);
 
+  const [isPartial, setIsPartial] = useState(false);
   const readPage = useMemo(() => {
     /** @type {(cursor: string | null) => Promise<Page>} */
     const fromNode = async (cursor) => {
       if (cache) return { items: sortRecords(await cache.read(), query), next: null };
       const paging = { order, descending: descending || undefined, cursor, limit: cursor ? MORE_ROWS : FIRST_ROWS };
-      return grapevine.request("GET", "/v1/maps", { query: { ...selection, ...paging } });
+      return requestPage({ ...selection, ...paging });
     };
     /** @type {(copy: import("../../../../../../clients/javascript/src/copy/synced_store.js").SyncedStore) => Promise<Page>} */
     const fromCopy = async (copy) => {
@@ -74,11 +75,13 @@ export function useRecords(query, where, schemas, rules) {
           query,
         ),
         next: null,
+        isPartial: !copy.state.complete.includes("maps"),
       };
     };
     return async (/** @type {string | null} */ cursor) => {
       const page = await (cursor || invalid ? fromNode(cursor) : read("maps", () => fromNode(null), fromCopy, NODE_WAIT_MS));
       sample.add(page.items);
+      setIsPartial(Boolean(page.isPartial));
       return page;
     };
   }, [selection, cache, order, descending]);
@@ -88,7 +91,7 @@ export function useRecords(query, where, schemas, rules) {
   // Only the visible pages follow changes, so the length of a longer list can be old.
   const isWhole = rows?.isDone && (cache || rows.length < FIRST_ROWS);
   const count = useCount(isLoading || isWhole ? undefined : selection) ?? (rows?.isDone ? rows.length : undefined);
-  return { rows, isLoading, count, sample, cache };
+  return { rows, isLoading, isPartial, count, sample, cache };
 }
 
 /** Returns the number of records on the node, once it is known. @param {object | undefined} selection */
@@ -104,7 +107,7 @@ function useCount(selection) {
       let cursor = null;
       do {
         /** @type {Page} */
-        const page = await grapevine.request("GET", "/v1/maps", { query: { ...selection, count: true, cursor }, signal });
+        const page = await requestPage({ ...selection, count: true, cursor }, signal);
         sum += page.count ?? 0;
         cursor = page.next;
       } while (cursor);
