@@ -115,6 +115,8 @@ export function RecordForm({ name, schemas }) {
   /** @type {Violation[] | undefined} */
   const refusal = /** @type {any} */ (failure)?.problem?.errors;
   const errors = refusal ?? map?.errors ?? [];
+  // The field of the first error may be out of view.
+  const summary = errors.filter((error, index) => (refusal && index === 0) || !fields.includes(pathOf(error)[0]));
   const newInput = (/** @type {"field" | "text"} */ part, /** @type {string} */ label) => ({
     value: added[part],
     placeholder: label,
@@ -151,7 +153,7 @@ export function RecordForm({ name, schemas }) {
           errors.length > 0 &&
           html`<div class="failure" role="alert">
             ${refusal ? texts.refused : texts.invalidHelp}
-            ${errors.filter((error) => !fields.includes(pathOf(error)[0])).map((error) => html`<p>${formatViolation(error)}</p>`)}
+            ${summary.map((error) => html`<p>${formatViolation(error)}</p>`)}
           </div>`
         }
         ${
