@@ -327,8 +327,8 @@ async fn settling_a_conflict_is_judged_like_any_write() {
     let [office, ann, _] = actors(&node, &tokens);
     let order = json!({"status": "open", "approved": true});
     office.call("PUT", ORDER, order, 201).await;
-    let older = json!([{"op": "patch", "patch": {"approved": false, "status": "done"}}]);
-    office.merge("order1", 60_000, older).await;
+    let edits = json!([{"op": "patch", "patch": {"approved": false, "status": "done"}}]);
+    office.merge("order1", 60_000, edits).await;
     let stricter = json!({"properties": {"status": {"const": "open"}}});
     office
         .call("PUT", "/v1/schemas/order1", stricter, 204)

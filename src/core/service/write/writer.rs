@@ -85,6 +85,7 @@ pub trait OtherPartitions: Debug + Send + Sync {
 }
 
 /// Makes the writes of a command, and records which writes a node must have to show the result.
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 pub struct CommandWriter<'a, 'w> {
     /// The commit that the writes are added to.
     pub batch: BatchWriter<'a, 'w>,

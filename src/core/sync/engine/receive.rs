@@ -7,7 +7,7 @@ use super::{
     peers::violation::Violation,
     reports::relay,
     step::Step,
-    transfer::{comparison, pulls::PullOutcome, push, scope, serve, transfers::Transfers},
+    transfer::{comparison, pulls::PullOutcome, push, scope, serve},
 };
 use crate::{DeltaRequest, Message, PageId, Report, ReportKind, ShardStatus, StableCut};
 
@@ -44,11 +44,9 @@ impl Engine {
         let confirmations = &mut self.moves.confirmations;
         let cluster = &mut self.cluster;
         let transfers = &mut self.transfers;
-        let Transfers {
-            pulls,
-            rejoins,
-            repairs,
-        } = transfers;
+        let pulls = &mut transfers.pulls;
+        let rejoins = &mut transfers.rejoins;
+        let repairs = &mut transfers.repairs;
         match message {
             Message::Hello(_) | Message::CallHello(..) => return Err(Violation::Hello),
             Message::Gossip { .. }

@@ -115,8 +115,8 @@ async fn no_requests_of_users_change_or_hide_a_read_only_field() {
         let approval = json!({"round": round});
         for key in &keys {
             let path = format!("/v1/maps/{key}");
-            let patch = office.request("PATCH", &path, &json!({"approved": approval}));
-            assert!(send(patch).await.status().is_success());
+            let write = office.request("PATCH", &path, &json!({"approved": approval}));
+            assert!(send(write).await.status().is_success());
             let history = vec((0..2_usize, request()), 1..6).new_tree(&mut runner);
             let history = history.expect("no case is rejected").current();
             println!("{key}: {history:?}");
