@@ -178,6 +178,8 @@ export interface Schemas {
   ImportInfo: ImportInfo;
   ImportReport: ImportReport;
   ImportUndoReport: ImportUndoReport;
+  IndexStatus: IndexStatus;
+  InvalidRecord: InvalidRecord;
   KeptContact: KeptContact;
   KeyEntry: KeyEntry;
   KeyLocation: KeyLocation;
@@ -188,6 +190,7 @@ export interface Schemas {
   ListedContact: ListedContact;
   LogLevel: LogLevel;
   MapEntry: MapEntry;
+  MapPage: MapPage;
   Member: Member;
   MemberMoves: MemberMoves;
   MemberPartitions: MemberPartitions;
@@ -211,11 +214,12 @@ export interface Schemas {
   Page_Duplicates: Page_Duplicates;
   Page_Hint: Page_Hint;
   Page_ImportInfo: Page_ImportInfo;
+  Page_InvalidRecord: Page_InvalidRecord;
   Page_KeyEntry: Page_KeyEntry;
   Page_Lease: Page_Lease;
-  Page_MapEntry: Page_MapEntry;
   Page_Message: Page_Message;
   Page_MetadataItem: Page_MetadataItem;
+  Page_SchemaEntry: Page_SchemaEntry;
   Page_SetEntry: Page_SetEntry;
   Page_Tally: Page_Tally;
   Page_TokenInfo: Page_TokenInfo;
@@ -248,6 +252,8 @@ export interface Schemas {
   RetentionBody: RetentionBody;
   RevokeAllBody: RevokeAllBody;
   Route: Route;
+  SchemaEntry: SchemaEntry;
+  SchemaError: SchemaError;
   SetChange: SetChange;
   SetEntry: SetEntry;
   SetPatch: SetPatch;
@@ -624,16 +630,26 @@ export interface Change {
    * The key of the entity.
    */
   key: string;
+  /**
+   * With `where`: true if the map exists, but does not match. Remove it if you have it.
+   * Otherwise it is missing.
+   */
   left?: boolean;
-  matches?: Record<string, boolean>;
   /**
    * In `/v1/watch`: true if the responding node has made all writes of this change, since its
    * start. Otherwise it is missing. With a layout, a write is made by a replica of its key.
    */
   local?: boolean;
   /**
-   * The current value. It is missing if the entity is deleted, or if the value is too large for
-   * an event.
+   * For a map in a stream with several `filters` and a `where`: the indexes of the filters that
+   * it matches (true) or may have left (false).
+   */
+  matches?: {
+    [k: string]: boolean;
+  };
+  /**
+   * The current value. It is missing if the entity is deleted or has left, or if the value is
+   * too large for an event or for `max_value_bytes`.
    */
   value?: {
     [k: string]: unknown;
@@ -1637,6 +1653,32 @@ export interface ImportUndoReport {
   kept: KeptContact[];
 }
 /**
+ * The state of an index on the node that responds.
+ */
+export interface IndexStatus {
+  /**
+   * The indexed field, such as `site.floor`.
+   */
+  field: string;
+  /**
+   * False while the node builds the index.
+   */
+  ready: boolean;
+}
+/**
+ * A stored record that breaks a schema.
+ */
+export interface InvalidRecord {
+  /**
+   * The first errors.
+   */
+  errors: SchemaError[];
+  /**
+   * The key of the map.
+   */
+  key: string;
+}
+/**
  * A contact that stays, although the import that created it was undone.
  */
 export interface KeptContact {
@@ -1869,6 +1911,10 @@ export interface MapEntry {
    */
   conflicts: number;
   /**
+   * The ways in which the map breaks its schemas. Only lists have them.
+   */
+  errors?: SchemaError[];
+  /**
    * When the map expires, if it does (RFC 3339).
    */
   expires_at?: string;
@@ -1890,6 +1936,23 @@ export interface MapEntry {
    * The version, for offline edits.
    */
   version: string;
+}
+/**
+ * A page of a list of maps.
+ */
+export interface MapPage {
+  /**
+   * With `count=true`, the number of matches in this page. Add up those of all pages.
+   */
+  count?: number;
+  /**
+   * The items of this page. An empty page may have a next page.
+   */
+  items: MapEntry[];
+  /**
+   * The `cursor` of the next page; null on the last page.
+   */
+  next: string | null;
 }
 /**
  * A member of the cluster.
@@ -2120,6 +2183,10 @@ export interface MergeResult {
    * its conflicts.
    */
   deleted?: boolean;
+  /**
+   * The paths and the reasons, if a schema has rejected the edit or its group.
+   */
+  errors?: SchemaError[];
   /**
    * The id of the edit.
    */
@@ -2432,6 +2499,19 @@ export interface Page_ImportInfo {
 /**
  * A page of a list.
  */
+export interface Page_InvalidRecord {
+  /**
+   * The items of this page. An empty page may have a next page.
+   */
+  items: InvalidRecord[];
+  /**
+   * The `cursor` of the next page; null on the last page.
+   */
+  next: string | null;
+}
+/**
+ * A page of a list.
+ */
 export interface Page_KeyEntry {
   /**
    * The items of this page. An empty page may have a next page.
@@ -2458,19 +2538,6 @@ export interface Page_Lease {
 /**
  * A page of a list.
  */
-export interface Page_MapEntry {
-  /**
-   * The items of this page. An empty page may have a next page.
-   */
-  items: MapEntry[];
-  /**
-   * The `cursor` of the next page; null on the last page.
-   */
-  next: string | null;
-}
-/**
- * A page of a list.
- */
 export interface Page_Message {
   /**
    * The items of this page. An empty page may have a next page.
@@ -2489,6 +2556,19 @@ export interface Page_MetadataItem {
    * The items of this page. An empty page may have a next page.
    */
   items: MetadataItem[];
+  /**
+   * The `cursor` of the next page; null on the last page.
+   */
+  next: string | null;
+}
+/**
+ * A page of a list.
+ */
+export interface Page_SchemaEntry {
+  /**
+   * The items of this page. An empty page may have a next page.
+   */
+  items: SchemaEntry[];
   /**
    * The `cursor` of the next page; null on the last page.
    */
@@ -2712,7 +2792,7 @@ export interface Problem {
   /**
    * With `schema-violation`: the paths and the reasons.
    */
-  errors?: { path: string; reason: string }[];
+  errors?: SchemaError[];
   /**
    * A valid body for this operation, if the body of the request was wrong.
    */
@@ -2735,6 +2815,7 @@ export interface Problem {
   type:
     | "urn:problem-type:grapevine:malformed-request"
     | "urn:problem-type:grapevine:invalid-field"
+    | "urn:problem-type:grapevine:schema-violation"
     | "urn:problem-type:grapevine:unauthorized"
     | "urn:problem-type:grapevine:forbidden"
     | "urn:problem-type:grapevine:quota-exceeded"
@@ -3052,6 +3133,38 @@ export interface RevokeAllBody {
    * The ids of the tokens that stay valid.
    */
   keep?: string[];
+}
+/**
+ * The schema of the maps under a prefix.
+ */
+export interface SchemaEntry {
+  /**
+   * The fields in `x-indexes`.
+   */
+  indexes: IndexStatus[];
+  /**
+   * The prefix, such as `acme/orders/`. A `*` stands for one segment.
+   */
+  prefix: string;
+  /**
+   * The JSON Schema, as it was stored.
+   */
+  schema: {
+    [k: string]: unknown;
+  };
+}
+/**
+ * A part of a record that breaks a schema.
+ */
+export interface SchemaError {
+  /**
+   * A JSON pointer, such as `/status`. It is empty for the whole record.
+   */
+  path: string;
+  /**
+   * The broken rule, such as `must be a string`.
+   */
+  reason: string;
 }
 /**
  * The result of a change of a set.
