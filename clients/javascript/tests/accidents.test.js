@@ -137,7 +137,13 @@ class Device {
   async settle() {
     const owners = this.isInTeam ? [this.user, "team"] : [this.user];
     const records = Object.fromEntries([...this.model].filter(([id]) => owners.includes(id.split("/")[0])));
-    const expected = { records, edits: [], outcomes: this.refused[this.user], error: undefined };
+    const expected = {
+      records,
+      listed: Object.keys(records).length,
+      edits: [],
+      outcomes: this.refused[this.user],
+      error: undefined,
+    };
     for (const { copy } of this.tabs) {
       /** @type {unknown} */
       let actual;
@@ -145,12 +151,12 @@ class Device {
         const error = await copy.sync().catch(String);
         const rows = (await copy.list("maps")).map(({ key, value }) => [key.slice(this.root.length), value.fields]);
         const outcomes = (await copy.outcomes()).map(({ edit }) => edit.key);
-        actual = { records: Object.fromEntries(rows), edits: await copy.edits(), outcomes, error };
+        const listed = (await copy.collection(this.root).list({ order: "title" })).length;
+        actual = { records: Object.fromEntries(rows), listed, edits: await copy.edits(), outcomes, error };
         return isDeepStrictEqual(actual, expected);
       };
       await until(matches, "the copy catches up").catch(() => {});
       assert.deepEqual(actual, expected);
-      assert.equal((await copy.collection(this.root).list({ order: "title" })).length, Object.keys(records).length);
     }
   }
 

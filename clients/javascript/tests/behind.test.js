@@ -86,18 +86,18 @@ describe("without a layout", () => {
     await cluster.heal();
     for (const reloaded of copies) {
       await until(async () => (await untilSynced(reloaded)) && !reloaded.state.isBehind, "the node has caught up");
-      await until(async () => {
-        const { repeated, sum } = await contents(reloaded);
-        return repeated === 100 && sum === 128;
+      const merged = await until(async () => {
+        const all = await contents(reloaded);
+        return all.repeated === 100 && all.sum === 128 && all;
       }, "the nodes have merged the counts");
-      assert.deepEqual(await contents(reloaded), { ...expected, sum: 128, unseen: { x: 3 } });
+      assert.deepEqual(merged, { ...expected, sum: 128, unseen: { x: 3 } });
       assert.deepEqual(await reloaded.outcomes(), []);
     }
   });
 
   for (const count of [4, 1_003])
     test(`a copy recovers when enough of ${count} records are deleted`, async (context) => {
-      const other = new Grapevine({ nodes: cluster.urls[0] });
+      const other = new Grapevine({ nodes: cluster.urls[0], timeoutMs: 120_000 });
       const prefix = `${count}/`;
       const write = async (/** @type {object} */ operation, first = 0) => {
         const all = Array.from({ length: count }, (_, index) => ({ collection: "kv", key: prefix + index, ...operation }));

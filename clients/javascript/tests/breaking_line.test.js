@@ -56,10 +56,10 @@ test("six photos and a status arrive on a node, and on another device", async (t
   for (const id of "123456") await sender.notes.put(id, photo(250_000));
   await sender.notes.put("status", { text: "done" });
   sender.link.set("open");
-  await until(() => untilSynced(sender.copy).then(() => sender.copy.state.waiting === 0), "all edits are sent", 90);
+  await until(() => untilSynced(sender.copy, 90).then(() => sender.copy.state.waiting === 0), "all edits are sent", 90);
   const receiver = await openBehindLine(t, prefix);
   receiver.link.set("open");
-  await untilSynced(receiver.copy, 90);
+  await until(() => untilSynced(receiver.copy, 90).then(() => receiver.copy.state.deferred === 0), "no photo is deferred", 90);
   assert.deepEqual(await receiver.ids(), [..."123456", "status"]);
 });
 
@@ -79,9 +79,10 @@ for (const failure of ["in the body", "before the headers", "with a 502"])
   test(`a record whose download fails ${failure} holds up no other, and arrives later`, async (t) => {
     let maxBytes = 100_000;
     const proxy = createHttpServer(async ({ url = "" }, response) => {
-      const upstream = url.startsWith("/v1/watch") ? undefined : await fetch(cluster.nodes[0].url + url).catch(() => {});
+      if (url.startsWith("/v1/watch")) return;
+      const upstream = await fetch(cluster.nodes[0].url + url).catch(() => {});
       const body = await upstream?.text().catch(() => {});
-      if (!upstream || body === undefined) return;
+      if (!upstream || body === undefined) return void response.destroy();
       const headers = { "Content-Type": "application/json", "Grapevine-Api": upstream.headers.get("Grapevine-Api") ?? "" };
       if (body.length <= maxBytes) response.writeHead(upstream.status, headers).end(body);
       else if (failure === "in the body") response.writeHead(200, headers).write("{", () => response.destroy());

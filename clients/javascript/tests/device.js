@@ -16,7 +16,8 @@ export async function openDevice(context, node, { token, isOffline, ...options }
   const link = await Link.to(node.http);
   context.after(() => link.close());
   if (isOffline) link.set("partitioned");
-  const client = new Grapevine({ nodes: link.url, token, rounds: 1 });
+  // No request is repeated, so a slow debug build must not look like a broken line.
+  const client = new Grapevine({ nodes: link.url, token, rounds: 1, timeoutMs: 60_000 });
   const copy = await LocalCopy.open(client, { name: uuid(), collections: ["maps", "counters"], ...options });
   context.after(() => copy.close());
   if (!isOffline) await copy.sync();

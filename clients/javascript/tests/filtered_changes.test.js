@@ -82,9 +82,9 @@ for (const hasLayout of [false, true])
     test("a record leaves after a reconnect, and after its field has expired", async (t) => {
       const link = await Link.to(cluster.nodes[0].http);
       t.after(() => link.close());
-      await office.maps.put("c/1", { team: "red" });
-      await office.request("PUT", "/v1/maps/c%2F2", { json: { team: "red" }, query: { ttl: 1 } });
+      for (const key of ["c/1", "c/2"]) await office.maps.put(key, { team: "red" });
       const red = await follow(t, new Grapevine({ nodes: link.url }), { prefix: "c/", where: { team: "red" } });
+      await office.request("PUT", "/v1/maps/c%2F2", { json: { team: "red" }, query: { ttl: 1 } });
       link.set("partitioned");
       for (const team of ["blue", "green"]) await office.maps.patch("c/1", { team });
       link.set("open");

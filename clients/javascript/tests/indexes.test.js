@@ -78,7 +78,7 @@ test("an index that is added later reads only the records that match", async (co
   const prefix = `${uuid()}/`;
   const put = { collection: "maps", op: "put" };
   const writes = Array.from({ length: 510 }, (_, id) => ({ ...put, key: `${prefix}${1_000 + id}`, fields: { site: id % 250 } }));
-  await bob.request("POST", "/v1/batch", { json: { writes } });
+  await bob.request("POST", "/v1/batch", { json: { writes }, timeoutMs: 120_000 });
   (await openTab(context, prefix, [], false)).copy.close();
   const { records } = await openTab(context, prefix, ["site"]);
   const list = async () => idsOf(await records.list({ where: { site: 0 } }));

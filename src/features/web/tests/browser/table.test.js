@@ -29,6 +29,7 @@ test("the table sorts with and without an index, filters, follows changes, and w
   await maps.put("jobs/a", { due: "2027-03", hours: 10, title: "Oil and gas" });
   await maps.put("jobs/b", { due: "2026-01", hours: 30, title: "Oil and gas" });
   await maps.put("jobs/c", { due: "2026-02", hours: 9, title: "Pump" });
+  await until(async () => (await schemas.list()).items[0].indexes[0].ready, "the index is ready");
   const { page, context, errors } = await visit(browser, `${url}/#/maps`);
   await click(page, "jobs/");
   await untilRows(page, "abc");

@@ -130,6 +130,7 @@ test("an order is reassigned, finished offline, approved by the office and bille
   await bob.context().setOffline(true);
   await finish(bob, lock, "2");
   await run(tighten);
+  await run("grapevine cluster wait --members 2");
   await bob.context().setOffline(false);
   const refusal = form(bob, "Refused edit");
   await refusal.getByText("acme/orders/3 was not saved: /note is required").waitFor();
