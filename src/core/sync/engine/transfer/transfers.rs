@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{CommitRecord, PartitionId, Table};
 
-use super::{probes, pulls::Pulls, push, rejoins::Rejoins, scope};
+use super::{probes, pull::Pull, pulls::Pulls, push, rejoins::Rejoins, scope};
 use crate::{
     PageId,
     engine::{
@@ -182,9 +182,25 @@ impl Transfers {
             if let Some(peer) = cluster.peers.up(replica) {
                 let silent_ms = now_ms.saturating_sub(peer.last_heard_ms);
                 peer.is_unresponsive = silent_ms >= cluster.config.stalled_after_ms;
+                if peer.is_unresponsive {
+                    self.interrupt_deferred(replica, peer);
+                }
             }
             probes::probe(step, cluster, replica);
         }
+    }
+
+    /// Deferred pulls await no page, so they never stall. But they would keep this node from
+    /// pulling their partitions from other peers.
+    fn interrupt_deferred(&mut self, replica: ReplicaId, peer: &mut Peer) {
+        let is_deferred = |pull: &Pull| pull.peer == replica && pull.is_deferred();
+        for partition in peer.pulls.keys().copied().collect::<Vec<_>>() {
+            if self.pulls.running(peer, partition).is_some_and(is_deferred) {
+                peer.pulls.remove(&partition);
+                peer.parked.take(partition);
+            }
+        }
+        self.pulls.interrupt(is_deferred);
     }
 
     /// Makes the next transfer of a partition begin from its start.
