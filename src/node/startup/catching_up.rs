@@ -145,7 +145,9 @@ impl CatchUp {
 pub(crate) async fn has_downloaded(node: &NodeContext) -> bool {
     let reports = node.driver.peers().await;
     let mut sources = sources(node, &reports).peekable();
-    node.has_met_cluster() && sources.peek().is_some() && sources.find_map(behind).is_none()
+    node.has_met_cluster()
+        && sources.peek().is_some()
+        && sources.all(|peer| behind(peer).is_none() && peer.status.pending_bulk == 0)
 }
 
 /// Returns the connected peers, without those whose disk hangs: they may never respond.
@@ -184,6 +186,7 @@ fn behind(report: &PeerReport) -> Option<String> {
     if !report.status.has_compared {
         return Some(format!("{name} has not reported yet what it holds"));
     }
-    let pending = report.status.pending;
+    // Files can take hours on the link of a leaf.
+    let pending = report.status.pending - report.status.pending_bulk;
     (pending > 0).then(|| format!("{pending} partitions are still to be fetched from {name}"))
 }

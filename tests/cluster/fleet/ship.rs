@@ -110,6 +110,23 @@ async fn a_backlog_crosses_a_slow_link_once_and_new_writes_overtake_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leaf_is_ready_before_a_backlog_of_files_has_arrived() {
+    let site = TestCluster::new();
+    let home = TestNode::start(config(&site, "home", &[])).await;
+    let files = [1, 2, 3, 4].map(|id| format!("{{a}}/~files/{}/00000", uuid::Uuid::from_u128(id)));
+    for file in &files {
+        fill(&home, file, 10, 262_144).await;
+    }
+    let (ship, _link) = ship(&site, "ship", &home, SATELLITE).await;
+    eventually("the ship is ready", async || {
+        (ship.get("/readyz").await.status() == 200).then_some(())
+    })
+    .await;
+    assert!(get(ship.store(), &format!("{}0", files[3])).is_none());
+    close(vec![ship, home]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn edits_of_a_record_overtake_its_files_in_both_directions() {
     const PARTS: usize = 10;
     let site = TestCluster::new();

@@ -52,7 +52,12 @@ impl Engine {
     /// replica id.
     #[must_use]
     pub fn peers(&self, view: &dyn View, now: Now) -> Vec<PeerStatus> {
-        peer_status::list(&self.cluster, view, now)
+        let mut statuses = peer_status::list(&self.cluster, view, now);
+        for status in &mut statuses {
+            let peer = self.cluster.peers.connected(status.replica);
+            status.pending_bulk = peer.map_or(0, |peer| self.transfers.bulk_pulls(peer));
+        }
+        statuses
     }
 
     /// Returns the nodes to which links lead. It is much cheaper than [`Self::peers`].
@@ -67,10 +72,13 @@ impl Engine {
     }
 
     /// Returns true if this node has fetched all that a comparison with the peer has found.
+    /// Bulk data on a metered link does not count, because it can take hours.
     #[must_use]
     pub fn has_caught_up_with(&self, replica: ReplicaId) -> bool {
         let peer = self.cluster.peers.get(replica);
-        peer.is_none_or(|peer| peer.has_compared && peer.transfers() == 0)
+        peer.is_none_or(|peer| {
+            peer.has_compared && peer.transfers() == self.transfers.bulk_pulls(peer)
+        })
     }
 
     /// Advances `barrier` by the newest reports.

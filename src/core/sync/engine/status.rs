@@ -39,6 +39,8 @@ pub struct PeerStatus {
     pub behind_ms: Option<u64>,
     /// The number of partitions that this node fetches from it now, or knows that it has to fetch.
     pub pending: usize,
+    /// The number of those that lack only bulk data from a metered link.
+    pub pending_bulk: usize,
     /// The time since it was last reachable, in milliseconds; `None` if it never was since the
     /// start of this node.
     pub last_heard_ms: Option<u64>,

@@ -24,7 +24,7 @@ impl EventLoop {
                     let is_hub = self
                         .peers
                         .info(link.peer)
-                        .is_some_and(grapevine_sync::PeerInfo::is_voting_hub);
+                        .is_some_and(PeerInfo::is_voting_hub);
                     self.shared.store.confirmed_clock().record_contact(is_hub);
                     self.receive(link.peer, message, &memory);
                 }

@@ -82,6 +82,7 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
             .and_then(|(progress, left)| progress.remaining_ms(left.total())),
         is_stalled: active.is_some_and(|progress| progress.idle_ms >= STALLED_AFTER_MS),
         pending: connected.map_or(0, Peer::transfers),
+        pending_bulk: 0,
         last_heard_ms: match relays {
             Some(_) => Some(0),
             None => away_ms.map(|since_ms| now.monotonic_ms.saturating_sub(since_ms)),

@@ -190,6 +190,17 @@ impl Transfers {
         }
     }
 
+    /// Returns the number of pulls over a metered link that have all but their bulk data.
+    pub(crate) fn bulk_pulls(&self, peer: &Peer) -> usize {
+        let pulls = peer
+            .pulls
+            .keys()
+            .filter_map(|partition| self.pulls.running(peer, *partition));
+        pulls
+            .filter(|pull| peer.is_metered && pull.has_bulk())
+            .count()
+    }
+
     /// Deferred pulls await no page, so they never stall. But they would keep this node from
     /// pulling their partitions from other peers.
     fn interrupt_deferred(&mut self, replica: ReplicaId, peer: &mut Peer) {
