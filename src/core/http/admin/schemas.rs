@@ -3,7 +3,6 @@
 use axum::http::StatusCode;
 use grapevine_api::{InvalidRecord, Page, SchemaEntry};
 use grapevine_model::{Collection, Role};
-use serde_json::value::RawValue;
 
 use crate::{
     openapi::describe::{SchemaPath, SessionTokenHeader},
@@ -55,7 +54,7 @@ pub(crate) async fn get(Path(prefix): Path<String>, request: ApiRequest) -> ApiR
     responses((status = 204, description = "The schema is stored"))
 )]
 pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> ApiResult {
-    let schema: Box<RawValue> = request.json().await?;
+    let schema = request.raw_json().await?;
     request
         .state
         .put_schema(&request.caller, &prefix, schema.get())
@@ -101,7 +100,7 @@ pub(crate) async fn check(
     request.caller.require(Role::Admin)?;
     let kind = ListKind::Entities(Collection::Maps);
     let page_request = request.query.page(kind)?;
-    let schema: Box<RawValue> = request.json().await?;
+    let schema = request.raw_json().await?;
     let reader = request.read().await?;
     page(
         kind,

@@ -12,7 +12,7 @@ use grapevine_api::SKIP_DAMAGED_HEADER;
 use grapevine_model::EntityId;
 use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, value::RawValue};
 
 use super::{
     body, conditions, header_lookup, idempotency, json,
@@ -160,6 +160,13 @@ impl<Q> ApiRequest<Q> {
     /// Reads the body as any JSON. No object may have a field twice.
     pub async fn any_json(&mut self) -> Result<Value, Problem> {
         self.optional_any_json().await?.ok_or_else(no_body)
+    }
+
+    /// Like [`Self::any_json`], but keeps the text, and so the order of the fields.
+    pub(crate) async fn raw_json(&mut self) -> Result<Box<RawValue>, Problem> {
+        let raw: Box<RawValue> = self.json().await?;
+        json::read(raw.get().as_bytes())?;
+        Ok(raw)
     }
 
     /// Like [`Self::any_json`], and returns `None` if the body is empty.
