@@ -171,7 +171,7 @@ class Maps(ListMixin, ExpiryMixin, ConflictsMixin):
         total = 0
         while True:
             page = await self._transport.json("GET", path("maps"), params=params)
-            total += page["count"]
+            total += int(page["count"])
             if page["next"] is None:
                 return total
             params["cursor"] = page["next"]
