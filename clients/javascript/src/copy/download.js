@@ -16,6 +16,8 @@ import { isSuspended } from "./queue.js";
 const PAGE_SIZE = 1_000;
 /** With this many deferred records, pages have all their values again. */
 const MAX_DEFERRED = 10_000;
+/** A tab with another filter can make a download repeat this many requests. */
+const MAX_OVERTAKEN_PAGES = 3;
 const TABLES = ["entities", "meta", "edits", "outcomes"];
 
 /**
