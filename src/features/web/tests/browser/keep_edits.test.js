@@ -44,6 +44,7 @@ test("a form stays open with its text if a value is wrong, and leaving it asks f
     const start = setTimeout;
     Object.assign(globalThis, { setTimeout: (/** @type {() => void} */ act, ms = 0) => start(act, ms === 3_000 ? 30_000 : ms) });
   });
+  page.setDefaultTimeout(45_000);
   await field(page, "Phone").fill("1".repeat(200));
   await click(page, "Save");
   await page.getByRole("alert").getByText("more than 128 characters").waitFor();
