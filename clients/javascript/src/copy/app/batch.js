@@ -3,6 +3,7 @@
 import { checkEdit } from "../edits.js";
 import { MAX_EDITS } from "../queue.js";
 import { Collection } from "./collection.js";
+import { isPartKey } from "./files/attachment.js";
 import { countEdit } from "./live.js";
 
 /** @import { Basis, ReadValue } from "../prepare.js" */
@@ -18,8 +19,6 @@ import { countEdit } from "./live.js";
  * @property {(key: string) => Record<"increment" | "decrement", (by?: number) => void>} counter
  * @property {(edit: Edit, read?: ReadValue) => void} edit
  */
-
-const FILE_PART = /\/~files\/[\da-f-]{36}\/\d{6}$/;
 
 /**
  * @param {Session} session
@@ -44,7 +43,7 @@ export async function runBatch(session, copy, build) {
     if (basis.database && basis.database !== database)
       throw new Error("the record is from another user or copy: read it again");
     const edit = checkEdit(given);
-    if (edit.collection === "kv" && FILE_PART.test(edit.key))
+    if (edit.collection === "kv" && isPartKey(edit.key))
       throw new TypeError("a batch cannot have files");
     edits.push({ edit, basis: { seen: versions.seenBy(edit), ...basis } });
   };

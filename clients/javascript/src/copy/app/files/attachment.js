@@ -15,6 +15,9 @@ export const BINARY_TYPE = "application/octet-stream";
 /** @param {string} file @param {number} index */
 export const partKey = (file, index) => `${file}/${String(index).padStart(6, "0")}`;
 
+/** @param {string} key */
+export const isPartKey = (key) => FILE_SUFFIX.test(/^(.*)\/\d{6}$/s.exec(key)?.[1] ?? "");
+
 /** @param {number} size Of the file. @param {number} index */
 export const partSize = (size, index) => Math.min(PART_BYTES, size - index * PART_BYTES);
 
