@@ -124,7 +124,6 @@ async fn write(client: &Client, destination: &Destination) -> anyhow::Result<Cou
             Collection::Topics,
         ])
         .await?;
-    // Schemas come last, because they would refuse the maps that are older than they are.
     let mut schemas = client.schemas().list();
     while let Some(entry) = schemas.next().await? {
         // As text, a schema keeps the order of its properties.
