@@ -4,7 +4,8 @@
 //! The context names the use. The key material is the secret (32 bytes), followed by the name of
 //! the cluster. All secrets have the same length, so no two pairs give the same material. The
 //! key of files leaves the name out, because a restore learns it only from the file. So does the
-//! key of versions, so that a copy of a cluster has the same dump.
+//! key of versions, so that a copy of a cluster has the same dump. Its material is the lineage of
+//! the secret, so that versions stay valid after a routine change of the secret.
 
 use core::fmt;
 
@@ -73,7 +74,10 @@ impl SecretKeys {
             gossip: key(GOSSIP_CONTEXT, secret, cluster),
             peer: key(PEER_CONTEXT, secret, cluster),
             tickets: key(TICKET_CONTEXT, secret, cluster),
-            versions: key(VERSION_CONTEXT, secret, ""),
+            versions: Key(Zeroizing::new(blake3::derive_key(
+                VERSION_CONTEXT,
+                secret.lineage(),
+            ))),
             files: key(FILE_CONTEXT, secret, ""),
         }
     }

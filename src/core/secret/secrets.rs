@@ -1,9 +1,11 @@
-//! The one or two secrets of a node, and their form in a file or an environment variable.
+//! The secrets of a node, and their form in a file or an environment variable.
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
+
+use zeroize::Zeroizing;
 
 use super::{Secret, SecretError, SecretKeys};
 use crate::{file::read_bounded, value::MAX_SECRETS};
@@ -11,13 +13,21 @@ use crate::{file::read_bounded, value::MAX_SECRETS};
 /// Stands for "no secret". A running cluster without a secret uses it to get its first.
 pub(super) const NONE: &str = "none";
 
-/// The maximum size of a file with secrets.
-pub(crate) const MAX_SECRET_FILE_BYTES: u64 = 4_096;
+/// Marks a secret that only opens backups.
+const RETIRED_PREFIX: &str = "retired:";
 
-/// The secrets of a node: none, or up to `MAX_SECRETS`. The first is used to send; all are
-/// accepted. An entry `None` means that peers without a secret are accepted too.
+/// The maximum size of a file with secrets: more than 9,000 retired ones.
+pub(crate) const MAX_SECRET_FILE_BYTES: u64 = 1 << 20;
+
+/// The secrets of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Secrets(Vec<Option<Secret>>);
+pub struct Secrets {
+    /// None, or up to `MAX_SECRETS`. The first is used to send. An entry `None` means that peers
+    /// without a secret are accepted too.
+    pub(super) accepted: Vec<Option<Secret>>,
+    /// Earlier secrets, the latest first. They only open backups.
+    pub(super) retired: Vec<Secret>,
+}
 
 /// Why a file with secrets was refused. The error does not repeat the content.
 #[derive(Debug, thiserror::Error)]
@@ -56,26 +66,63 @@ impl Secrets {
         {
             return Err(SecretError::Twice);
         }
-        Ok(Self(secrets))
+        Ok(Self {
+            accepted: secrets,
+            retired: Vec::new(),
+        })
     }
 
     /// Parses one or two secrets, separated by line ends, spaces or commas. One of two may be
-    /// `none`. The text after a `#` on a line is a comment.
+    /// `none`. Any number of further secrets may begin with `retired:`. The text after a `#` on a
+    /// line is a comment.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let words = text
             .lines()
             .map(|line| line.split('#').next().unwrap_or_default())
             .flat_map(|line| line.split([' ', '\t', ',']))
             .filter(|word| !word.is_empty());
-        let secrets = words.map(|word| match word {
-            NONE => Ok(None),
-            word => Secret::parse(word).map(Some),
-        });
-        let secrets = secrets.collect::<Result<Vec<_>, _>>()?;
-        if secrets.iter().all(Option::is_none) {
+        let mut accepted = Vec::new();
+        let mut retired = Vec::new();
+        for word in words {
+            match word.strip_prefix(RETIRED_PREFIX) {
+                Some(secret) => retired.push(Secret::parse(secret)?),
+                None if word == NONE => accepted.push(None),
+                None => accepted.push(Some(Secret::parse(word)?)),
+            }
+        }
+        if accepted.iter().all(Option::is_none) {
             return Err(SecretError::Missing);
         }
-        Self::from_slots(secrets)
+        Ok(Self {
+            retired,
+            ..Self::from_slots(accepted)?
+        })
+    }
+
+    /// Returns the text that [`Self::parse`] reads, with one secret on each line.
+    #[must_use]
+    pub fn reveal(&self) -> Zeroizing<String> {
+        let mut text = Zeroizing::new(String::new());
+        for secret in &self.accepted {
+            match secret {
+                Some(secret) => text.push_str(&secret.reveal()),
+                None => text.push_str(NONE),
+            }
+            text.push('\n');
+        }
+        for secret in &self.retired {
+            text.extend([RETIRED_PREFIX, secret.reveal().as_str(), "\n"]);
+        }
+        text
+    }
+
+    /// Returns only the accepted secrets.
+    #[must_use]
+    pub fn without_retired(&self) -> Self {
+        Self {
+            accepted: self.accepted.clone(),
+            retired: Vec::new(),
+        }
     }
 
     /// Reads a file in the format of [`Self::parse`].
@@ -94,19 +141,28 @@ impl Secrets {
     /// Returns true if there are no secrets.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.accepted.is_empty()
     }
 
     /// Returns true if peers without a secret are accepted.
     #[must_use]
     pub fn accept_anybody(&self) -> bool {
-        self.is_empty() || self.0.contains(&None)
+        self.is_empty() || self.accepted.contains(&None)
     }
 
-    /// Returns the keys of each secret for `cluster`, in order.
+    /// Returns the keys of each accepted secret for `cluster`, in order.
     #[must_use]
     pub fn keys(&self, cluster: &str) -> Vec<SecretKeys> {
         self.peer_keys(cluster).into_iter().flatten().collect()
+    }
+
+    /// Returns the keys that open backups: those of the accepted secrets, and of the retired ones.
+    #[must_use]
+    pub fn backup_keys(&self) -> Vec<SecretKeys> {
+        let secrets = self.accepted.iter().flatten().chain(&self.retired);
+        secrets
+            .map(|secret| SecretKeys::derive(secret, ""))
+            .collect()
     }
 
     /// Returns the keys to use with peers, those to send with first. `None` stands for no secret.
@@ -118,7 +174,7 @@ impl Secrets {
             let secret = secret.as_ref();
             secret.map(|secret| SecretKeys::derive(secret, cluster))
         };
-        self.0.iter().map(derive).collect()
+        self.accepted.iter().map(derive).collect()
     }
 }
 
@@ -185,7 +241,7 @@ mod tests {
             output.contains("secrets") && !output.contains("nearly"),
             "{output}"
         );
-        std::fs::write(&path, "#".repeat(5_000)).expect("it can be written");
+        std::fs::write(&path, "#".repeat(2_000_000)).expect("it can be written");
         let error = Secrets::read(&path).expect_err("the file is too long");
         assert!(
             matches!(error, SecretFileError::Unreadable { .. }),

@@ -1,4 +1,8 @@
 //! One secret: 32 random bytes, and its text form.
+//!
+//! Some keys must survive a routine change of the secret, because leaves and offline clients depend
+//! on them. They come from the *lineage* of the secret. A new secret derives its lineage from its
+//! bytes. A *successor* has new bytes, and contains the lineage of its predecessor.
 
 use core::fmt;
 
@@ -15,12 +19,20 @@ const CHECKSUM_BYTES: usize = 4;
 /// The number of characters after the prefix: 36 bytes in base64.
 const ENCODED_CHARS: usize = 48;
 
+/// The same for a successor: 68 bytes.
+const SUCCESSOR_ENCODED_CHARS: usize = 91;
+
 const CHECKSUM_CONTEXT: &str = "grapevine 2026 cluster secret checksum";
+const LINEAGE_CONTEXT: &str = "grapevine 2026 cluster secret lineage";
 const FINGERPRINT_CONTEXT: &str = "grapevine 2026 cluster secret fingerprint";
 
 /// A secret that all nodes of a cluster share. Only [`Self::reveal`] shows it.
 #[derive(Clone)]
-pub struct Secret(Zeroizing<[u8; SECRET_BYTES]>);
+pub struct Secret {
+    bytes: Zeroizing<[u8; SECRET_BYTES]>,
+    lineage: Zeroizing<[u8; SECRET_BYTES]>,
+    is_successor: bool,
+}
 
 /// Identifies a secret without revealing it: 32 bits of a hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +47,8 @@ pub enum SecretError {
     Prefix,
     /// The length is wrong, or a character is not allowed.
     #[error(
-        "a secret must have {ENCODED_CHARS} characters (A-Z, a-z, 0-9, `-`, `_`) after `{PREFIX}`"
+        "a secret must have {ENCODED_CHARS} characters (A-Z, a-z, 0-9, `-`, `_`) after \
+         `{PREFIX}`, or {SUCCESSOR_ENCODED_CHARS} if it has replaced another one"
     )]
     Shape,
     /// The checksum is wrong.
@@ -58,29 +71,51 @@ impl Secret {
     pub fn random() -> Self {
         let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
         rand::rng().fill(&mut *bytes);
-        Self(bytes)
+        Self::from_bytes(*bytes)
+    }
+
+    /// Creates a random secret that keeps the hubs' key and the key of versions of this one.
+    #[must_use]
+    pub fn successor(&self) -> Self {
+        Self::random().with_lineage(&self.lineage)
+    }
+
+    fn with_lineage(self, lineage: &[u8; SECRET_BYTES]) -> Self {
+        Self {
+            lineage: Zeroizing::new(*lineage),
+            is_successor: true,
+            ..self
+        }
     }
 
     /// Creates a secret from its bytes.
     #[must_use]
     pub fn from_bytes(bytes: [u8; SECRET_BYTES]) -> Self {
-        Self(Zeroizing::new(bytes))
+        Self {
+            bytes: Zeroizing::new(bytes),
+            lineage: Zeroizing::new(blake3::derive_key(LINEAGE_CONTEXT, &bytes)),
+            is_successor: false,
+        }
     }
 
     /// Parses the text form.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let encoded = text.strip_prefix(PREFIX).ok_or(SecretError::Prefix)?;
-        if encoded.len() != ENCODED_CHARS {
+        if ![ENCODED_CHARS, SUCCESSOR_ENCODED_CHARS].contains(&encoded.len()) {
             return Err(SecretError::Shape);
         }
         let decoded = URL_SAFE_NO_PAD
             .decode(encoded)
             .map_err(|_| SecretError::Shape)?;
         let decoded = Zeroizing::new(decoded);
-        let (bytes, checksum) = decoded
+        let (bytes, rest) = decoded
             .split_first_chunk::<SECRET_BYTES>()
             .ok_or(SecretError::Shape)?;
         let secret = Self::from_bytes(*bytes);
+        let (secret, checksum) = match rest.split_first_chunk::<SECRET_BYTES>() {
+            Some((lineage, checksum)) => (secret.with_lineage(lineage), checksum),
+            None => (secret, rest),
+        };
         if checksum != secret.checksum() {
             return Err(SecretError::Checksum);
         }
@@ -97,24 +132,38 @@ impl Secret {
     /// Returns the text form. Nothing else shows the secret.
     #[must_use]
     pub fn reveal(&self) -> Zeroizing<String> {
-        let bytes = Zeroizing::new([&self.0[..], &self.checksum()].concat());
+        let bytes = Zeroizing::new([&self.payload()[..], &self.checksum()].concat());
         let encoded = Zeroizing::new(URL_SAFE_NO_PAD.encode(&*bytes));
         Zeroizing::new(format!("{PREFIX}{}", *encoded))
     }
 
     /// Returns the fingerprint, for logs.
     #[must_use]
-    pub(crate) fn fingerprint(&self) -> Fingerprint {
-        let hash = blake3::derive_key(FINGERPRINT_CONTEXT, &*self.0);
+    pub fn fingerprint(&self) -> Fingerprint {
+        let hash = blake3::derive_key(FINGERPRINT_CONTEXT, &*self.bytes);
         Fingerprint(u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]))
     }
 
     pub(super) fn bytes(&self) -> &[u8; SECRET_BYTES] {
-        &self.0
+        &self.bytes
+    }
+
+    /// Returns the key material that a successor inherits.
+    pub(super) fn lineage(&self) -> &[u8; SECRET_BYTES] {
+        &self.lineage
+    }
+
+    /// Returns the bytes of the text form, without the checksum.
+    fn payload(&self) -> Zeroizing<Vec<u8>> {
+        Zeroizing::new(if self.is_successor {
+            [&self.bytes[..], &self.lineage[..]].concat()
+        } else {
+            self.bytes.to_vec()
+        })
     }
 
     fn checksum(&self) -> [u8; CHECKSUM_BYTES] {
-        let hash = blake3::derive_key(CHECKSUM_CONTEXT, &*self.0);
+        let hash = blake3::derive_key(CHECKSUM_CONTEXT, &self.payload());
         [hash[0], hash[1], hash[2], hash[3]]
     }
 }
@@ -136,7 +185,7 @@ impl Fingerprint {
 /// Compares in constant time.
 impl PartialEq for Secret {
     fn eq(&self, other: &Self) -> bool {
-        blake3::Hash::from_bytes(*self.0) == blake3::Hash::from_bytes(*other.0)
+        blake3::hash(&self.payload()) == blake3::hash(&other.payload())
     }
 }
 
@@ -184,6 +233,18 @@ mod tests {
         );
         assert_eq!(Secret::parse(&text), Ok(known()));
         assert_eq!(known().fingerprint().to_string(), "8447fcd5");
+    }
+
+    #[test]
+    fn a_successor_has_new_bytes_and_the_lineage_of_the_first_secret() {
+        let third = known().successor().successor();
+        let text = third.reveal();
+        let parsed = Secret::parse(&text).expect("the text is valid");
+        assert_eq!(parsed, third);
+        assert_ne!(parsed.bytes(), known().bytes());
+        assert_eq!(parsed.lineage(), known().lineage());
+        assert_ne!(Secret::random().lineage(), known().lineage());
+        assert_eq!(Secret::parse(&text[..58]), Err(SecretError::Checksum));
     }
 
     #[test]
