@@ -1,9 +1,10 @@
 //! Reads the files that the user names. Each can be a pipe, a device, or `-` for standard input.
+//! Writes files with secrets.
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::{self, Read},
+    fs::{self, File},
+    io::{self, Read, Write as _},
     path::{Path, PathBuf},
     sync::{
         Mutex,
@@ -66,4 +67,24 @@ pub fn read_bounded_bytes(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<V
 /// Like [`read_bounded_bytes`], for text.
 pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>> {
     io::read_to_string(read_bounded_bytes(path, max_bytes)?.as_slice()).map(Zeroizing::new)
+}
+
+/// Creates or replaces a file that only its owner can read. After a crash, the file has either its
+/// old or its new content. The directory must exist.
+pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".tmp");
+    let _absent = fs::remove_file(&temporary);
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let mut file = options.write(true).create_new(true).open(&temporary)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    #[cfg(unix)]
+    if let Some(directory) = std::path::absolute(path)?.parent() {
+        File::open(directory)?.sync_all()?;
+    }
+    Ok(())
 }

@@ -4,30 +4,92 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Fingerprint, SecretKeys, Secrets, secrets::NONE};
+use super::{Fingerprint, KeyPair, LeafCredential, Secret, SecretKeys, Secrets, secrets::NONE};
 
 /// The current keys of a node. The first is used to send; `None` stands for messages without a
 /// secret. There is at least one entry. Cheap to clone; all clones change together.
 #[derive(Clone, Debug)]
-pub struct Keyring(watch::Receiver<Arc<[Option<SecretKeys>]>>);
+pub struct Keyring {
+    state: watch::Receiver<State>,
+    leaf: Option<Arc<LeafCredential>>,
+}
+
+#[derive(Debug)]
+struct State {
+    secrets: Secrets,
+    keys: Arc<[Option<SecretKeys>]>,
+}
+
+impl State {
+    fn new(secrets: &Secrets, cluster: &str) -> Self {
+        Self {
+            secrets: secrets.clone(),
+            keys: secrets.peer_keys(cluster).into(),
+        }
+    }
+}
 
 /// Replaces the keys of a [`Keyring`].
 #[derive(Debug)]
 pub struct KeyringWriter {
     cluster: String,
-    keys: watch::Sender<Arc<[Option<SecretKeys>]>>,
+    state: watch::Sender<State>,
 }
 
 impl Keyring {
     /// Creates a keyring with the keys of `secrets` for `cluster`, and its writer.
     #[must_use]
     pub fn new(secrets: &Secrets, cluster: &str) -> (Self, KeyringWriter) {
-        let (sender, receiver) = watch::channel(secrets.peer_keys(cluster).into());
+        let (sender, state) = watch::channel(State::new(secrets, cluster));
         let writer = KeyringWriter {
             cluster: cluster.to_owned(),
-            keys: sender,
+            state: sender,
         };
-        (Self(receiver), writer)
+        (Self { state, leaf: None }, writer)
+    }
+
+    /// Creates the keyring of a leaf. It shares only the key of versions with its cluster. Its
+    /// other keys come from its private key, so no other node accepts its tickets, for example.
+    #[must_use]
+    pub fn for_leaf(credential: LeafCredential) -> Self {
+        let own = Secret::from_bytes(*credential.key_pair.private().bytes());
+        let keys = SecretKeys {
+            versions: credential.versions.clone(),
+            ..SecretKeys::derive(&own, &credential.cluster)
+        };
+        let (_, state) = watch::channel(State {
+            secrets: Secrets::default(),
+            keys: Arc::new([Some(keys)]),
+        });
+        Self {
+            state,
+            leaf: Some(Arc::new(credential)),
+        }
+    }
+
+    /// Returns the credential, if this node is a leaf with a key.
+    #[must_use]
+    pub fn leaf(&self) -> Option<&LeafCredential> {
+        self.leaf.as_deref()
+    }
+
+    /// Returns the current cluster secrets. A leaf has none.
+    #[must_use]
+    pub fn secrets(&self) -> Secrets {
+        self.state.borrow().secrets.clone()
+    }
+
+    /// Returns the hubs' key, or two while the secret is replaced by one that is not its successor.
+    /// The first is the current one. A leaf has none.
+    #[must_use]
+    pub fn hub_keys(&self) -> Vec<KeyPair> {
+        if self.leaf.is_some() {
+            return Vec::new();
+        }
+        let keys = self.keys();
+        let mut pairs: Vec<_> = keys.iter().flatten().map(|keys| keys.hub.clone()).collect();
+        pairs.dedup();
+        pairs
     }
 
     /// Creates a keyring without keys that never changes.
@@ -39,12 +101,15 @@ impl Keyring {
     /// Returns the current keys.
     #[must_use]
     pub fn keys(&self) -> Arc<[Option<SecretKeys>]> {
-        Arc::clone(&self.0.borrow())
+        Arc::clone(&self.state.borrow().keys)
     }
 
     /// Returns the fingerprints of the current secrets, in order; `none` stands for no secret.
     #[must_use]
     pub fn fingerprints(&self) -> Vec<String> {
+        if self.leaf.is_some() {
+            return Vec::new();
+        }
         let text = |keys: &Option<SecretKeys>| match keys {
             Some(keys) => keys.fingerprint.to_string(),
             None => NONE.to_owned(),
@@ -54,14 +119,14 @@ impl Keyring {
 
     /// Returns the keys if they changed since the last call on this clone.
     pub fn changed(&mut self) -> Option<Arc<[Option<SecretKeys>]>> {
-        let has_changed = self.0.has_changed().ok()?;
-        has_changed.then(|| Arc::clone(&self.0.borrow_and_update()))
+        let has_changed = self.state.has_changed().ok()?;
+        has_changed.then(|| Arc::clone(&self.state.borrow_and_update().keys))
     }
 
     /// Returns true if messages with this secret, or without one, are still accepted.
     #[must_use]
     pub fn accepts(&self, secret: Option<Fingerprint>) -> bool {
-        let keys = self.0.borrow();
+        let keys = self.keys();
         let mut accepted = keys.iter();
         accepted.any(|keys| keys.as_ref().map(|keys| keys.fingerprint) == secret)
     }
@@ -70,7 +135,6 @@ impl Keyring {
 impl KeyringWriter {
     /// Replaces the keys by those of `secrets`.
     pub fn replace(&self, secrets: &Secrets) {
-        self.keys
-            .send_replace(secrets.peer_keys(&self.cluster).into());
+        self.state.send_replace(State::new(secrets, &self.cluster));
     }
 }

@@ -7,21 +7,14 @@
 //! key of versions, so that a copy of a cluster has the same dump. Its material is the lineage of
 //! the secret, so that versions stay valid after a routine change of the secret.
 
-use core::fmt;
-
-use zeroize::Zeroizing;
-
-use super::{Fingerprint, Secret};
+use super::{Fingerprint, Key, KeyPair, Secret};
 
 const GOSSIP_CONTEXT: &str = "grapevine 2026 gossip datagrams v1";
 const TICKET_CONTEXT: &str = "grapevine 2026 tickets v1";
 const VERSION_CONTEXT: &str = "grapevine 2026 entity versions v1";
 const FILE_CONTEXT: &str = "grapevine 2026 sealed files v1";
+const HUB_CONTEXT: &str = "grapevine 2026 key of the hubs v1";
 const PEER_CONTEXT: &str = "grapevine 2026 peer connections v1";
-
-/// A key of 32 bytes. `Debug` does not show it.
-#[derive(Clone)]
-pub struct Key(Zeroizing<[u8; 32]>);
 
 /// The keys of one secret for one cluster.
 #[derive(Clone, Debug)]
@@ -38,33 +31,8 @@ pub struct SecretKeys {
     pub versions: Key,
     /// The key from which each bundle and backup gets its own.
     pub files: Key,
-}
-
-impl Key {
-    /// Returns the bytes, only for the cipher.
-    #[must_use]
-    pub fn bytes(&self) -> &[u8; 32] {
-        &self.0
-    }
-
-    /// Derives a key that reveals nothing about this one.
-    #[must_use]
-    pub fn derive(&self, salt: &[u8]) -> Self {
-        Self(Zeroizing::new(blake3::keyed_hash(&self.0, salt).into()))
-    }
-
-    /// Returns the key as 64 hexadecimal digits.
-    #[must_use]
-    pub fn to_hex(&self) -> String {
-        blake3::Hash::from_bytes(*self.0).to_string()
-    }
-
-    /// Parses 64 hexadecimal digits.
-    #[must_use]
-    pub fn from_hex(text: &str) -> Option<Self> {
-        let bytes = blake3::Hash::from_hex(text).ok()?;
-        Some(Self(Zeroizing::new(bytes.into())))
-    }
+    /// The key by which leaves recognize a hub. A routine change of the secret keeps it.
+    pub hub: KeyPair,
 }
 
 impl SecretKeys {
@@ -74,10 +42,8 @@ impl SecretKeys {
             gossip: key(GOSSIP_CONTEXT, secret, cluster),
             peer: key(PEER_CONTEXT, secret, cluster),
             tickets: key(TICKET_CONTEXT, secret, cluster),
-            versions: Key(Zeroizing::new(blake3::derive_key(
-                VERSION_CONTEXT,
-                secret.lineage(),
-            ))),
+            versions: inherited_key(VERSION_CONTEXT, secret),
+            hub: KeyPair::from_private(inherited_key(HUB_CONTEXT, secret)),
             files: key(FILE_CONTEXT, secret, ""),
         }
     }
@@ -87,13 +53,11 @@ fn key(context: &str, secret: &Secret, cluster: &str) -> Key {
     let mut hasher = blake3::Hasher::new_derive_key(context);
     hasher.update(secret.bytes());
     hasher.update(cluster.as_bytes());
-    Key(Zeroizing::new(*hasher.finalize().as_bytes()))
+    Key::from_bytes(hasher.finalize().into())
 }
 
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Key")
-    }
+fn inherited_key(context: &str, secret: &Secret) -> Key {
+    Key::from_bytes(blake3::derive_key(context, secret.lineage()))
 }
 
 #[cfg(test)]

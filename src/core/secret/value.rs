@@ -13,6 +13,9 @@ use zeroize::Zeroizing;
 /// The prefix of the text form, so that people and secret scanners recognize it.
 const PREFIX: &str = "gvsecret1_";
 
+/// The same for an invitation.
+pub(crate) const INVITATION_PREFIX: &str = "gvinvite1_";
+
 const SECRET_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
 
@@ -122,11 +125,11 @@ impl Secret {
         Ok(secret)
     }
 
-    /// Returns true if a text contains something like a secret, so that it must not be repeated in
-    /// messages.
+    /// Returns true if a text contains something like a secret or an invitation, so that it must
+    /// not be repeated in messages.
     #[must_use]
     pub fn is_like(text: &str) -> bool {
-        text.contains(PREFIX)
+        text.contains(PREFIX) || text.contains(INVITATION_PREFIX)
     }
 
     /// Returns the text form. Nothing else shows the secret.

@@ -1,0 +1,160 @@
+//! X25519 keys (RFC 7748). All hubs share one pair, and each leaf has its own.
+
+use core::fmt;
+use std::{
+    fs, io,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
+
+use curve25519_dalek::MontgomeryPoint;
+use serde::{Deserialize, Serialize};
+
+use crate::{Key, encoding};
+
+/// The file in the data directory with the key that a node uses to join.
+pub const KEY_FILE: &str = "join.key";
+
+const PREFIX: &str = "gvkey1_";
+
+/// The public half of a [`KeyPair`]. Its text form has 64 hexadecimal digits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PublicKey([u8; 32]);
+
+/// A private key and its public key. `Debug` does not show the private key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyPair {
+    private: Key,
+    /// Computed at the first use, because most users of a cluster secret never need it.
+    #[serde(skip)]
+    public: Arc<OnceLock<PublicKey>>,
+}
+
+impl PublicKey {
+    /// Checks the key of another node. Returns `None` unless a private key can have this public
+    /// key. Anybody can complete a handshake for a point of low order, and other spellings of a
+    /// point would give one private key several identities.
+    #[must_use]
+    pub fn from_slice(bytes: &[u8]) -> Option<Self> {
+        let bytes: [u8; 32] = bytes.try_into().ok()?;
+        let point = MontgomeryPoint(bytes).to_edwards(0)?;
+        let is_canonical = point.to_montgomery().to_bytes() == bytes;
+        (is_canonical && point.is_torsion_free()).then_some(Self(bytes))
+    }
+
+    /// Parses the text form of a key that was checked before it was stored.
+    #[must_use]
+    pub fn from_hex(text: &str) -> Option<Self> {
+        Some(Self(blake3::Hash::from_hex(text).ok()?.into()))
+    }
+
+    /// Returns the u-coordinate, little-endian.
+    #[must_use]
+    pub const fn bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+}
+
+impl KeyPair {
+    /// Creates a random pair.
+    #[must_use]
+    pub fn random() -> Self {
+        Self::from_private(Key::random())
+    }
+
+    /// Creates the pair of a private key. Any 32 bytes are valid.
+    #[must_use]
+    pub fn from_private(private: Key) -> Self {
+        Self {
+            private,
+            public: Arc::default(),
+        }
+    }
+
+    /// Reads the pair in a data directory, or stores a new one. A node does this before it joins,
+    /// so that a retry after a crash is no second use of its invitation.
+    pub fn read_or_create(directory: &Path) -> io::Result<Self> {
+        let path = directory.join(KEY_FILE);
+        if let Some(pair) = encoding::read(PREFIX, &path)? {
+            return Ok(pair);
+        }
+        let pair = Self::random();
+        encoding::write(PREFIX, &path, &pair)?;
+        Ok(pair)
+    }
+
+    /// Removes the pair from a data directory, if it has one.
+    pub fn remove(directory: &Path) -> io::Result<()> {
+        match fs::remove_file(directory.join(KEY_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the half that must stay secret.
+    #[must_use]
+    pub const fn private(&self) -> &Key {
+        &self.private
+    }
+
+    /// Returns the half by which other nodes know the owner.
+    #[must_use]
+    pub fn public(&self) -> PublicKey {
+        *self.public.get_or_init(|| {
+            PublicKey(MontgomeryPoint::mul_base_clamped(*self.private.bytes()).to_bytes())
+        })
+    }
+}
+
+impl PartialEq for KeyPair {
+    fn eq(&self, other: &Self) -> bool {
+        self.private == other.private
+    }
+}
+
+impl Eq for KeyPair {}
+
+impl fmt::Display for PublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&blake3::Hash::from_bytes(self.0), f)
+    }
+}
+
+impl fmt::Debug for PublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use curve25519_dalek::constants::EIGHT_TORSION;
+
+    use super::*;
+
+    #[test]
+    fn low_order_points_and_other_spellings_of_a_key_are_refused() {
+        let key = KeyPair::random().public();
+        assert_eq!(PublicKey::from_slice(key.bytes()), Some(key));
+        let point = MontgomeryPoint(key.0).to_edwards(0).expect("a point");
+        for low_order in &EIGHT_TORSION[1..] {
+            for invalid in [*low_order, point + low_order] {
+                let bytes = invalid.to_montgomery().to_bytes();
+                assert_eq!(PublicKey::from_slice(&bytes), None);
+            }
+        }
+        let mut with_high_bit = key.0;
+        with_high_bit[31] |= 0x80;
+        assert_eq!(PublicKey::from_slice(&with_high_bit), None);
+    }
+
+    #[test]
+    fn a_stored_pair_stays_the_same_until_it_is_removed() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let read = || KeyPair::read_or_create(directory.path()).expect("a key");
+        let first = read();
+        assert_eq!(read(), first);
+        KeyPair::remove(directory.path()).expect("it can be removed");
+        assert_ne!(read(), first);
+    }
+}
