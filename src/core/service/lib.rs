@@ -66,7 +66,7 @@ pub use fencing::checks::{check_lease, check_lease_text, read_holder};
 pub use files::content::FileContent;
 pub use grapevine_access as access;
 pub use grapevine_cluster::{
-    calls::{Call, CallError, Endpoint, Handler},
+    calls::{Call, CallError, Endpoint, Handler, PeerInfo},
     name_list,
 };
 pub use grapevine_positions::{

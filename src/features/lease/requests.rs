@@ -6,7 +6,9 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{AcquireBody, Lease, LeaseState, OtherVoters, Voter, Voters, VotersBody};
 use grapevine_crdt::raw::Timestamp;
-use grapevine_lease_consensus::{AcquireRequest, FencingToken, HeldLease, LeaseError, Leasing};
+use grapevine_lease_consensus::{
+    AcquireRequest, FencingToken, HeldLease, LeaseError, Leasing, TTL_S,
+};
 use grapevine_model::{Role, rfc3339};
 use grapevine_service::{
     Caller, ListenerPermit, Page, PageRequest, Service, ServiceError, Session, check_lease,
@@ -16,8 +18,6 @@ use tokio::time::sleep;
 
 use crate::{last_release, stored_data::StoredData, succession::Succession};
 
-/// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
-const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;
 /// The longest time that a request waits for a lease.
 pub const MAX_LEASE_WAIT: Duration = Duration::from_secs(60);
 /// How often the listeners of a lease hear something, even if nothing has changed.

@@ -6,15 +6,18 @@ use std::{
     time::Duration,
 };
 
-use grapevine_lease_consensus::{Fences, FencingToken, LocalData, ProposalRecords};
-use grapevine_model::{PartitionId, SessionToken};
-use grapevine_service::{Checkpoints, Service};
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_lease_consensus::{
+    AcquireRequest, Fences, FencingToken, LocalData, ProposalRecords, TTL_S,
+};
+use grapevine_model::{Origin, PartitionId, SessionToken};
+use grapevine_service::{Checkpoints, Service, check_lease_text, read_holder};
 use grapevine_store::{Store, run_blocking};
 use grapevine_util::codec;
 use uuid::Uuid;
 
 use crate::{
-    floors,
+    floors, last_release,
     member_records::MemberRecords,
     neighbour_query::{NeighbourQuery, Vectors, hash},
 };
@@ -71,6 +74,38 @@ impl LocalData for StoredData {
             Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
             None => false,
         }
+    }
+
+    fn verify_acquisition(&self, request: &AcquireRequest) -> Option<FencingToken> {
+        check_lease_text("name", &request.name).ok()?;
+        check_lease_text("holder", &request.holder).ok()?;
+        let holder = read_holder(&*self.store.snapshot(), &request.name).ok()?;
+        let is_valid = TTL_S.contains(&(request.ttl_ms / 1_000));
+        is_valid.then(|| FencingToken::new(holder.token()))
+    }
+
+    async fn verify_release(
+        &self,
+        leaf: ReplicaId,
+        session: &str,
+        previous: Option<String>,
+    ) -> Option<String> {
+        let mut own = SessionToken::from_text(session).ok()?;
+        let writers = own.writes().map(|(_, dot)| Origin::from(dot.replica));
+        let mut others: BTreeSet<_> = writers
+            .chain(own.moments().map(|moment| moment.origin))
+            .collect();
+        others.remove(&Origin::from(leaf));
+        own.retain(|origin| !others.contains(&origin));
+        // For other members, the previous release and the data of this hub replace the claims.
+        let mut verified = last_release::parse(previous.as_deref());
+        verified.retain(|origin| others.contains(&origin));
+        if !others.is_empty() {
+            // A full disk must not stop the leases.
+            let _disk_full = self.checkpoints.cover_current_cut(&mut verified).await;
+        }
+        verified.join(&own);
+        verified.to_short_text().or_else(|| own.to_short_text())
     }
 
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::{
     ClusterView,
-    calls::{Endpoint, EndpointId, Handler},
+    calls::{Endpoint, EndpointId, Handler, PeerInfo},
 };
 use grapevine_sync::engine::BarrierKind;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -52,6 +52,10 @@ impl HubServer {
 }
 
 impl Handler<MembersCall> for HubServer {
+    async fn admit_leaf(&self, _: &PeerInfo, call: MembersCall) -> Option<MembersCall> {
+        Some(call)
+    }
+
     async fn handle(&self, _: MembersCall) -> Result<HubView, HubBusy> {
         let _permit = self.acquire().await?;
         let members = self.view.known_members().await;
@@ -60,6 +64,11 @@ impl Handler<MembersCall> for HubServer {
 }
 
 impl Handler<BarrierCall> for HubServer {
+    async fn admit_leaf(&self, leaf: &PeerInfo, call: BarrierCall) -> Option<BarrierCall> {
+        let is_own = call.leaver.is_none_or(|leaver| leaver == leaf.replica);
+        is_own.then_some(call)
+    }
+
     async fn handle(&self, call: BarrierCall) -> Result<BarrierResult, HubBusy> {
         let _permit = self.acquire().await?;
         let kind = call

@@ -1,5 +1,6 @@
 //! A call, its handler, and the ways in which it can fail.
 
+use grapevine_sync::PeerInfo;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A request to another node. It is encoded with [`grapevine_util::codec`], like its result.
@@ -16,6 +17,12 @@ pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
 pub trait Handler<C: Call>: Send + Sync + 'static {
     /// Runs one call. The future is dropped if the caller stops waiting.
     fn handle(&self, call: C) -> impl Future<Output = Result<C::Response, C::Error>> + Send;
+
+    /// Decides about a call from a leaf with a key, which may be stolen (invariant 42). Returns the
+    /// call to run, without the parts that the leaf may not choose. The default refuses it.
+    fn admit_leaf(&self, _leaf: &PeerInfo, _call: C) -> impl Future<Output = Option<C>> + Send {
+        async { None }
+    }
 }
 
 /// The reason why a call has no response. `E` is its [`Call::Error`].

@@ -3,12 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use grapevine_sync::PeerInfo;
 use grapevine_util::{codec, future::BoxFuture};
 
 use super::{Call, Handler, link::EncodedResult};
 
 /// Decodes a request, runs its handler, and encodes the result.
-type Route = Box<dyn Fn(Bytes) -> BoxFuture<'static, EncodedResult> + Send + Sync>;
+type Route =
+    Box<dyn Fn(Option<Arc<PeerInfo>>, Bytes) -> BoxFuture<'static, EncodedResult> + Send + Sync>;
 
 /// The calls that a node serves for one subject, each with its handler.
 #[derive(Default)]
@@ -19,10 +21,17 @@ pub struct Endpoint {
 impl Endpoint {
     /// Lets `handler` run the calls of the type `C`. Panics if their name has a handler already.
     pub fn register<C: Call>(&mut self, handler: Arc<impl Handler<C>>) {
-        let route: Route = Box::new(move |request| {
+        let route: Route = Box::new(move |leaf, request| {
             let handler = Arc::clone(&handler);
             Box::pin(async move {
-                let call = codec::decode(&request).map_err(|error| error.to_string())?;
+                let mut call: C = codec::decode(&request).map_err(|error| error.to_string())?;
+                if let Some(leaf) = leaf {
+                    let admitted = Box::pin(handler.admit_leaf(&leaf, call)).await;
+                    call = admitted.ok_or_else(|| {
+                        tracing::debug!(leaf = leaf.name, call = C::NAME, "refused a call");
+                        "a leaf may not make this call".to_owned()
+                    })?;
+                }
                 let result = handler.handle(call).await;
                 // The caller cannot decode an empty result, and reports that the call may have run.
                 Ok(codec::encode(&result).unwrap_or_default().into())
@@ -32,8 +41,13 @@ impl Endpoint {
         assert!(earlier.is_none(), "two calls have the name {}", C::NAME);
     }
 
-    pub(super) async fn run(&self, name: &str, request: Bytes) -> EncodedResult {
+    pub(super) async fn run(
+        &self,
+        leaf: Option<Arc<PeerInfo>>,
+        name: &str,
+        request: Bytes,
+    ) -> EncodedResult {
         let route = self.routes.get(name).ok_or("it does not know this call")?;
-        route(request).await
+        route(leaf, request).await
     }
 }

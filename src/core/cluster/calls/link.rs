@@ -1,7 +1,9 @@
 //! The link that carries calls, and the messages on it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use grapevine_sync::Message;
+use grapevine_sync::{Message, PeerInfo};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -48,6 +50,8 @@ impl Envelope {
 pub struct CallLink {
     pub(super) sender: LinkSender,
     source: Source,
+    /// The caller, if it is a leaf with a key.
+    pub(crate) leaf: Option<Arc<PeerInfo>>,
 }
 
 #[derive(Debug)]
@@ -63,6 +67,7 @@ impl From<Link> for CallLink {
         Self {
             sender: link.sender,
             source: Source::Own(Box::new(link.receiver)),
+            leaf: None,
         }
     }
 }
@@ -72,7 +77,12 @@ impl CallLink {
     pub(crate) fn shared(sender: LinkSender) -> (Self, mpsc::Sender<Bytes>) {
         let (inbox, messages) = mpsc::channel(MAX_UNREAD);
         let source = Source::Shared(messages);
-        (Self { sender, source }, inbox)
+        let link = Self {
+            sender,
+            source,
+            leaf: None,
+        };
+        (link, inbox)
     }
 
     pub(super) const fn is_shared(&self) -> bool {

@@ -62,7 +62,7 @@ impl Endpoint {
     /// Serves only the first request on `link`. So it runs once even if the network repeats it.
     pub async fn serve_once(&self, mut link: CallLink) {
         if let Some(Envelope::Request(number, name, request)) = link.receive().await {
-            let result = self.run(&name, request).await;
+            let result = self.run(link.leaf.clone(), &name, request).await;
             let _ended = Envelope::Response(number, result).send(&link.sender);
             // The caller closes the link when it has the response.
             link.receive().await;
@@ -141,9 +141,10 @@ async fn receive_calls(
                 let endpoint = Arc::clone(endpoint);
                 let sender = link.sender.clone();
                 let is_shared = link.is_shared();
+                let leaf = link.leaf.clone();
                 let in_flight = running.clone();
                 let task = tokio::spawn(async move {
-                    let call = endpoint.run(&name, request);
+                    let call = endpoint.run(leaf, &name, request);
                     if is_shared {
                         // The response must not wait for the pages of sync, or end their link.
                         let _lost = Envelope::Response(number, call.await).send(&sender);

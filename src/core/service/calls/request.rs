@@ -23,7 +23,7 @@ pub(super) struct Request<C> {
     pub(super) clock: Timestamp,
     /// The vectors that were taken out of `call`, for each of its [`ServiceCall::required_writes`].
     compact: Vec<CompactWrites>,
-    call: C,
+    pub(super) call: C,
 }
 
 /// The result of a handler, with the clock of its node. An error can contain types of the HTTP API.

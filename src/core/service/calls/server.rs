@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use grapevine_cluster::calls::{Endpoint, EndpointId, Handler};
+use grapevine_cluster::calls::{Endpoint, EndpointId, Handler, PeerInfo};
+use grapevine_crdt::raw::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use super::request::{Request, Response, ServiceCall, UnknownVector};
@@ -98,5 +99,12 @@ impl<C: ServiceCall, H: Handler<C>> Handler<Request<C>> for RequestHandler<H> {
         };
         let result = result.map_err(|error| Cbor(service.error_for_caller(error)));
         Ok((service.store.clock(), result))
+    }
+
+    async fn admit_leaf(&self, leaf: &PeerInfo, mut request: Request<C>) -> Option<Request<C>> {
+        // The clock of a leaf counts only on its sync link, where it has a lower limit.
+        request.clock = Timestamp::ZERO;
+        request.call = self.handler.admit_leaf(leaf, request.call).await?;
+        Some(request)
     }
 }

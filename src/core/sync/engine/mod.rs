@@ -56,7 +56,9 @@ pub use membership::bundles::{BundleMembership, BundleRelation, KnownEvictions};
 pub use membership::eviction_id::{EvictedStores, EvictionId};
 pub use membership::quorum::Quorum;
 pub use peers::clocks::Clocks;
-pub use peers::hello::{MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, Refusal, check_hello};
+pub use peers::hello::{
+    MAX_CLOCK_AHEAD_MS, MAX_HELLO_TEXT_BYTES, MAX_LEAF_CLOCK_AHEAD_MS, Refusal, check_hello,
+};
 #[cfg(test)]
 pub(crate) use peers::peer::MAX_PEERS_REMEMBERED;
 pub use repair::bundles::{BundleDigests, BundleRepairs};

@@ -2,10 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use grapevine_crdt::raw::ReplicaId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::state::token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE};
+use crate::state::{
+    leases::AcquireRequest,
+    token::{FENCE_LIMIT, FencingToken, MAX_TOKENS_PER_MS, TOKENS_PER_RESTORE},
+};
 
 /// Maximum number of leases in `Fences::without_room`.
 const MAX_LEASES_WITHOUT_ROOM: usize = 100;
@@ -38,6 +42,19 @@ pub trait LocalData: Send + Sync + 'static {
 
     /// Waits until all live members have the same data as this node. Returns false after a timeout.
     async fn converge(&self) -> bool;
+
+    /// Checks the request of a leaf like that of a client. Returns the fence of its lease in the
+    /// data of this node, because an invented fence could use up the tokens.
+    fn verify_acquisition(&self, request: &AcquireRequest) -> Option<FencingToken>;
+
+    /// Returns the session token to record for a release through `leaf`, after the release that has
+    /// recorded `previous`. Later holders would wait for ever for invented writes of a live member.
+    async fn verify_release(
+        &self,
+        leaf: ReplicaId,
+        session: &str,
+        previous: Option<String>,
+    ) -> Option<String>;
 
     /// Responds to a query that another node has sent with [`Leasing::ask`](super::Leasing::ask).
     async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String>;

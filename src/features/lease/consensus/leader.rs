@@ -165,7 +165,7 @@ impl RunningVoter {
         }
     }
 
-    fn last_release(&self, name: &str) -> Option<String> {
+    pub(super) fn last_release(&self, name: &str) -> Option<String> {
         self.board
             .read(|leases| leases.released(name).map(str::to_owned))
     }

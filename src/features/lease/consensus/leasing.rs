@@ -11,7 +11,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use grapevine_cluster::{
     MemberList,
-    calls::{CallClient, Endpoint, EndpointId, Handler},
+    calls::{CallClient, Endpoint, EndpointId, Handler, PeerInfo},
     driver::Driver,
 };
 use grapevine_telemetry::metrics::{Exposition, to_f64};
@@ -309,6 +309,10 @@ impl Leasing {
 }
 
 impl Handler<LeaseCall> for Leasing {
+    async fn admit_leaf(&self, leaf: &PeerInfo, call: LeaseCall) -> Option<LeaseCall> {
+        self.admit_call(leaf.replica, call).await
+    }
+
     async fn handle(&self, call: LeaseCall) -> Result<Response, String> {
         let participant = &self.0.participant;
         let store = self.0.ours.store;

@@ -46,5 +46,5 @@ pub use membership::ensemble::{VOTER_COUNTS, Voter};
 pub use membership::voters::{EnsembleStatus, RivalStatus, VoterStatus};
 pub use raft::LeaseFileError;
 pub use state::board::HeldLease;
-pub use state::leases::{AcquireRequest, Lease, MAX_LEASES};
+pub use state::leases::{AcquireRequest, Lease, MAX_LEASES, TTL_S};
 pub use state::token::FencingToken;

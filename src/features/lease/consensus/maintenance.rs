@@ -47,6 +47,10 @@ impl Leasing {
     /// Records the token floor at the start and after each change. `voters set` records it too, but
     /// that command can be interrupted.
     async fn watch_floor(&self) {
+        if self.0.peers.is_metered() {
+            // A leaf gets the floors with the data of its hub.
+            return;
+        }
         let mut changes = self.0.participant.changes();
         loop {
             let mut backoff = Backoff::new(CHECK_PERIOD, MAX_RETRY_PAUSE);

@@ -15,7 +15,7 @@ use grapevine_model::{Channel, Role};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 
-use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError};
+use grapevine_service::{Call, Caller, Handler, PeerInfo, Service, ServiceCall, ServiceError};
 
 use crate::glob::Glob;
 
@@ -123,6 +123,10 @@ impl Call for SubscribersCall {
 impl ServiceCall for SubscribersCall {}
 
 impl Handler<SubscribersCall> for Subscribers {
+    async fn admit_leaf(&self, _: &PeerInfo, call: SubscribersCall) -> Option<SubscribersCall> {
+        Some(call)
+    }
+
     async fn handle(&self, call: SubscribersCall) -> Result<Counts, ServiceError> {
         Ok(call.read(self))
     }

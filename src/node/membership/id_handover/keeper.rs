@@ -9,9 +9,10 @@ use std::{
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use grapevine_cluster::{
     MemberList,
-    calls::{CallLink, Endpoint, Handler},
+    calls::{CallLink, Endpoint, Handler, PeerInfo},
 };
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafId;
 use grapevine_store::ClockWatch;
 use grapevine_sync::MAX_REPORTED;
 use grapevine_util::{clock::WallClock, mutex::lock};
@@ -134,6 +135,14 @@ impl IdKeeper {
 }
 
 impl Handler<DepositCall> for IdKeeper {
+    /// An invented permit of another node could let two processes write under its id.
+    async fn admit_leaf(&self, leaf: &PeerInfo, call: DepositCall) -> Option<DepositCall> {
+        let replica = call.depositor?;
+        let is_own = call.permits.iter().all(|permit| permit.replica == replica)
+            && LeafId::new(&leaf.name).owns(replica);
+        is_own.then_some(call)
+    }
+
     async fn handle(&self, call: DepositCall) -> Result<(), ()> {
         self.insert(call.depositor, call.permits);
         Ok(())
@@ -141,6 +150,10 @@ impl Handler<DepositCall> for IdKeeper {
 }
 
 impl Handler<ClaimCall> for IdKeeper {
+    async fn admit_leaf(&self, leaf: &PeerInfo, call: ClaimCall) -> Option<ClaimCall> {
+        LeafId::new(&leaf.name).owns(call.replica).then_some(call)
+    }
+
     async fn handle(&self, call: ClaimCall) -> Result<Vec<IdPermit>, ()> {
         // An id that has left the list was evicted, or its node has taken a new one.
         if let Ok(list) = read_member_list(&self.member_list).await {

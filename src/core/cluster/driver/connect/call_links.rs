@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use grapevine_secret::Fingerprint;
-use grapevine_sync::{EndpointId, Message, engine::Refusal};
+use grapevine_sync::{EndpointId, Message, PeerInfo, engine::Refusal};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ use super::handshake::{Handshake, HandshakeError, Purpose, establish};
 use crate::{
     calls::{CallConnection, CallLink},
     driver::{
-        leaf::hub_choice::addresses_of_hub,
+        leaf::{allow_list, hub_choice::addresses_of_hub},
         shared::{OpenLink, Shared},
     },
     transport::{Frame, LinkSender, Role},
@@ -74,7 +74,7 @@ pub(crate) async fn dial(
 /// Hands an accepted connection to the layer above, and returns when it has ended.
 pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: EndpointId) {
     let sealed_with = handshake.sealed_with;
-    let (_, mut link) = handshake.into_link(endpoint);
+    let (theirs, mut link) = handshake.into_link(endpoint);
     if endpoint == EndpointId::Leaves {
         // A leaf looks for a better hub.
         if let Ok(frame) = Frame::encode(&Message::Fitness(shared.fitness())) {
@@ -88,7 +88,10 @@ pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: E
     }
     let sender = link.sender.clone();
     let queue = &shared.call_links[endpoint as usize];
-    if queue.try_send(link.into()).is_err() {
+    if queue
+        .try_send(with_caller(shared, link.into(), &theirs))
+        .is_err()
+    {
         tracing::debug!("closed a connection for calls: too many wait, or nobody takes them");
         sender.abort();
         return;
@@ -97,14 +100,20 @@ pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: E
 }
 
 /// Lets the sync link between a leaf and its hub carry the calls of the leaf.
-pub(crate) fn share(shared: &Shared, open: &mut OpenLink) {
+pub(crate) fn share(shared: &Shared, open: &mut OpenLink, theirs: &PeerInfo) {
     let (link, inbox) = CallLink::shared(open.sender.clone());
     open.call_inbox = Some(inbox);
     if shared.config.local.metered {
         open.hub = Some(Arc::new(CallConnection::new(link)));
     } else {
+        let link = with_caller(shared, link, theirs);
         let _not_served = shared.call_links[EndpointId::Leaves as usize].try_send(link);
     }
+}
+
+fn with_caller(shared: &Shared, mut link: CallLink, caller: &PeerInfo) -> CallLink {
+    link.leaf = allow_list::applies_to(shared, caller).then(|| Arc::new(caller.clone()));
+    link
 }
 
 /// Passes on the message of a call that has arrived on a sync link. The event loop does this, so

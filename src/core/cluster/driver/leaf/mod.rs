@@ -1,5 +1,7 @@
-//! The one link of a leaf (`uplink`), and the choice of its hub.
+//! The one link of a leaf (`uplink`), and the choice of its hub. `allow_list` is the side of
+//! the hub.
 
+pub(crate) mod allow_list;
 mod failback;
 mod failover;
 pub(crate) mod hub_choice;

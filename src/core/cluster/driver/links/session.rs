@@ -20,6 +20,7 @@ use crate::{
             handshake::{Handshake, HandshakeError, Purpose, establish, linger, visible_address},
             handshake_limit::HandshakePermit,
         },
+        leaf::allow_list,
         shared::{Inbound, LinkId, OpenLink, Shared, Uplink},
     },
     founding::found_cluster,
@@ -147,7 +148,7 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
         hub: None,
     };
     if ours.metered || theirs.metered {
-        call_links::share(shared, &mut open);
+        call_links::share(shared, &mut open, &theirs);
     }
     if shared
         .inbound
@@ -257,14 +258,18 @@ async fn forward(
 ) -> Result<(), FrameError> {
     let memory = Arc::new(Semaphore::new(MAX_ROOM_BYTES));
     let mut is_accepted = false;
+    let is_restricted = allow_list::applies_to(shared, theirs);
     loop {
         let arrived = tokio::select! {
             () = shared.stopped.cancelled() => return linger(receiver).await,
             arrived = receiver.receive() => arrived?,
         };
-        let Some(Received { message, bytes }) = arrived else {
+        let Some(Received { mut message, bytes }) = arrived else {
             return Ok(());
         };
+        if is_restricted {
+            allow_list::filter(shared, theirs, &mut message).map_err(FrameError::Io)?;
+        }
         if let Message::Refused(reason) = &message {
             record_refusal_by(shared, theirs, visible_address(remote, role), reason);
             return Ok(());

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{replicas::RETRY_AFTER, tracker::TrackedWrites};
-use crate::{Call, Handler, Service, ServiceCall, ServiceError};
+use crate::{Call, Handler, PeerInfo, Service, ServiceCall, ServiceError};
 
 /// The longest time that a hub waits in one call.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -52,6 +52,10 @@ impl ServiceCall for ConfirmOnHubsCall {
 }
 
 impl Handler<ConfirmOnHubsCall> for Service {
+    async fn admit_leaf(&self, _: &PeerInfo, call: ConfirmOnHubsCall) -> Option<ConfirmOnHubsCall> {
+        Some(call)
+    }
+
     async fn handle(&self, call: ConfirmOnHubsCall) -> Result<HubConfirmations, ServiceError> {
         let mut writes = TrackedWrites {
             needs: call.needs,

@@ -9,7 +9,7 @@ pub const MAX_CLOCK_AHEAD_MS: u64 = 10 * 60 * 1_000;
 
 /// How far a leaf may raise the logical clock of its hub above the wall clock. The hub passes that
 /// time on, and other nodes must accept it although their wall clocks differ (invariant 37).
-const MAX_LEAF_CLOCK_AHEAD_MS: u64 = MAX_CLOCK_AHEAD_MS / 2;
+pub const MAX_LEAF_CLOCK_AHEAD_MS: u64 = MAX_CLOCK_AHEAD_MS / 2;
 
 /// Maximum number of bytes of a name, a cluster name or an address in a `Hello`.
 pub const MAX_HELLO_TEXT_BYTES: usize = 256;

@@ -268,6 +268,23 @@ impl Leasing {
         };
         self.0.participant.expect(&report.migrations);
         self.0.participant.learn(&report.state.ensembles).await;
+        // Hubs learn no ensembles from a leaf with a key. If a restore has made them forget one,
+        // the leaf must forget it too, or the voters would refuse all its commands.
+        if self.0.peers.is_metered()
+            && report.state.ensembles.current().is_some()
+            && !record
+                .state
+                .ensembles
+                .ids()
+                .is_subset(&report.state.ensembles.ids())
+        {
+            let ensembles = report.state.ensembles.clone();
+            let update = self
+                .0
+                .participant
+                .update(|record| record.state.ensembles = ensembles);
+            update.await.ok()?;
+        }
         Some(*report)
     }
 

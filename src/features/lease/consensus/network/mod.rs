@@ -1,5 +1,6 @@
 //! The calls between nodes about leases.
 
+mod leaves;
 pub(crate) mod members;
 pub(crate) mod messages;
 mod routing;

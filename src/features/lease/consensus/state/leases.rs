@@ -26,6 +26,9 @@ use crate::{
 /// Maximum number of leases that are held at once.
 pub const MAX_LEASES: usize = 10_000;
 
+/// The shortest and the longest time of a lease, in seconds. A new leader needs up to 2 s.
+pub const TTL_S: std::ops::RangeInclusive<u64> = 3..=3_600;
+
 /// The holder of a lease that is blocked, because another ensemble gave it out.
 const FORMER_HOLDER: &str = "(a holder from former voters)";
 

@@ -1,0 +1,73 @@
+//! The messages that a hub accepts on the sync link of a leaf with a key (invariant 42).
+//!
+//! The leaf may be stolen, so it may only speak about itself. The sync engine checks the cells and
+//! vectors in these messages, and the handler of each call checks its request.
+
+use std::io;
+
+use grapevine_sync::{
+    Message, PeerInfo, Report, ReportKind,
+    engine::{MAX_CLOCK_AHEAD_MS, MAX_LEAF_CLOCK_AHEAD_MS},
+};
+
+use crate::driver::shared::Shared;
+
+/// Returns true if `peer` is a leaf in a cluster with a secret. Without one, anybody can be a hub.
+pub(crate) fn applies_to(shared: &Shared, peer: &PeerInfo) -> bool {
+    peer.metered && !shared.config.keyring.hub_keys().is_empty()
+}
+
+/// Removes the reports of other nodes from `message`. Fails if no correct leaf sends the message.
+pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) -> io::Result<()> {
+    let violation = |reason| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+    match message {
+        Message::Reports(reports) => reports.retain(|report| is_allowed(shared, leaf, report)),
+        Message::Push { clock, .. }
+        | Message::Delta { clock, .. }
+        | Message::State { clock, .. }
+        | Message::Cells { clock, .. } => {
+            // With a later clock, this hub could be refused by the other hubs.
+            let max_ms = shared.now().unix_ms + MAX_LEAF_CLOCK_AHEAD_MS;
+            if clock.unix_ms() > max_ms.max(shared.store.clock().unix_ms()) {
+                return violation("the clock of this leaf is too far ahead");
+            }
+        }
+        Message::Probe { .. }
+        | Message::InSync { .. }
+        | Message::Summaries { .. }
+        | Message::Pull(_)
+        | Message::Behind { .. }
+        | Message::RejoinPull { .. }
+        | Message::Unknown { .. }
+        | Message::List { .. }
+        | Message::Listing { .. }
+        | Message::Fetch { .. }
+        | Message::Notice(_)
+        | Message::StableUnknown
+        | Message::Condition(_)
+        | Message::Refused(_)
+        | Message::Call { .. } => {}
+        Message::Hello(_)
+        | Message::CallHello(..)
+        | Message::Gossip { .. }
+        | Message::Confirm { .. }
+        | Message::Confirmed { .. }
+        | Message::HubReport { .. }
+        | Message::Fitness(_) => return violation("it sent a message that a leaf may not send"),
+    }
+    Ok(())
+}
+
+/// Other reports are no violation, because a correct leaf passes on those from a bundle.
+fn is_allowed(shared: &Shared, leaf: &PeerInfo, report: &Report) -> bool {
+    match report.kind {
+        ReportKind::FromLeaf => report.origin == leaf.replica && report.store == leaf.store,
+        // A hub that went back to a snapshot continues after the serial of a returned report. After
+        // the greatest serial, all its reports would look old.
+        ReportKind::ForLeaf => {
+            Some(report.origin) == shared.store.replica()
+                && report.serial <= shared.now().unix_ms + MAX_CLOCK_AHEAD_MS
+        }
+        ReportKind::Full | ReportKind::Exported => false,
+    }
+}
