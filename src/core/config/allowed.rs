@@ -8,6 +8,7 @@ use std::{
 };
 
 use grapevine_model::{RightTemplate, WriteConcern};
+use grapevine_secret::Invitation;
 use ipnet::IpNet;
 use tracing_subscriber::EnvFilter;
 
@@ -100,6 +101,14 @@ pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {
     allowed(format!("the path of a {kind}"), |text| {
         (!text.is_empty() && !is_secret(text)).then(|| text.into())
     })
+}
+
+/// The string with which a node joins.
+pub(super) fn invitation() -> CheckedParser<Invitation> {
+    allowed(
+        "the whole invitation that `grapevine cluster invite` prints (for an address, use --seed)",
+        |text| Invitation::parse(text).ok(),
+    )
 }
 
 /// An address to listen on.

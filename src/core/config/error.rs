@@ -148,6 +148,23 @@ pub enum ConfigError {
         /// The error in the file.
         source: SecretFileError,
     },
+    /// The credential of a leaf cannot be read.
+    #[error(
+        "cannot read {}: {source}; if it is damaged, delete it, and join with a new invitation",
+        path.display()
+    )]
+    Credential {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        source: io::Error,
+    },
+    /// A thief of this leaf would get the cluster secret.
+    #[error(
+        "a leaf (--link metered) must not have a cluster secret; remove {0}, and start it with \
+         --join and an invitation from `grapevine cluster invite --leaf NAME`. It keeps its data"
+    )]
+    LeafWithSecret(String),
     /// The cluster secret is given twice.
     #[error(
         "both `cluster_secret_file` and the environment variable {SECRET_VARIABLE} are set; remove one of them"

@@ -1,12 +1,12 @@
 //! Combines the sources of settings: flags, then environment variables, then the settings file,
-//! then defaults.
+//! then the setup directory, then defaults.
 //!
 //! A value from any source becomes text, which the parser of its setting reads.
 
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
-    path::Path,
+    path::{self, Path},
     sync::LazyLock,
 };
 
@@ -15,8 +15,9 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 use super::{
-    ConfigError, LogConfig, NodeConfig, Origin, Setting,
+    ConfigError, LogConfig, NodeConfig, Origin, Setting, SettingValues, SetupDir,
     error::{REDACTED, SECRET_VARIABLE, redact},
+    machine,
     setting::text_of,
 };
 
@@ -101,6 +102,83 @@ impl Layers {
         self.texts(setting, values, Origin::Flag(setting.flag()));
     }
 
+    /// Adds the default directories of this machine, and returns the setup directory. Returns
+    /// `None` if no directory is given, and the user has no home.
+    pub fn find_setup(&mut self) -> Result<Option<SetupDir>, ConfigError> {
+        if self.path("data").is_none() && self.path("setup_dir").is_none() {
+            if let Some(file) = machine::system_settings() {
+                self.add_defaults_from(&file)?;
+            } else if let Some(path) = machine::user_directory("XDG_CONFIG_HOME", ".config") {
+                self.add_default("setup_dir", path);
+            }
+        }
+        let setup_dir = self.path("setup_dir");
+        let data = self.path("data").or(setup_dir);
+        Ok(data.map(|data| SetupDir::new(setup_dir, data)))
+    }
+
+    /// Adds the files of the setup directory and the defaults of this machine, below all other
+    /// sources.
+    pub fn with_setup(mut self) -> Result<Self, ConfigError> {
+        if let Some(setup) = self.find_setup()? {
+            if setup.settings().exists() {
+                self.add_defaults_from(&setup.settings())?;
+            }
+            for (key, path, is_needed) in [
+                (
+                    "cluster_secret_file",
+                    setup.cluster_secret(),
+                    self.secrets.is_none(),
+                ),
+                ("first_token_file", setup.first_token(), true),
+                ("join_file", setup.invitation(), true),
+            ] {
+                if is_needed && path.exists() {
+                    self.add_default(key, path);
+                }
+            }
+        }
+        if let Some(path) = machine::user_directory("XDG_DATA_HOME", ".local/share") {
+            self.add_default("data", path);
+        }
+        self.add_default("name", machine::host_name());
+        Ok(self)
+    }
+
+    /// Returns the flags that `init` or a join saves, so that later starts do not need them.
+    #[must_use]
+    pub fn flags_to_save(&self) -> SettingValues {
+        let flags = SETTINGS.iter().filter_map(|setting| {
+            let given = self.given.get(setting.key)?;
+            let is_saved = match setting.key {
+                "join" | "join_file" | "setup_dir" | "new_cluster" | "compact_at_start" => false,
+                "data" => self.path("setup_dir").is_some(),
+                _ => true,
+            };
+            (is_saved && matches!(given.origin, Origin::Flag(_)))
+                .then(|| (setting.key, to_file_value(setting, &given.values)))
+        });
+        flags.collect()
+    }
+
+    fn path(&self, key: &str) -> Option<&Path> {
+        self.given.get(key)?.values.first().map(Path::new)
+    }
+
+    fn add_default(&mut self, key: &'static str, value: impl AsRef<OsStr>) {
+        self.given.entry(key).or_insert_with(|| SourcedValue {
+            values: vec![value.as_ref().to_string_lossy().into_owned()],
+            origin: Origin::Program,
+        });
+    }
+
+    fn add_defaults_from(&mut self, file: &Path) -> Result<(), ConfigError> {
+        for (key, value) in Self::read(Some(file), [])?.given {
+            self.given.entry(key).or_insert(value);
+        }
+        Ok(())
+    }
+
     /// Returns an error if a setting that identifies a node is given, because the command chooses
     /// these settings itself. `reason` explains it to the user.
     pub fn refuse_identity(&self, reason: &'static str) -> Result<(), ConfigError> {
@@ -108,7 +186,7 @@ impl Layers {
             if let Some(given) = self.given.get(setting.key()) {
                 return Err(ConfigError::NotHere {
                     key: setting.key(),
-                    value: given.values.join(","),
+                    value: setting.redact(&given.values.join(",")).to_owned(),
                     origin: given.origin.clone(),
                     reason,
                 });
@@ -130,6 +208,7 @@ impl Layers {
             }
             (None, secrets) => secrets.clone().unwrap_or_default(),
         };
+        config.read_credential()?;
         config.check_together()?;
         Ok(config)
     }
@@ -137,6 +216,14 @@ impl Layers {
     /// Returns the checked settings of the log.
     pub fn log(&self) -> Result<LogConfig, ConfigError> {
         Ok(self.parse()?.1)
+    }
+
+    /// Returns the settings for `init`, without reading or requiring a secret.
+    pub fn node_before_setup(&self) -> Result<NodeConfig, ConfigError> {
+        let (mut config, _) = self.parse()?;
+        config.cluster_secrets = self.secrets.clone().unwrap_or_default();
+        config.read_credential()?;
+        Ok(config)
     }
 
     /// Checks each value.
@@ -163,7 +250,8 @@ impl Layers {
     }
 
     fn texts(&mut self, setting: &'static Setting, mut values: Vec<String>, origin: Origin) {
-        if setting.is_list() {
+        // A script may leave the variable of the invitation empty after the join.
+        if setting.is_list() || (setting.key == "join" && !matches!(origin, Origin::Flag(_))) {
             let texts = values.iter().flat_map(|text| text.split(','));
             let texts = texts.map(|text| text.trim().to_owned());
             values = texts.filter(|text| !text.is_empty()).collect();
@@ -212,6 +300,22 @@ fn file_values(setting: &Setting, value: &Value) -> Result<Vec<String>, &'static
     has_type.then(|| vec![text_of(value)]).ok_or(hint)
 }
 
+/// The reverse of [`file_values`]. A path becomes absolute, because a later start may have another
+/// working directory.
+fn to_file_value(setting: &Setting, values: &[String]) -> Value {
+    let text = values.concat();
+    let is_path = matches!(setting.value_name, "FILE" | "DIR" | "SOURCE") && !text.contains("://");
+    match setting.type_name {
+        "Vec" => values.into(),
+        "bool" => (text == "true").into(),
+        "u16" | "u32" | "u64" | "usize" => text.trim().parse::<u64>().ok().into(),
+        _ if is_path => path::absolute(&text)
+            .map_or(text, |path| path.display().to_string())
+            .into(),
+        _ => text.into(),
+    }
+}
+
 /// Returns the setting with this name in its source.
 fn find(
     name: &str,
@@ -225,7 +329,7 @@ fn find(
         if *origin == Origin::Environment {
             known.extend([FILE_VARIABLE, SECRET_VARIABLE].map(str::to_owned));
         }
-        let sounds = ["TOK", "SECR", "KEY", "PASS"];
+        let sounds = ["TOK", "SECR", "KEY", "PASS", "JOIN", "INVIT"];
         let is_secret = sounds.iter().any(|word| name.to_uppercase().contains(word));
         ConfigError::Unknown {
             key: name.to_owned(),

@@ -1,13 +1,14 @@
 //! The settings of a node: their names, their sources and their allowed values.
 //!
 //! A value comes from the first of these sources that has it: a flag, a variable `GRAPEVINE_*`, the
-//! TOML file named by `--config` or `GRAPEVINE_CONFIG`, the default. A setting is a field of
-//! [`NodeConfig`] or [`LogConfig`]. Its one declaration gives its default and allowed values. The
-//! flag, the variable, the key in the file, the help and the error messages follow from it.
+//! TOML file named by `--config` or `GRAPEVINE_CONFIG`, the [`SetupDir`], the default.
+//!
+//! A setting is a field of [`NodeConfig`] or [`LogConfig`]. Its one declaration gives its default
+//! and allowed values. The flag, the variable, the key in the file, the help and the error messages
+//! follow from it.
 //!
 //! Invariants: an unknown setting is an error in every source, and is never ignored. An error names
-//! the setting, the value, its source and the allowed values. Only the settings file and the file
-//! of cluster secrets are opened here.
+//! the setting, the value, its source and the allowed values. Reading the settings changes no file.
 //!
 //! This crate must not know what the settings are for: it binds no socket and resolves no name to
 //! check one.
@@ -25,8 +26,11 @@ mod flag;
 mod layers;
 mod log_config;
 pub mod logging;
+#[cfg(feature = "clap")]
+mod machine;
 mod node_config;
 mod setting;
+mod setup;
 
 pub use allowed::{MAX_LIST_VALUES, resolve_address};
 pub use error::{ConfigError, Origin};
@@ -35,3 +39,4 @@ pub use layers::{Layers, SETTINGS};
 pub use log_config::{LogConfig, LogFormat};
 pub use node_config::{AuditLog, LinkKind, NodeConfig};
 pub use setting::Setting;
+pub use setup::{SettingValues, SetupDir};

@@ -6,18 +6,19 @@ use std::{
 };
 
 use grapevine_model::{FeatureSet, Retention, RightTemplate, WriteConcern};
-use grapevine_secret::Secrets;
+use grapevine_secret::{CREDENTIAL_FILE, Invitation, LeafCredential, NodeKind, Secrets};
 use ipnet::IpNet;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
 use super::{
-    ConfigError, Origin,
+    ConfigError, Origin, SetupDir,
     allowed::{
-        address, choice, claim_value, is_hub_url, key_source, locale, name, network, node_url,
-        number, origin, path, reachable, reachable_host, region, right_template, seed, switch,
-        write_concern,
+        address, choice, claim_value, invitation, is_hub_url, key_source, locale, name, network,
+        node_url, number, origin, path, reachable, reachable_host, region, right_template, seed,
+        switch, write_concern,
     },
+    error::SECRET_VARIABLE,
     setting::{settings, text_of},
 };
 
@@ -54,10 +55,28 @@ settings! {
 
     ["Node"]
     /// Name of the node, unique in its cluster
+    ///
+    /// Default: the host name; the name in an invitation overrides this setting
     name: String, "NAME", name();
     /// Data directory; created if it is missing
+    ///
+    /// Default: `~/.local/share/grapevine`
     #[serde(serialize_with = "displayed")]
     data: PathBuf, "DIR", path("directory");
+    /// Directory in which `init` and a join save the settings, the cluster secret and an access
+    /// token
+    ///
+    /// Default: `setup` in the data directory if `data` is set, and otherwise `~/.config/grapevine`
+    #[serde(skip)]
+    setup_dir: Option<PathBuf>, "DIR", path("directory");
+    /// Invitation with which the node joins a cluster; later starts do not need it
+    #[serde(skip)]
+    join: Option<Invitation>, "STRING", invitation();
+    /// File with the invitation, which hides it from other users of the machine
+    ///
+    /// Default: `invitation` in the setup directory, if it exists
+    #[serde(skip)]
+    join_file: Option<PathBuf>, "FILE", path("file");
     /// Address on which the node serves HTTP
     http: SocketAddr = "127.0.0.1:7801", "ADDR", address();
     /// Address on which the node serves Redis clients, with the access tokens and the certificate
@@ -85,8 +104,8 @@ settings! {
     /// only if no cluster exists yet
     new_cluster: bool = false, "BOOL", switch();
     /// Makes the node a hub (normal), which gossips and accepts peers, or a leaf (metered), which
-    /// keeps one outgoing connection to one hub. Both have the cluster secret, so a device that must
-    /// not see all data runs a client instead
+    /// keeps one outgoing connection to one hub. In a cluster with a secret, a leaf needs an
+    /// invitation instead
     #[serde(skip)]
     link: LinkKind = "normal", "KIND",
         choice(&[("normal", LinkKind::Normal), ("metered", LinkKind::Metered)]);
@@ -209,14 +228,17 @@ settings! {
     /// File with the cluster secret from `grapevine secret new`, or with two secrets while you
     /// replace one; read again when the file changes
     ///
-    /// Default: none: `GRAPEVINE_CLUSTER_SECRET` is used, or no secret, which is allowed only on
-    /// loopback addresses
+    /// Default: `GRAPEVINE_CLUSTER_SECRET`, or `cluster_secret` in the setup directory, or no
+    /// secret, which is allowed only on loopback addresses
     #[serde(skip)]
     cluster_secret_file: Option<PathBuf>, "FILE", path("file");
     /// File with the first admin token, from `grapevine token generate`; it is added if the cluster
     /// never had a token
     #[serde(skip)]
     first_token_file: Option<PathBuf>, "FILE", path("file");
+    /// Refuse clients without an access token also on loopback, and also while the node knows no
+    /// token; `init` and a join set it
+    require_token: bool = false, "BOOL", switch();
     /// Allow addresses other than loopback without any protection
     insecure: bool = false, "BOOL", switch();
     /// What is logged under the target `audit`: nothing (off), changes that need an admin token and
@@ -276,6 +298,9 @@ settings! {
     /// setting, because a flag or a settings file must not contain them.
     #[serde(skip)]
     cluster_secrets: Secrets;
+    /// The credential of a leaf that has joined, from its data directory.
+    #[serde(skip)]
+    leaf: Option<LeafCredential>;
     /// The features that the node uses, if the program was built with them. They are no setting:
     /// the program `grapevine` always uses all that it has.
     #[serde(skip)]
@@ -309,6 +334,32 @@ impl NodeConfig {
     pub fn is_local(&self) -> bool {
         let mut addresses = [Some(self.http), self.redis].into_iter().flatten();
         addresses.all(|address| address.ip().is_loopback())
+    }
+
+    /// Returns true if a peer needs neither a secret nor a key.
+    #[must_use]
+    pub fn accepts_any_peer(&self) -> bool {
+        self.leaf.is_none() && self.cluster_secrets.accept_anybody()
+    }
+
+    /// Returns the directory with the files of `init` or of a join.
+    #[must_use]
+    pub fn setup(&self) -> SetupDir {
+        SetupDir::new(self.setup_dir.as_deref(), &self.data)
+    }
+
+    /// Reads the credential of a leaf, if the data directory has one.
+    pub fn read_credential(&mut self) -> Result<(), ConfigError> {
+        let path = self.data.join(CREDENTIAL_FILE);
+        if path.exists() {
+            self.leaf = LeafCredential::read(&self.data)
+                .map_err(|source| ConfigError::Credential { path, source })?;
+        }
+        let invited_as = self.join.as_ref().map(|invitation| invitation.kind);
+        if self.leaf.is_some() || invited_as == Some(NodeKind::Leaf) {
+            self.link = LinkKind::Metered;
+        }
+        Ok(())
     }
 
     /// Checks every setting, for a program that wrote the fields itself. Opens no file and resolves
@@ -348,11 +399,7 @@ impl NodeConfig {
                 });
             }
         }
-        if !self.peer.ip().is_loopback() && self.cluster_secrets.accept_anybody() && !self.insecure
-        {
-            return Err(ConfigError::Unsealed { address: self.peer });
-        }
-        self.check_websockets()?;
+        self.check_peers()?;
         self.check_jwt()?;
         let (given, missing) = match (&self.tls_cert, &self.tls_key) {
             (Some(_), None) => ("tls_cert", "tls_key"),
@@ -360,6 +407,40 @@ impl NodeConfig {
             (Some(_), Some(_)) | (None, None) => return Ok(()),
         };
         Err(ConfigError::Alone { given, missing })
+    }
+
+    /// Checks that the node has the secret or the key that its other settings need.
+    fn check_peers(&self) -> Result<(), ConfigError> {
+        if self.link == LinkKind::Metered && !self.cluster_secrets.is_empty() {
+            // The advice to remove the secret would be harmful on a hub.
+            if self.cluster_secret_file == Some(self.setup().cluster_secret()) {
+                return Err(ConfigError::Needs {
+                    given: "this node is set up as a hub, so a leaf",
+                    needed: "another machine, or its own --data and --http",
+                });
+            }
+            return Err(ConfigError::LeafWithSecret(
+                match &self.cluster_secret_file {
+                    Some(path) => format!("{} and the setting that names it", path.display()),
+                    None => SECRET_VARIABLE.to_owned(),
+                },
+            ));
+        }
+        // The join brings the secret or the key, and the node checks again after it.
+        if self.join.is_some() || self.join_file.is_some() {
+            return Ok(());
+        }
+        if self.require_token && self.accepts_any_peer() {
+            return Err(ConfigError::Needs {
+                given: "`require_token`",
+                needed: "a cluster secret or the key of a leaf; if this node has lost it, start \
+                         it with --join and a new invitation",
+            });
+        }
+        if !self.peer.ip().is_loopback() && self.accepts_any_peer() && !self.insecure {
+            return Err(ConfigError::Unsealed { address: self.peer });
+        }
+        self.check_websockets()
     }
 
     /// Checks that only a leaf dials a URL, that only a hub accepts it, and that both encrypt.
@@ -370,7 +451,7 @@ impl NodeConfig {
                 has_url,
                 "a URL in `seeds`",
                 LinkKind::Metered,
-                "a leaf; add --link metered",
+                "a leaf (--link metered); use --join with the invitation of a leaf",
             ),
             (
                 self.websocket_peers,
@@ -382,8 +463,8 @@ impl NodeConfig {
             if is_given && self.link != link {
                 return Err(ConfigError::Needs { given, needed });
             }
-            if is_given && self.cluster_secrets.accept_anybody() {
-                let needed = "a cluster secret, without `none`; set --cluster-secret-file";
+            if is_given && self.accepts_any_peer() {
+                let needed = "a cluster secret, without `none`; use `grapevine init`, or --join";
                 return Err(ConfigError::Needs { given, needed });
             }
         }

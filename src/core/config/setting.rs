@@ -2,7 +2,10 @@
 
 use serde_json::Value;
 
-use super::{ConfigError, MAX_LIST_VALUES, Origin, error::redact};
+use super::{
+    ConfigError, MAX_LIST_VALUES, Origin,
+    error::{REDACTED, redact},
+};
 
 /// Declares a struct of settings, with its [`Default`], its list of [`Setting`]s, and `set`.
 ///
@@ -163,10 +166,19 @@ impl Setting {
         wrong.map_or(Ok(()), |text| Err(self.not_allowed(text, origin, "")))
     }
 
+    /// Returns a value for a message. An invitation is secret even if its prefix is cut off.
+    pub(super) fn redact<'a>(&self, value: &'a str) -> &'a str {
+        if self.key == "join" {
+            REDACTED
+        } else {
+            redact(value)
+        }
+    }
+
     pub(super) fn not_allowed(&self, value: &str, origin: &Origin, hint: &str) -> ConfigError {
         ConfigError::NotAllowed {
             key: self.key,
-            value: redact(value).to_owned(),
+            value: self.redact(value).to_owned(),
             origin: origin.clone(),
             allowed: format!("{}{hint}", self.allowed),
         }

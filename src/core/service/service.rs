@@ -120,7 +120,9 @@ impl From<&NodeConfig> for ServiceOptions {
             lease_hook: None,
             peers: None,
             issuer: None,
-            is_open: (config.is_local() || config.insecure) && config.first_token_file.is_none(),
+            is_open: (config.is_local() || config.insecure)
+                && config.first_token_file.is_none()
+                && !config.require_token,
             failover_urls: config.failover_urls.clone(),
             audit: config.audit_log,
             region: config.default_region.as_deref().map(Arc::from),

@@ -33,6 +33,8 @@ use crate::{STORE_FILES, Store, StoreError, StoreOptions, create_directory};
 const PARTIAL: &str = "restore.partial";
 /// A directory that some file systems create in their root.
 const LOST_AND_FOUND: &str = "lost+found";
+/// The directory with the settings and the cluster secret, which outlive the data.
+const SETUP: &str = "setup";
 
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +120,7 @@ fn prepare(directory: &Path) -> Result<bool, RestoreError> {
     for entry in entries {
         let name = entry.map_err(failed)?.file_name();
         has_partial |= name == PARTIAL;
-        if name != PARTIAL && name != LOST_AND_FOUND {
+        if name != PARTIAL && name != LOST_AND_FOUND && name != SETUP {
             return Err(RestoreError::NotEmpty(directory.to_owned()));
         }
     }

@@ -1,0 +1,35 @@
+//! The defaults that depend on the machine: the name of the node, and its directories.
+
+use std::{env, fs, path::PathBuf};
+
+use crate::{SetupDir, allowed::MAX_NAME_CHARS};
+
+/// Returns the settings file of the systemd service, if this user can act as the service.
+pub(super) fn system_settings() -> Option<PathBuf> {
+    let is_accessible = fs::read_dir(SetupDir::SYSTEM).is_ok();
+    is_accessible.then(|| "/etc/grapevine/grapevine.toml".into())
+}
+
+/// Returns our directory by the XDG Base Directory Specification: below the one in `variable`, or
+/// else below `in_home`.
+pub(super) fn user_directory(variable: &str, in_home: &str) -> Option<PathBuf> {
+    let read = |name| Some(PathBuf::from(env::var_os(name)?)).filter(|path| path.is_absolute());
+    let base = read(variable).or_else(|| Some(read("HOME")?.join(in_home)))?;
+    Some(base.join("grapevine"))
+}
+
+/// Returns the host name, up to its first dot or special character.
+pub(super) fn host_name() -> String {
+    let text = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let is_plain = |letter: &char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
+    let name: String = text
+        .chars()
+        .take_while(is_plain)
+        .take(MAX_NAME_CHARS)
+        .collect();
+    if name.is_empty() {
+        "node".to_owned()
+    } else {
+        name
+    }
+}

@@ -1,0 +1,120 @@
+//! The setup directory: the files that `grapevine init` and a join save for later starts.
+//!
+//! It can be outside the data directory. A hub that loses its data then still requires tokens, and
+//! still has the secret that opens its backups.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use grapevine_secret::write_private;
+use serde_json::Value;
+
+const HEADER: &str = "# Flags, variables and the file of --config override these settings.";
+
+/// Values for the settings file, by key. JSON spells them as TOML does.
+pub type SettingValues = BTreeMap<&'static str, Value>;
+
+/// Knows the files of a setup directory. Each of them may be missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetupDir(PathBuf);
+
+impl SetupDir {
+    /// The directory of the systemd service.
+    pub const SYSTEM: &str = "/etc/grapevine/setup";
+
+    pub(super) fn new(setting: Option<&Path>, data: &Path) -> Self {
+        Self(setting.map_or_else(|| data.join("setup"), Path::to_owned))
+    }
+
+    /// The directory itself.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The saved settings. Every other source overrides them.
+    #[must_use]
+    pub fn settings(&self) -> PathBuf {
+        self.0.join("settings.toml")
+    }
+
+    /// The default of `cluster_secret_file`.
+    #[must_use]
+    pub fn cluster_secret(&self) -> PathBuf {
+        self.0.join("cluster_secret")
+    }
+
+    /// The default of `first_token_file`.
+    #[must_use]
+    pub fn first_token(&self) -> PathBuf {
+        self.0.join("admin.token")
+    }
+
+    /// The access token that the node got when it joined.
+    #[must_use]
+    pub fn token(&self) -> PathBuf {
+        self.0.join("token")
+    }
+
+    /// The default of `join_file`.
+    #[must_use]
+    pub fn invitation(&self) -> PathBuf {
+        self.0.join("invitation")
+    }
+
+    /// The ids of the invitations with which the node has joined, one in each line.
+    #[must_use]
+    pub fn used_invitations(&self) -> PathBuf {
+        self.0.join("used_invitations")
+    }
+
+    /// The URL at which commands on this machine reach the node.
+    #[must_use]
+    pub fn url(&self) -> PathBuf {
+        self.0.join("url")
+    }
+
+    /// Saves `values`, and the defaults of a hub that other machines can reach.
+    pub fn save_hub_settings(&self, values: SettingValues) -> io::Result<()> {
+        let defaults = [
+            ("http", "0.0.0.0:7801".into()),
+            ("peer", "0.0.0.0:7901".into()),
+            ("require_token", true.into()),
+            ("websocket_peers", true.into()),
+        ];
+        self.save(values, defaults.into())
+    }
+
+    /// Saves `values`. All other lines of the file stay.
+    pub fn save_settings(&self, values: SettingValues) -> io::Result<()> {
+        self.save(values, SettingValues::new())
+    }
+
+    fn save(&self, mut values: SettingValues, mut defaults: SettingValues) -> io::Result<()> {
+        let text = match fs::read_to_string(self.settings()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => HEADER.to_owned(),
+            result => result?,
+        };
+        let mut lines = Vec::new();
+        for line in text.lines() {
+            let (key, stored) = line.split_once('=').unwrap_or_default();
+            defaults.remove(key.trim());
+            // Any other spelling is an edit of the operator, and may continue in the next line.
+            let is_plain = stored.parse::<Value>().is_ok();
+            lines.push(match values.remove(key.trim()) {
+                Some(value) if is_plain => format!("{key}= {value}\n"),
+                _ => format!("{line}\n"),
+            });
+        }
+        defaults.append(&mut values);
+        lines.extend(
+            defaults
+                .iter()
+                .map(|(key, value)| format!("{key} = {value}\n")),
+        );
+        write_private(&self.settings(), lines.concat().as_bytes())
+    }
+}
