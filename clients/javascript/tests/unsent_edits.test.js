@@ -38,14 +38,19 @@ async function open(options = {}, nodes = link.url) {
   return copy;
 }
 
-/** Makes the edits that wait older. @param {string} name @param {number[]} days The age of each edit. */
-async function age(name, days) {
+/**
+ * Makes the edits of an offline copy older.
+ * @param {LocalCopy} copy @param {string} name @param {number[]} days The age of each edit.
+ */
+async function age(copy, name, days) {
   const database = await openDatabase(name);
   await database.write(["edits"], async ({ edits }) => {
     for (const [index, edit] of (await edits.list()).entries())
       edits.put({ ...edit, at: new Date(Date.now() - days[index] * DAY_MS).toISOString() });
   });
   database.close();
+  // A background upload may have read the old rows. It must fail before the link opens.
+  await assert.rejects(copy.sync());
 }
 
 test("an edit of a map that somebody has deleted says so, also after a lost response", async () => {
@@ -101,7 +106,7 @@ test("an edit is good for 30 days, and an older one stays whole until it is sent
   await copy.edit({ collection: "contacts", key: "old", op: "create", contact });
   await copy.edit({ collection: "contacts", key: "old", op: "patch", patch: { note: "calls on Mondays" } });
   await copy.edit({ collection: "contacts", key: "young", op: "create", contact });
-  await age("old", [31, 29, 29]);
+  await age(copy, "old", [31, 29, 29]);
   link.set("open");
   await copy.sync();
   const outcomes = await copy.outcomes();
@@ -118,7 +123,7 @@ test("an old edit that is sent again keeps a colleague's later value as a confli
   link.set("partitioned");
   const copy = await open({ name: "conflict" });
   await copy.edit({ collection: "contacts", key: "bo", op: "patch", patch: { title: "Mine" } }, read);
-  await age("conflict", [31]);
+  await age(copy, "conflict", [31]);
   await direct.contacts.patch("bo", { title: "Theirs" });
   link.set("open");
   await copy.sync();
