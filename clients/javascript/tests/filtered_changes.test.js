@@ -100,7 +100,10 @@ for (const hasLayout of [false, true])
       const all = await Promise.all(
         Array.from({ length: 110 }, (_, team) => follow(t, client, { prefix: "d/", where: { team } })),
       );
-      for (const team of [0, 109]) await office.maps.put("d/1", { team });
+      for (const team of [0, 109]) {
+        await office.maps.put("d/1", { team });
+        await until(() => all[team].length, "the record enters");
+      }
       await until(() => all.flat().length === 3, "the changes arrive");
       assert.deepEqual([all[0], all[109]], [["1 whole", "1 left"], ["1 whole"]]);
     });

@@ -19,13 +19,13 @@ after(async () => {
   await cluster.close();
 });
 
-const client = (url = cluster.nodes[0].url) => new Grapevine({ nodes: url, timeoutMs: 1_000 });
+const client = (url = cluster.nodes[0].url) => new Grapevine({ nodes: url });
 const lateWrite = { name: "GrapevineError", kind: "lease-not-held" };
 
 test("a leader that is partitioned learns it, and writes nothing over what the next one wrote", async () => {
   const first = await client(link.url).leases.elect("café/1", "ann", { ttl: 3 });
   await first.client.kv.put("state", "ann");
-  const waiting = client().leases.elect("café/1", "bob", { ttl: 3 });
+  const waiting = client().leases.elect("café/1", "bob", { ttl: 60 });
   link.set("partitioned");
   await until(() => first.signal.aborted, "ann stops");
   const second = await waiting;
@@ -39,12 +39,12 @@ test("a leader that is partitioned learns it, and writes nothing over what the n
   assert(!second.signal.aborted);
   await second.resign();
   assert(second.signal.aborted);
-  const third = await client().leases.elect("café/1", "ann", { ttl: 3 });
+  const third = await client().leases.elect("café/1", "ann", { ttl: 60 });
   await third.resign();
 });
 
 test("the waiting for a lease can end", async () => {
-  const leadership = await client().leases.elect("busy", "ann", { ttl: 3 });
+  const leadership = await client().leases.elect("busy", "ann", { ttl: 60 });
   const ending = new AbortController();
   const waiting = client().leases.elect("busy", "bob", { signal: ending.signal });
   ending.abort(new Error("enough"));

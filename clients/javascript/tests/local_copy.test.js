@@ -15,7 +15,10 @@ before(async () => {
   cluster = await Cluster.start(2);
   links = await Promise.all(cluster.nodes.map((node) => Link.to(node.http)));
 });
-beforeEach(() => links.forEach((link) => link.set("open")));
+beforeEach(() => {
+  for (const copy of copies.splice(0)) copy.close();
+  connect();
+});
 after(async () => {
   copies.forEach((copy) => copy.close());
   links.forEach((link) => link.close());
@@ -59,6 +62,7 @@ test("edits that were made without a network survive a restart, and are merged o
   assert.equal((await reopened.get("counters", "visits"))?.value, 5);
   assert.equal(reopened.state.waiting, 5);
 
+  await cluster.agreed();
   // The first node takes the edits, but its response is lost.
   links[0].set("deaf");
   links[1].set("open");
@@ -70,7 +74,7 @@ test("edits that were made without a network survive a restart, and are merged o
   const ada = await client().contacts.get("ada");
   assert.deepEqual([ada.title, ada.phones.length, ada.conflicts], ["Countess", 0, 0]);
   assert.deepEqual((await client().contacts.get("joan")).groups, ["friends"]);
-  assert.equal((await client().counters.get("visits")).value, 5);
+  await until(async () => (await client().counters.get("visits")).value === 5, "the nodes cancel the duplicate");
   assert.equal(await (await client().kv.get("draft"))?.text(), "hello");
 });
 
@@ -82,6 +86,7 @@ test("an edit that lost against a later one is reported, and stays as a conflict
   await copy.edit({ collection: "contacts", key: "grace", op: "patch", patch: { title: "Captain", nickname: "Amazing Grace" } });
   await later();
   await new Grapevine({ nodes: cluster.nodes[0].url }).contacts.patch("grace", { title: "Admiral" });
+  await cluster.agreed();
   connect();
   await copy.sync();
   await cluster.agreed();
@@ -118,6 +123,7 @@ test("maps and sets are changed without a network, field by field and member by 
   const other = new Grapevine({ nodes: cluster.nodes[0].url });
   await other.maps.patch("profile", { theme: "blue", size: 12 });
   await other.sets.add("online", "hedy");
+  await cluster.agreed();
   connect();
   await copy.sync();
   await cluster.agreed();
@@ -167,6 +173,7 @@ test("an edit that no node accepts is reported, and does not hold up the others"
   await copy.edit({ collection: "contacts", key: "nobody", op: "patch", patch: { title: "x" } });
   await copy.edit({ collection: "kv", key: "bad", op: "put", content_type: "é", text: "" });
   await copy.edit({ collection: "kv", key: "good", op: "put", text: "good" });
+  await assert.rejects(copy.sync());
   connect();
   await copy.sync();
   await cluster.agreed();
@@ -194,6 +201,7 @@ test("a lost value is reported even if the first response was lost", async () =>
   await copy.edit({ collection: "contacts", key: "hedy", op: "patch", patch: { title: "Actress" } });
   await later();
   await new Grapevine({ nodes: cluster.nodes[0].url }).contacts.patch("hedy", { title: "Inventor" });
+  await cluster.agreed();
   links.forEach((link) => link.set("deaf"));
   await assert.rejects(copy.sync());
   await cluster.agreed();

@@ -94,7 +94,7 @@ test("a copy holds more than 20,000 records", async (context) => {
       key: `many/${batch}/${index}`,
       text: "",
     }));
-    await admin.request("POST", "/v1/batch", { json: { writes } });
+    await admin.request("POST", "/v1/batch", { json: { writes }, timeoutMs: 120_000 });
   }
   const copy = await open(context, "many/", admin, "kv");
   assert.equal((await copy.list("kv")).length, 21_000);

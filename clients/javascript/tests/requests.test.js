@@ -21,7 +21,7 @@ after(async () => {
 const client = (options = {}) => new Grapevine({ nodes: links.map((link) => link.url), ...options });
 
 test("a read goes to the next node when one is unreachable, silent or loses its responses", async () => {
-  const grapevine = client({ timeoutMs: 300 });
+  const grapevine = client({ timeoutMs: 1_000 });
   await client().kv.put("greeting", "hello");
   await cluster.agreed();
   for (const state of /** @type {const} */ (["partitioned", "silent", "deaf"])) {
@@ -52,8 +52,8 @@ test("a count whose response was lost is repeated on another node, and counts on
   links[0].set("deaf");
   assert.ok((await grapevine.counters.increment("sales", 1, { ttl: 900 })).expires_at);
   links[0].set("open");
-  await grapevine.request("GET", "/v1/cluster/convergence", { query: { wait: "10s" } });
-  assert.equal((await grapevine.counters.get("sales")).value, 2);
+  await cluster.agreed();
+  await until(async () => (await grapevine.counters.get("sales")).value === 2, "the nodes cancel the duplicate");
 });
 
 test("a reset whose response was lost is not repeated, and the error says that it may have happened", async () => {

@@ -130,7 +130,7 @@ test("after a lost position, a topic continues from its last message", async (co
   reader.addNode(other.links[0].url);
   const news = follow("news");
   const keys = follow({ collection: "kv" }, { onGap: () => other.writer.kv.put("after the gap", "") });
-  await news.connected();
+  for (const { connected } of [news, keys]) await connected();
   await post("1");
   await news.expect(["1"]);
   await other.post("2");
@@ -143,7 +143,7 @@ test("a client has more subscriptions than a request has filters", async (contex
   const { writer, follow } = await setUp(context);
   const keys = numbers(150).map((number) => `🍇${number}/`);
   const all = keys.map((prefix) => follow({ collection: "kv", prefix }));
-  await all[149].connected();
+  for (const { connected } of all) await connected();
   await Promise.all(keys.map((key) => writer.kv.put(key, "")));
   for (const [index, { expect }] of all.entries()) await expect([keys[index]]);
 });

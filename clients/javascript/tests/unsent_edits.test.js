@@ -138,6 +138,7 @@ test("all rejected edits stay, however many there are", async () => {
   const copy = await open();
   for (let number = 0; number < 210; number++)
     await copy.edit({ collection: "contacts", key: `c${number}`, op: "create", contact: { name: "A", birthday: "1990-25-04" } });
+  await assert.rejects(copy.sync());
   link.set("open");
   await copy.sync();
   const outcomes = await copy.outcomes();
@@ -227,6 +228,7 @@ test("a cleared copy has no data, but the edits that are not sent", async () => 
   await copy.sync();
   link.set("partitioned");
   await copy.edit({ collection: "contacts", key: "secret", op: "patch", patch: { title: "Waits" } });
+  await assert.rejects(copy.sync());
   await copy.clear();
   link.set("open");
   await copy.sync();

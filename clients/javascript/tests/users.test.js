@@ -76,6 +76,7 @@ for (const [kind, tokenOf] of Object.entries(KINDS))
       assert.deepEqual([await offline.ids(), offline.copy.state.waiting], token === ann ? [["users/ann/1"], 1] : [[], 0]);
       offline.copy.close();
     }
+    await assert.rejects(copy.sync());
     link.set("open");
     client.token = bob;
     await copy.sync();
@@ -247,6 +248,7 @@ test("the records of a former team leave the disk, and its waiting edits stay li
   await copy.sync();
   link.set("partitioned");
   await notes.update("crews/red/1", { rank: 1 });
+  await assert.rejects(copy.sync());
   client.token = await jwt("dee");
   link.set("open");
   await untilSynced(copy);
