@@ -185,6 +185,8 @@ export class Link {
   #server = createServer((client) => this.#join(client));
 
   #bytesPerSecond = Infinity;
+  /** On a link with a speed, each direction of a connection stalls after this many bytes. */
+  maxBytes = Infinity;
 
   /**
    * @param {string} address
@@ -254,7 +256,7 @@ export class Link {
         const arrivesAt = idleAt;
         sent = sent.then(async () => {
           await new Promise((resolve) => setTimeout(resolve, Math.max(0, arrivesAt - performance.now())));
-          if (this.#state === "open") socket.write(packet);
+          if (this.#state === "open" && socket.bytesWritten < this.maxBytes) socket.write(packet);
         });
       }
     };

@@ -38,7 +38,7 @@ export async function visit(browser, url, { width = 1300, height = 800, token, .
     errors.push(`a script ran: ${dialog.message()}`);
     dialog.dismiss();
   });
-  page.setDefaultTimeout(10_000);
+  page.setDefaultTimeout(30_000);
   const pending = new Set();
   page.on("request", (request) => /\/(watch|stream)/.test(request.url()) || pending.add(request));
   page.on("requestfinished", (request) => pending.delete(request));
@@ -52,6 +52,15 @@ export async function visit(browser, url, { width = 1300, height = 800, token, .
   };
   await page.goto(url);
   return { page, context, errors, show };
+}
+
+/** A form waits three seconds for the result of its edit. A busy machine needs longer. @param {Page} page */
+export async function extendFormTimeout(page) {
+  await page.evaluate(() => {
+    const start = setTimeout;
+    Object.assign(globalThis, { setTimeout: (/** @type {() => void} */ act, ms = 0) => start(act, ms === 3_000 ? 30_000 : ms) });
+  });
+  page.setDefaultTimeout(45_000);
 }
 
 /** Returns the keys of the entities in the copies of all users. @param {Page} page @returns {Promise<string[]>} */

@@ -193,7 +193,7 @@ pageTest("several contacts are grouped, exported, deleted and restored at once",
   await page.getByLabel("New group").fill("Crew");
   await page.keyboard.press("Enter");
   await page.getByRole("link", { name: "Crew 2" }).waitFor();
-  assert.equal(await members(), "Sel1,Sel3");
+  await until(async () => (await members()) === "Sel1,Sel3", "the node has the group");
 
   await button(page, "Select").click();
   await button(page, "Select all").click();

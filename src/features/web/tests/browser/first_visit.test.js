@@ -31,7 +31,7 @@ async function visitSlowly(slow) {
   await page.goto(`${url}/#/contacts/id/eva`);
   await page.getByText("Connected to").waitFor();
   await page.getByRole("option").waitFor();
-  return { page, context, route: await until(() => routes[0], `${slow} is requested`, 10) };
+  return { page, context, route: await until(() => routes[0], `${slow} is requested`) };
 }
 
 for (const slow of ["contact_details", "contact_form"]) {

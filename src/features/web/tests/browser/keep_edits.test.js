@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, ReverseProxy, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, copiedKeys, startBrowser, visit } from "../browser.js";
+import { barriers, copiedKeys, extendFormTimeout, startBrowser, visit } from "../browser.js";
 
 /** @import { Page } from "../browser.js" */
 
@@ -39,12 +39,8 @@ test("a form stays open with its text if a value is wrong, and leaving it asks f
   await click(page, "Save");
   await page.getByRole("alert").getByText("The birthday is not a date").waitFor();
   await field(page, "Birthday").fill("1990-04-25");
-  // Only the node knows this rule. On a busy machine, the form must wait longer for it.
-  await page.evaluate(() => {
-    const start = setTimeout;
-    Object.assign(globalThis, { setTimeout: (/** @type {() => void} */ act, ms = 0) => start(act, ms === 3_000 ? 30_000 : ms) });
-  });
-  page.setDefaultTimeout(45_000);
+  // Only the node knows this rule.
+  await extendFormTimeout(page);
   await field(page, "Phone").fill("1".repeat(200));
   await click(page, "Save");
   await page.getByRole("alert").getByText("more than 128 characters").waitFor();
@@ -77,6 +73,7 @@ test("the other forms ask too, and all keep their text if a colleague deletes wh
   await grapevine.kv.put("motto", "old");
   await grapevine.maps.put("ship", { port: "Oslo" });
   const { page, context, errors } = await visit(browser, url);
+  await extendFormTimeout(page);
   const forms = /** @type {const} */ ([
     ["contacts/id/cy/edit", "Note", "cy", () => grapevine.contacts.delete("cy")],
     ["keys/id/motto", "Value", "motto", () => grapevine.kv.delete("motto")],

@@ -26,6 +26,7 @@ test("an edit keeps the digits of the numbers beside it", async (t) => {
   );
   assert.deepEqual(await grapevine.maps.get("order"), { ids: [2n ** 64n - 1n, "new"] });
 
+  await page.getByRole("button", { name: "Cancel" }).waitFor({ state: "detached" });
   await page.getByLabel("New field").fill("large");
   await page.getByLabel("Value").fill("123456789012345678901");
   await page.keyboard.press("Enter");

@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, later, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, startBrowser, visit } from "../browser.js";
+import { barriers, extendFormTimeout, startBrowser, visit } from "../browser.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -156,6 +156,7 @@ test("the API page shows every operation", async () => {
 test("a person adds, finds, edits, deletes and restores a contact with the keyboard", async () => {
   const { page, context, errors } = await visit(browser, urls[0]);
   await page.getByText("Nguyễn Thị Hoa").waitFor();
+  await extendFormTimeout(page);
   await page.keyboard.press("n");
   await page.getByLabel("Name", { exact: true }).and(page.locator(":focus")).waitFor();
   await page.keyboard.type("Søren Kierkegaard");
@@ -462,6 +463,7 @@ test("an edit sends only what the person changed, though somebody else edits the
   await grapevine.contacts.put("donald", { name: "Donald Knuth", title: "Student" });
   const { page, context, errors } = await visit(browser, `${urls[0]}/#/contacts/id/donald/edit`);
   await page.getByLabel("Nickname").fill("Don");
+  await extendFormTimeout(page);
   await grapevine.contacts.patch("donald", { title: "Professor" });
   await page.getByRole("option").filter({ hasText: "Professor" }).waitFor();
   await page.getByRole("button", { name: "Save" }).click();

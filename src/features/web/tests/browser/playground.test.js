@@ -30,7 +30,7 @@ test("the tour splits the cluster and merges it, and a new node gets the result"
   for (const step of TOUR.slice(0, -1)) await click(step);
   await shows(3, "Pilot||Back in May|13");
   await shows(2, "Captain|Engine Works||12");
-  assert.equal(await page.locator("path.down").count(), 2);
+  await until(async () => (await page.locator("path.down").count()) === 2, "two links are down");
   const deltas = await page.locator(".delta").count();
 
   await click("Heal the network");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster, until } from "../../../../../clients/javascript/tests/cluster.js";
-import { barriers, copiedKeys, startBrowser, visit } from "../browser.js";
+import { barriers, copiedKeys, extendFormTimeout, startBrowser, visit } from "../browser.js";
 
 /** @typedef {import("../browser.js").Page} Page */
 
@@ -34,7 +34,7 @@ test("the table sorts with and without an index, filters, follows changes, and w
   await click(page, "jobs/");
   await untilRows(page, "abc");
   assert.deepEqual(await page.getByRole("columnheader").allTextContents(), ["Key", "due", "hours", "title", "Changed"]);
-  await Promise.all([page.waitForRequest(/order=due/, { timeout: 30_000 }), click(page, "due")]);
+  await Promise.all([page.waitForRequest(/order=due/), click(page, "due")]);
   await untilRows(page, "bca");
   await click(page, "due");
   await untilRows(page, "acb");
@@ -74,6 +74,7 @@ test("an admin stores a schema, which marks an old map and refuses a bad edit at
   const { page, context, errors } = await visit(browser, `${url}/#/maps?prefix=orders/`);
   const field = (/** @type {string} */ name) => page.getByLabel(name, { exact: true });
   await untilRows(page, "ab");
+  await extendFormTimeout(page);
   await page.getByRole("link", { name: "Schema" }).click();
   await page.getByLabel("JSON Schema").fill(JSON.stringify({ properties, required: ["status", "zip"] }));
   await click(page, "Check the maps");

@@ -127,6 +127,8 @@ test("a backup shows its progress, is saved only when it is complete, and restor
   await fetch(`${node.url}/v1/kv/chart`, { method: "PUT", body: randomBytes(1_000_000) });
   api.token = (await api.tokens.createFirst()).token;
   const link = await Link.to(node.http, 500_000);
+  // The first backup must not end before the test cuts the link.
+  link.maxBytes = 900_000;
   t.after(() => link.close());
   const { page } = await visit(browser, `${link.url}/#/transfer`, { token: api.token, width: 360 });
   let downloads = 0;
@@ -136,6 +138,7 @@ test("a backup shows its progress, is saved only when it is complete, and restor
   await page.getByText("kB so far").waitFor();
   link.set("partitioned");
   await page.getByText("nothing was saved").waitFor();
+  link.maxBytes = Infinity;
   link.set("open");
   const backup = await save(page, "Download a backup");
   assert.equal(downloads, 1);
