@@ -39,6 +39,9 @@ pub use admin::cluster::{
     LeaveResult, LogLevel, Member, Namesakes, NodeStatus, RefusedPeer, Route,
 };
 pub use admin::hints::{Hint, Hinted, HintsSummary};
+pub use admin::invitations::{
+    InvitationDraft, InvitationInfo, InvitedNode, LockOutReport, NewInvitation,
+};
 pub use admin::layout::{
     ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,
     PartitionSize, RebalanceBody, RebalancePlan, Replacement, ShardingStatus,

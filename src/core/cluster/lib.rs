@@ -29,6 +29,8 @@ mod gossip;
 mod losses;
 mod lost_time;
 mod member_list;
+mod names;
+pub mod registry;
 mod shard_map;
 pub mod transport;
 mod view;
@@ -47,8 +49,8 @@ pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,
 };
+pub use names::name_list;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use view::{
     ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
-    name_list,
 };

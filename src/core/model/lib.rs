@@ -25,6 +25,7 @@ pub use access::grant::{
 pub use access::grant_id::GrantId;
 pub use access::key_pattern::KeyPattern;
 pub use access::record_schema::{InvalidSchema, RecordSchema, Stamp};
+pub use access::registry_entry::{LeafBinding, RegistryEntry};
 pub use access::right_template::RightTemplate;
 pub use access::role::Role;
 pub use access::scope::{Limit, MAX_RIGHTS, Right, Scope};

@@ -3,6 +3,7 @@
 pub(crate) mod bundles;
 pub(crate) mod cluster;
 pub(crate) mod hints;
+pub(crate) mod invitations;
 pub(crate) mod layout;
 pub(crate) mod recovery;
 pub(crate) mod schemas;

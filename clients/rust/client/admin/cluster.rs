@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use grapevine_api::{
-    ClusterLayout, ClusterStatus, Hint, KeyLocation, RebalanceBody, RebalancePlan,
+    ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation,
+    LockOutReport, NewInvitation, RebalanceBody, RebalancePlan,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -178,6 +179,52 @@ impl Cluster<'_> {
             .send(call.timeout(wait + WAIT_MARGIN))
             .await
             .map(drop)
+    }
+
+    /// Creates an invitation, with which a machine joins the cluster.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if a hub or a live leaf has the name, or if the
+    /// node has no cluster secret.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn invite(&self, draft: &InvitationDraft) -> Result<NewInvitation> {
+        let call = Call::post("/v1/cluster/invitations").json(draft)?;
+        self.0.send(call).await?.json()
+    }
+
+    /// Lists the invitations, and the machines that have used them.
+    #[must_use]
+    pub fn invitations(&self) -> List<InvitationInfo> {
+        List::new(self.0, Call::get("/v1/cluster/invitations"))
+    }
+
+    /// Revokes an invitation. The machines that have used it stay members.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn revoke_invitation(&self, id: &str) -> Result<()> {
+        let path = format!("/v1/cluster/invitations/{}", escaped(id));
+        self.0.send(Call::delete(path)).await.map(drop)
+    }
+
+    /// Removes a leaf, alive or not, and revokes its key, its invitation and its access tokens.
+    /// `leaf` is its name, its replica id or its key.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if it does not exist.
+    /// [`Conflict`](crate::ProblemKind::Conflict) if it is a hub.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn lock_out(&self, leaf: &str) -> Result<LockOutReport> {
+        let path = format!("/v1/cluster/members/{}", escaped(leaf));
+        let call = Call::delete(path).parameter("revoke", "true");
+        self.0.send(call).await?.json()
     }
 
     /// Removes the member with the replica id `replica` from the member list, because it will not

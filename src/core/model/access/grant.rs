@@ -17,8 +17,8 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, MAX_KEY_BYTES, MAX_RIGHTS, Role,
-    SECRET_BYTES, Scope, data::register::Register,
+    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, LeafBinding, MAX_KEY_BYTES,
+    MAX_RIGHTS, Role, SECRET_BYTES, Scope, data::register::Register,
 };
 
 /// The maximum length of the name of a grant, in characters.
@@ -30,6 +30,7 @@ pub const FIRST_TOKEN_NAME: &str = "first";
 
 const GRANT: Register = Register::new("grant");
 const CONFIRMATION: Register = Register::new("confirmation");
+const LEAF: Register = Register::new("leaf");
 /// The permanent mark of a revoked first token.
 const REVOKED: Register = Register::new("revoked");
 /// This key sorts before every grant id.
@@ -53,6 +54,9 @@ pub enum InvalidGrant {
     /// An admin cannot be limited, because an admin can create an unlimited token.
     #[error("an admin token cannot be limited to a part of the data")]
     LimitedAdmin,
+    /// An admin can create tokens that outlast the lock-out of its leaf.
+    #[error("the token of a leaf cannot have the role admin; use the role write")]
+    AdminOnLeaf,
     /// There are more than [`MAX_RIGHTS`] rights.
     #[error("a token can have {MAX_RIGHTS} rights; one without a collection counts five times")]
     TooManyRights,
@@ -113,6 +117,9 @@ pub struct Grant {
     /// It has its own register.
     #[serde(skip)]
     confirmation: Option<[u8; 32]>,
+    /// It has its own register too.
+    #[serde(skip)]
+    leaf: Option<LeafBinding>,
 }
 
 impl Grant {
@@ -148,6 +155,7 @@ impl Grant {
         }
         let mut stored: Self = GRANT.read(entity)?;
         stored.confirmation = CONFIRMATION.read(entity);
+        stored.leaf = LEAF.read(entity);
         // Another version may have written a limited admin. Such a grant gives no rights here.
         (stored.role != Role::Admin || !stored.scope.is_limited()).then_some(Self { id, ..stored })
     }
@@ -165,6 +173,7 @@ impl Grant {
             expires_ms: draft.expires_ms,
             hash: [0; 32],
             confirmation: None,
+            leaf: None,
         }
     }
 
@@ -174,12 +183,33 @@ impl Grant {
         GRANT.put(self, dot, time)
     }
 
+    /// Makes the grant end with `leaf`.
+    pub fn with_leaf(self, leaf: Option<LeafBinding>) -> Result<Self, InvalidGrant> {
+        if leaf.is_some() && self.role == Role::Admin {
+            return Err(InvalidGrant::AdminOnLeaf);
+        }
+        Ok(Self { leaf, ..self })
+    }
+
+    /// Returns the leaf with which the grant ends.
+    #[must_use]
+    pub const fn leaf(&self) -> Option<&LeafBinding> {
+        self.leaf.as_ref()
+    }
+
+    /// Returns the cell of the write `dot` at `time` that stores [`Self::leaf`], if there is one.
+    #[must_use]
+    pub fn put_leaf(&self, dot: Dot, time: Timestamp) -> Option<FieldCell> {
+        self.leaf().map(|leaf| LEAF.put(leaf, dot, time))
+    }
+
     /// Returns the cells of the write `dot` at `time` that revokes the grant of `entity`, or none
     /// if it has no grant.
     #[must_use]
     pub fn revoke(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
         let mut cells = GRANT.remove(entity, dot, time);
         cells.extend(CONFIRMATION.remove(entity, dot, time));
+        cells.extend(LEAF.remove(entity, dot, time));
         let grant: Option<Self> = GRANT.read(entity);
         if grant.is_some_and(|grant| grant.name == FIRST_TOKEN_NAME) {
             cells.push(REVOKED.put(&(), dot, time));

@@ -7,6 +7,7 @@ pub(crate) mod grant;
 pub(crate) mod grant_id;
 pub(crate) mod key_pattern;
 pub(crate) mod record_schema;
+pub(crate) mod registry_entry;
 pub(crate) mod right_template;
 pub(crate) mod role;
 pub(crate) mod scope;

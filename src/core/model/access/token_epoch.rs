@@ -7,6 +7,7 @@
 //! which no token is confirmed.
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, Timestamp, Value};
+use serde::{Deserialize, Serialize};
 
 use crate::{Collection, EntityId, register_cell};
 
@@ -15,7 +16,7 @@ const KEY: &str = "!epoch";
 const CONTEXT: &str = "grapevine 2026 token epoch";
 
 /// An epoch of the access tokens. The default is the first one, in which no token is suspended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessTokenEpoch(pub(crate) Option<[u8; 32]>);
 
 impl AccessTokenEpoch {

@@ -1,0 +1,136 @@
+//! Invitations, and the lock-out of a leaf.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::duration::{self, DurationSchema};
+
+/// The properties of a new invitation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InvitationDraft {
+    /// A `leaf` gets a key of its own. A `hub` gets the cluster secret.
+    #[schema(pattern = "^(leaf|hub)$")]
+    pub kind: String,
+    /// The name of the new node. Without it, each node proposes its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The number of machines that can join; 1 by default. With a name, it must be 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 1, maximum = 1_000)]
+    pub uses: Option<usize>,
+    /// The lifetime in seconds; by default 7 days for a leaf, and 1 day for a hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "duration::optional_seconds")]
+    #[schema(value_type = Option<DurationSchema>)]
+    pub expires_in: Option<u64>,
+    /// The peer addresses of hubs, or their URLs for a leaf; by default the advertised addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub seeds: Vec<String>,
+    /// The role of each node's own access token, or `none`. In a cluster with tokens, the default
+    /// is `write` for a leaf, and `admin` for a hub. A leaf cannot have `admin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(pattern = "^(none|metrics|read|add|write|admin)$")]
+    pub role: Option<String>,
+}
+
+impl InvitationDraft {
+    /// Returns the defaults for one leaf.
+    #[must_use]
+    pub fn leaf(name: &str) -> Self {
+        Self {
+            kind: "leaf".to_owned(),
+            name: Some(name.to_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the defaults for one hub.
+    #[must_use]
+    pub fn hub(name: &str) -> Self {
+        Self {
+            kind: "hub".to_owned(),
+            ..Self::leaf(name)
+        }
+    }
+}
+
+/// An invitation, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InvitationInfo {
+    /// The public id.
+    pub id: String,
+    /// `leaf` or `hub`.
+    pub kind: String,
+    /// The name of the new node; null if each node proposes its own.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// The role of each node's own access token; null for no token.
+    #[schema(required)]
+    pub role: Option<String>,
+    /// `open`, `used`, `expired` or `revoked`.
+    pub state: String,
+    /// The number of machines that it allows.
+    pub uses: usize,
+    /// The machines that have used it, the earliest first.
+    pub joined: Vec<InvitedNode>,
+    /// The time of its creation (RFC 3339).
+    pub created_at: String,
+    /// The id of the access token that has created it; null if the request needed none.
+    #[schema(required)]
+    pub created_by: Option<String>,
+    /// The time of its expiry (RFC 3339).
+    pub expires_at: String,
+}
+
+/// A machine that has used an invitation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InvitedNode {
+    /// Its name in the cluster.
+    pub name: String,
+    /// Its public key, in hexadecimal digits.
+    pub key: String,
+    /// The time of its latest join (RFC 3339).
+    pub joined_at: String,
+    /// True if it was locked out or replaced.
+    pub revoked: bool,
+}
+
+/// A new invitation. Only this response has its secret.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct NewInvitation {
+    /// The properties of the invitation.
+    #[serde(flatten)]
+    pub info: InvitationInfo,
+    /// The secret string for `grapevine serve --join`.
+    pub invitation: String,
+    /// The addresses that the new node dials.
+    pub seeds: Vec<String>,
+    /// Possible mistakes, such as seeds that other machines cannot reach.
+    pub warnings: Vec<String>,
+}
+
+impl std::fmt::Debug for NewInvitation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NewInvitation")
+            .field("info", &self.info)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The result of locking out a leaf. A repeated request counts nothing again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LockOutReport {
+    /// The name of the leaf.
+    pub name: String,
+    /// The number of revoked keys.
+    pub keys: usize,
+    /// The number of revoked invitations.
+    pub invitations: usize,
+    /// The number of revoked access tokens.
+    pub tokens: usize,
+    /// The number of removed entries of the member list.
+    pub members: usize,
+    /// The names of the other leaves that have used the same invitation. They keep their keys.
+    pub others: Vec<String>,
+}

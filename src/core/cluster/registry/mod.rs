@@ -1,0 +1,23 @@
+//! The registry: the invitations of a cluster, and the keys that have joined with them.
+//!
+//! It is replicated data that only hubs write. `join` decides who may join, by a link or by a
+//! bundle. `admin` creates invitations and locks leaves out.
+//!
+//! Invariants: an entry counts only with a MAC under the hubs' key, so a new hubs' key ends all
+//! entries. No entry has a secret. A revocation wins every merge. One hub never accepts too many
+//! uses of an invitation, or two keys for one name. Hubs that are apart can, and then
+//! [`RegistrySnapshot::conflicts`] reports it.
+//!
+//! This module must not know how a request has arrived.
+
+mod admin;
+mod entry;
+mod handle;
+mod join;
+mod snapshot;
+mod writes;
+
+pub use admin::{LockOut, RegistryError};
+pub use entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry, describe_entry};
+pub use handle::{KeyState, Registry};
+pub use snapshot::{InvitationState, RegistrySnapshot};

@@ -1,0 +1,95 @@
+//! The writes that joins and admins share.
+
+use std::{convert::Infallible, ops::ControlFlow};
+
+use grapevine_crdt::raw::FieldCell;
+use grapevine_model::{Collection, EntityId, Grant, GrantId, RegistryEntry};
+use grapevine_secret::{PublicKey, SecretKeys};
+use grapevine_store::{BatchWriter, Edit, Listing, StoreError, WriteError, list_entities};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{entry::Authenticated, snapshot::RegistrySnapshot};
+
+/// Maximum number of invitations and keys together. Hubs that are apart may exceed it.
+pub(super) const MAX_ENTRIES: usize = 5_000;
+/// Maximum number of entries that one commit deletes.
+const MAX_DELETED_ENTRIES: usize = 1_000;
+
+pub(super) fn write(
+    writer: &mut BatchWriter<'_, '_>,
+    id: &EntityId,
+    cells: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
+) -> Result<(), StoreError> {
+    let written = writer.write(id, |edit| Ok::<_, Infallible>((cells(&edit), ())));
+    written.map_err(|WriteError::Store(error)| error)
+}
+
+pub(super) fn put<T: Serialize + DeserializeOwned>(
+    writer: &mut BatchWriter<'_, '_>,
+    keys: &SecretKeys,
+    id: &EntityId,
+    value: T,
+) -> Result<(), StoreError> {
+    let entry = Authenticated::new(keys, id, value);
+    write(writer, id, |edit| {
+        vec![RegistryEntry::put(&entry, edit.dot, edit.time)]
+    })
+}
+
+pub(super) fn revoke(
+    writer: &mut BatchWriter<'_, '_>,
+    id: &EntityId,
+    joins: usize,
+) -> Result<(), StoreError> {
+    write(writer, id, |edit| {
+        vec![RegistryEntry::revoke(joins, edit.dot, edit.time)]
+    })
+}
+
+/// Revokes `keys`, their access tokens, and all tokens of the leaf `name`. Returns the number of
+/// tokens.
+pub(super) fn revoke_keys(
+    writer: &mut BatchWriter<'_, '_>,
+    keys: &[PublicKey],
+    name: Option<&str>,
+) -> Result<usize, StoreError> {
+    for key in keys {
+        revoke(writer, &RegistryEntry::key_id(key.bytes()), 0)?;
+    }
+    let mut tokens = Vec::new();
+    let listing = Listing::new(Collection::Tokens, "", None);
+    list_entities(writer.rows(), &listing, &mut |id, entity| {
+        let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
+        if let Some(leaf) = grant.as_ref().and_then(Grant::leaf)
+            && (name == Some(leaf.name.as_str())
+                || keys.iter().any(|key| leaf.key == Some(*key.bytes())))
+        {
+            tokens.push(id);
+        }
+        ControlFlow::Continue(())
+    })?;
+    for id in &tokens {
+        write(writer, id, |edit| {
+            Grant::revoke(edit.entity, edit.dot, edit.time)
+        })?;
+    }
+    Ok(tokens.len())
+}
+
+/// Returns false if another entry does not fit. At the limit, it deletes entries that have ended.
+pub(super) fn reserve_entry(
+    writer: &mut BatchWriter<'_, '_>,
+    registry: &RegistrySnapshot,
+    now_ms: u64,
+) -> Result<bool, StoreError> {
+    if registry.invitations.len() + registry.keys.len() + registry.foreign.len() < MAX_ENTRIES {
+        return Ok(true);
+    }
+    let garbage = registry.garbage(now_ms);
+    for id in garbage.iter().take(MAX_DELETED_ENTRIES) {
+        write(writer, id, |edit| {
+            RegistryEntry::remove(edit.entity, edit.dot, edit.time)
+        })?;
+    }
+    Ok(!garbage.is_empty())
+}
