@@ -1,4 +1,7 @@
 //! X25519 keys (RFC 7748). All hubs share one pair, and each leaf has its own.
+//!
+//! A pair can also sign, because it is the X25519 form of an Ed25519 pair (RFC 8032), as in
+//! libsodium. See Thormarker, "On using the same key pair for Ed25519 and an X25519 based KEM".
 
 use core::fmt;
 use std::{
@@ -7,7 +10,11 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use curve25519_dalek::MontgomeryPoint;
+use curve25519_dalek::{MontgomeryPoint, edwards::CompressedEdwardsY};
+use ring::{
+    digest::{SHA512, digest},
+    signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Key, encoding};
@@ -24,6 +31,8 @@ pub struct PublicKey([u8; 32]);
 /// A private key and its public key. `Debug` does not show the private key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct KeyPair {
+    /// The private key of Ed25519.
+    seed: Key,
     private: Key,
     /// Computed at the first use, because most users of a cluster secret never need it.
     #[serde(skip)]
@@ -48,6 +57,19 @@ impl PublicKey {
         Some(Self(blake3::Hash::from_hex(text).ok()?.into()))
     }
 
+    /// Returns true if `signature` is the result of [`KeyPair::sign`] for this key and `message`.
+    #[must_use]
+    pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        let Some((signer, signature)) = signature.split_first_chunk::<32>() else {
+            return false;
+        };
+        let point = CompressedEdwardsY(*signer).decompress();
+        point.is_some_and(|point| point.to_montgomery().to_bytes() == self.0)
+            && UnparsedPublicKey::new(&ED25519, signer)
+                .verify(message, signature)
+                .is_ok()
+    }
+
     /// Returns the u-coordinate, little-endian.
     #[must_use]
     pub const fn bytes(&self) -> &[u8; 32] {
@@ -62,11 +84,13 @@ impl KeyPair {
         Self::from_private(Key::random())
     }
 
-    /// Creates the pair of a private key. Any 32 bytes are valid.
+    /// Creates the pair of a private Ed25519 key. Any 32 bytes are valid.
     #[must_use]
-    pub fn from_private(private: Key) -> Self {
+    pub fn from_private(seed: Key) -> Self {
+        let hash = digest(&SHA512, seed.bytes());
         Self {
-            private,
+            seed,
+            private: Key::from_bytes(core::array::from_fn(|index| hash.as_ref()[index])),
             public: Arc::default(),
         }
     }
@@ -91,7 +115,15 @@ impl KeyPair {
         }
     }
 
-    /// Returns the half that must stay secret.
+    /// Returns the Ed25519 form of the public key, followed by its signature of `message`.
+    #[must_use]
+    pub fn sign(&self, message: &[u8]) -> Vec<u8> {
+        let pair = Ed25519KeyPair::from_seed_unchecked(self.seed.bytes());
+        let pair = pair.expect("any 32 bytes are a valid seed");
+        [pair.public_key().as_ref(), pair.sign(message).as_ref()].concat()
+    }
+
+    /// Returns the private X25519 key.
     #[must_use]
     pub const fn private(&self) -> &Key {
         &self.private

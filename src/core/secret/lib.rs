@@ -16,6 +16,7 @@
 
 mod credential;
 mod encoding;
+pub mod envelope;
 mod file;
 mod invitation;
 mod join;

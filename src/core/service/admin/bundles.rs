@@ -207,6 +207,9 @@ impl From<BundleError> for ServiceError {
             BundleError::Foreign { .. }
             | BundleError::Unsealed
             | BundleError::Untrusted
+            | BundleError::LeafFile
+            | BundleError::OtherRecipient
+            | BundleError::Forged
             | BundleError::OtherSecret(_)
             | BundleError::Partial
             | BundleError::Clock { .. }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Cursor, Cut, PartitionId};
-use grapevine_secret::SecretKeys;
+use grapevine_secret::{KeyPair, PublicKey, SecretKeys};
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
@@ -81,6 +81,18 @@ impl Export {
     /// Seals the file with `keys`, if there are any. Call it before the first piece.
     pub fn sealed_with(mut self, keys: Option<&SecretKeys>) -> Result<Self, BundleError> {
         self.sealer = keys.map(Sealer::new).transpose()?.map(Box::new);
+        Ok(self)
+    }
+
+    /// Signs the file, and encrypts it and `attachment` for `recipient`. Call it before the first
+    /// piece.
+    pub fn signed(
+        mut self,
+        sender: &KeyPair,
+        recipient: &PublicKey,
+        attachment: &[u8],
+    ) -> Result<Self, BundleError> {
+        self.sealer = Some(Box::new(Sealer::signed(sender, recipient, attachment)?));
         Ok(self)
     }
 

@@ -97,6 +97,21 @@ pub enum BundleError {
          name a file with that secret with --secret-file"
     )]
     OtherSecret(Fingerprint),
+    /// The file is from or for a leaf, and is not used as such.
+    #[error(
+        "this file travels between a leaf and the hubs, and is no backup; only \
+         `grapevine bundle import` without --foreign reads it"
+    )]
+    LeafFile,
+    /// No key of this node opens the envelope of the file.
+    #[error(
+        "the file was made for another node or cluster; only hubs read the files of a leaf, and a \
+         leaf needs one from `grapevine bundle export --for NAME` on a hub"
+    )]
+    OtherRecipient,
+    /// The sender of the file is no hub of this leaf, or poses as another node.
+    #[error("the file is forged: its key does not belong to the node that it claims to come from")]
+    Forged,
     /// This node would have to rejoin from a file that no current secret has sealed.
     #[error(
         "the file would replace data of this node, but no current cluster secret has sealed it; \
@@ -171,14 +186,15 @@ pub enum BundleError {
     /// is applied, the partitions before this one are imported.
     #[error(
         "this node was evicted from the cluster; to rejoin, it needs a full bundle: \
-         export a new one without a token on a member that is not evicted, and import it here"
+         export a new one without a token on a hub that is not evicted, and import it here"
     )]
     ReaderEvicted,
     /// The node that wrote the bundle was evicted, and has not rejoined yet. If this is found while
     /// the bundle is applied, the partitions before this one are imported.
     #[error(
         "the node that wrote the bundle was evicted from the cluster, and has to rejoin first: \
-         export a bundle here without a token, import it there, and then export there without a token"
+         export a bundle here without a token (for a leaf: with --for NAME), import it there, \
+         and then export there without a token"
     )]
     WriterEvicted,
     /// Some data cannot be encoded.
@@ -260,6 +276,11 @@ impl<W: Write> BundleWriter<W> {
         Ok(())
     }
 
+    /// Returns the hash of all bytes so far.
+    pub(super) fn digest(&self) -> blake3::Hash {
+        self.hasher.finalize()
+    }
+
     /// Returns the output.
     pub(super) const fn out(&mut self) -> &mut W {
         &mut self.out
@@ -321,6 +342,11 @@ impl<R: Read> BundleReader<R> {
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], BundleError> {
         Ok(self.take(N)?.try_into().expect("N bytes were taken"))
+    }
+
+    /// Returns the hash of all bytes so far.
+    pub(super) fn digest(&self) -> blake3::Hash {
+        self.hasher.finalize()
     }
 
     pub(super) fn rewind(&mut self) -> io::Result<()>

@@ -16,7 +16,7 @@ use super::{
     format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section, damaged},
     head::{Admission, Plan},
     partition_import::PartitionImport,
-    seal::{SEALED_MAGIC, verify_sealed},
+    seal::{SEALED_MAGIC, SIGNED_MAGIC, verify_sealed},
     stats::ImportStats,
 };
 use crate::{Store, StoreError};
@@ -86,7 +86,7 @@ impl BundleIndex {
 pub fn verify(mut input: impl Read) -> Result<ImportStats, BundleError> {
     let magic = BundleReader::new(&mut input).array()?;
     let input = magic[..].chain(input);
-    if &magic == SEALED_MAGIC {
+    if [SEALED_MAGIC, SIGNED_MAGIC].contains(&&magic) {
         return verify_sealed(input);
     }
     let (_, imported) = walk(input, &mut |_| Ok(()))?;

@@ -35,6 +35,6 @@ pub use head::{Admission, Plan};
 pub use import::{Importer, verify};
 pub use partition_import::PartitionImport;
 pub use restore::{RestoreError, RestoreSummary, restore};
-pub use seal::{BundleFile, FileKeys, Seal};
+pub use seal::{BundleFile, FileKeys, FileSender, Seal};
 pub use selection::{Selection, encode_chunk};
 pub use stats::ImportStats;

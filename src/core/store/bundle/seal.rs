@@ -15,6 +15,11 @@
 //!
 //! The summary and the checksum let a command without the secret check a download. They prove
 //! nothing about the origin of the file.
+//!
+//! A leaf has no secret, so files between a leaf and the hubs differ in two parts. The preamble is
+//! `GVSIGNED`, the version, and a block with an [`envelope`], which has a random key for the file.
+//! The last segment has the sender's signature of the hash of everything before it. So even a copy
+//! of the recipient's key cannot forge a file, or put other data behind a real preamble.
 
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 
@@ -27,7 +32,7 @@ use chacha20poly1305::{
     },
 };
 use grapevine_model::PartitionSet;
-use grapevine_secret::{Fingerprint, Key, SecretKeys};
+use grapevine_secret::{Fingerprint, Key, KeyPair, PublicKey, SecretKeys, envelope};
 use grapevine_util::codec::{self, CodecError};
 use rand::RngExt as _;
 use serde::{Deserialize, Serialize};
@@ -38,6 +43,7 @@ use super::{
 };
 
 pub(super) const SEALED_MAGIC: &[u8; 8] = b"GVSEALED";
+pub(super) const SIGNED_MAGIC: &[u8; 8] = b"GVSIGNED";
 const VERSION: u8 = 2;
 
 /// Maximum number of bytes of the bundle in one segment.
@@ -47,9 +53,24 @@ const MAX_BLOCK_BYTES: usize = SEGMENT_BYTES + 16;
 
 /// The preamble of a sealed file.
 #[derive(Clone, Debug)]
-pub struct Seal {
-    fingerprint: Fingerprint,
-    salt: [u8; 32],
+pub enum Seal {
+    /// A cluster secret opens the file.
+    Secret {
+        /// Identifies that secret.
+        fingerprint: Fingerprint,
+        /// Gives the file its own key.
+        salt: [u8; 32],
+    },
+    /// The key pair of one leaf opens the file, or that of the hubs.
+    Envelope(Vec<u8>),
+}
+
+/// The origin of a signed file. It is proven only when the file was read to its end.
+pub struct FileSender {
+    /// The key of a leaf, or that of the hubs.
+    pub key: PublicKey,
+    /// The request to join, or its response. Only the layer above reads it.
+    pub attachment: Vec<u8>,
 }
 
 /// The part of a sealed file that can be read without the secret.
@@ -71,50 +92,94 @@ impl Seal {
     /// Returns the key of the file, if one of `secrets` has sealed it. The key opens no other file.
     #[must_use]
     pub fn key(&self, secrets: &[SecretKeys]) -> Option<Key> {
-        let keys = secrets
-            .iter()
-            .find(|keys| keys.fingerprint == self.fingerprint);
-        keys.map(|keys| keys.files.derive(&self.salt))
+        let Self::Secret { fingerprint, salt } = self else {
+            return None;
+        };
+        let keys = secrets.iter().find(|keys| keys.fingerprint == *fingerprint);
+        keys.map(|keys| keys.files.derive(salt))
+    }
+
+    const fn fingerprint(&self) -> Option<Fingerprint> {
+        match self {
+            Self::Secret { fingerprint, .. } => Some(*fingerprint),
+            Self::Envelope(_) => None,
+        }
     }
 
     fn take(reader: &mut BundleReader<impl Read>) -> Result<Option<Self>, BundleError> {
-        match &reader.array()? {
-            SEALED_MAGIC => {}
+        let is_signed = match &reader.array()? {
+            SEALED_MAGIC => false,
+            SIGNED_MAGIC => true,
             MAGIC => return Ok(None),
             _ => return Err(BundleError::NotABundle),
-        }
+        };
         let [version] = reader.array()?;
         check_version(version, VERSION)?;
-        Ok(Some(Self {
+        if is_signed {
+            return Ok(Some(Self::Envelope(reader.block(MAX_BLOCK_BYTES)?)));
+        }
+        Ok(Some(Self::Secret {
             fingerprint: Fingerprint::from_bytes(reader.array()?),
             salt: reader.array()?,
         }))
     }
 
     fn to_bytes(&self) -> Vec<u8> {
-        let fingerprint = self.fingerprint.to_bytes();
-        [&SEALED_MAGIC[..], &[VERSION], &fingerprint, &self.salt].concat()
+        match self {
+            Self::Secret { fingerprint, salt } => {
+                [&SEALED_MAGIC[..], &[VERSION], &fingerprint.to_bytes(), salt].concat()
+            }
+            Self::Envelope(message) => {
+                let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
+                [
+                    &SIGNED_MAGIC[..],
+                    &[VERSION],
+                    &length.to_be_bytes(),
+                    message,
+                ]
+                .concat()
+            }
+        }
     }
 }
 
 /// Seals a bundle piece by piece.
 pub(super) struct Sealer {
     seal: Seal,
+    signer: Option<KeyPair>,
     writer: BundleWriter<Vec<u8>>,
     encryptor: EncryptorBE32<ChaCha20Poly1305>,
 }
 
 impl Sealer {
     pub(super) fn new(keys: &SecretKeys) -> Result<Self, BundleError> {
-        let seal = Seal {
-            fingerprint: keys.fingerprint,
-            salt: rand::rng().random(),
-        };
-        let key = keys.files.derive(&seal.salt);
+        let salt: [u8; 32] = rand::rng().random();
+        let fingerprint = keys.fingerprint;
+        Self::begin(
+            Seal::Secret { fingerprint, salt },
+            &keys.files.derive(&salt),
+            None,
+        )
+    }
+
+    pub(super) fn signed(
+        sender: &KeyPair,
+        recipient: &PublicKey,
+        attachment: &[u8],
+    ) -> Result<Self, BundleError> {
+        let key = Key::random();
+        let payload = [&key.bytes()[..], attachment].concat();
+        let message = envelope::seal(sender, recipient, &payload)
+            .ok_or_else(|| CodecError::Encode("the attachment is too large".to_owned()))?;
+        Self::begin(Seal::Envelope(message), &key, Some(sender.clone()))
+    }
+
+    fn begin(seal: Seal, key: &Key, signer: Option<KeyPair>) -> Result<Self, BundleError> {
         let mut writer = BundleWriter::new(Vec::new());
         writer.put(&seal.to_bytes())?;
         Ok(Self {
             seal,
+            signer,
             writer,
             encryptor: EncryptorBE32::new(key.bytes().into(), &GenericArray::default()),
         })
@@ -133,10 +198,13 @@ impl Sealer {
     pub(super) fn finish(mut self, summary: &Summary) -> Result<Vec<u8>, BundleError> {
         let summary = codec::encode(summary)?;
         let aad = &[&self.seal.to_bytes()[..], &summary].concat();
-        let last = self.encryptor.encrypt_last(Payload { msg: &[], aad });
-        for block in [&[][..], &summary, &last.map_err(|_| too_long())?] {
-            self.writer.block(block)?;
-        }
+        self.writer.block(&[])?;
+        self.writer.block(&summary)?;
+        let digest = self.writer.digest();
+        let signature = self.signer.map(|signer| signer.sign(digest.as_bytes()));
+        let msg = &signature.unwrap_or_default();
+        let last = self.encryptor.encrypt_last(Payload { msg, aad });
+        self.writer.block(&last.map_err(|_| too_long())?)?;
         self.writer.finish()?;
         Ok(std::mem::take(self.writer.out()))
     }
@@ -163,7 +231,7 @@ pub(super) fn verify_sealed(input: impl Read) -> Result<ImportStats, BundleError
         partitions: summary.partitions,
         entities: summary.entities,
         listed: summary.listed.iter().collect(),
-        sealed_with: Some(seal.fingerprint),
+        sealed_with: seal.fingerprint(),
         ..ImportStats::default()
     })
 }
@@ -179,8 +247,8 @@ pub struct FileKeys {
     pub needs_seal: bool,
 }
 
-/// The bundle in a file, with or without a seal. A sealed file yields only authenticated bytes, and
-/// ends without an error only if it is complete. Of all seeks, it supports only rewinding.
+/// The bundle in a file, with or without a seal. A sealed file ends without an error only if it is
+/// complete and authentic. Of all seeks, it supports only rewinding.
 pub struct BundleFile<R> {
     content: Content<R>,
     is_trusted: bool,
@@ -203,22 +271,53 @@ impl<R: Read + Seek> BundleFile<R> {
                 is_trusted: true,
             });
         };
+        let fingerprint = seal.fingerprint().ok_or(BundleError::LeafFile)?;
         let trusted = seal.key(&keys.secrets);
         let is_trusted = trusted.is_some();
         let key = trusted.or_else(|| keys.file_key.clone());
-        let mut reader = SealedReader {
-            key: key.ok_or(BundleError::OtherSecret(seal.fingerprint))?,
-            seal,
-            reader: BundleReader::new(input),
-            decryptor: None,
-            has_ended: false,
-            segment: Cursor::default(),
-        };
-        reader.restart()?;
+        let key = key.ok_or(BundleError::OtherSecret(fingerprint))?;
+        let reader = SealedReader::new(input, seal, key, None)?;
         Ok(Self {
             content: Content::Sealed(Box::new(reader)),
             is_trusted,
         })
+    }
+
+    /// Opens a signed file that is for one of `recipients`. Anybody can make such a file, so the
+    /// caller must check its sender.
+    pub fn open_signed(
+        mut input: R,
+        recipients: &[KeyPair],
+    ) -> Result<(Self, FileSender), BundleError> {
+        let Seal::Envelope(message) = Seal::read(&mut input)?.ok_or(BundleError::Unsealed)? else {
+            return Err(BundleError::OtherRecipient);
+        };
+        let content = recipients
+            .iter()
+            .find_map(|recipient| envelope::open(recipient, &message));
+        let Some((sender, payload)) = content else {
+            // A damaged envelope looks like that of another node.
+            verify_sealed(input)?;
+            return Err(BundleError::OtherRecipient);
+        };
+        let (key, attachment) = payload.split_first_chunk().ok_or_else(broken)?;
+        let seal = Seal::Envelope(message);
+        let reader = SealedReader::new(input, seal, Key::from_bytes(*key), Some(sender))?;
+        let file = Self {
+            content: Content::Sealed(Box::new(reader)),
+            is_trusted: true,
+        };
+        let sender = FileSender {
+            key: sender,
+            attachment: attachment.to_vec(),
+        };
+        Ok((file, sender))
+    }
+
+    /// Reads the file to its end, which checks its seal, and rewinds it.
+    pub fn check_seal(&mut self) -> Result<(), BundleError> {
+        io::copy(self, &mut io::sink())?;
+        Ok(self.rewind()?)
     }
 
     /// Returns false if only [`FileKeys::file_key`] opens the file.
@@ -255,6 +354,7 @@ impl<R: Read + Seek> Seek for BundleFile<R> {
 struct SealedReader<R> {
     seal: Seal,
     key: Key,
+    signer: Option<PublicKey>,
     reader: BundleReader<R>,
     /// `None` after the last segment, and after an error.
     decryptor: Option<DecryptorBE32<ChaCha20Poly1305>>,
@@ -263,6 +363,20 @@ struct SealedReader<R> {
 }
 
 impl<R: Read + Seek> SealedReader<R> {
+    fn new(input: R, seal: Seal, key: Key, signer: Option<PublicKey>) -> Result<Self, BundleError> {
+        let mut reader = Self {
+            seal,
+            key,
+            signer,
+            reader: BundleReader::new(input),
+            decryptor: None,
+            has_ended: false,
+            segment: Cursor::default(),
+        };
+        reader.restart()?;
+        Ok(reader)
+    }
+
     fn restart(&mut self) -> Result<(), BundleError> {
         self.reader.rewind()?;
         Seal::take(&mut self.reader)?;
@@ -281,9 +395,15 @@ impl<R: Read + Seek> SealedReader<R> {
             if block.is_empty() {
                 let summary = self.reader.block(MAX_BLOCK_BYTES)?;
                 let aad = &[self.seal.to_bytes(), summary].concat();
+                let digest = self.reader.digest();
                 let msg = &self.reader.block(MAX_BLOCK_BYTES)?;
                 let last = decryptor.decrypt_last(Payload { msg, aad });
-                last.map_err(|_| broken())?;
+                let signature = last.map_err(|_| broken())?;
+                if let Some(signer) = self.signer
+                    && !signer.verify(digest.as_bytes(), &signature)
+                {
+                    return Err(BundleError::Forged);
+                }
                 self.reader.finish()?;
                 self.has_ended = true;
                 break;
@@ -297,116 +417,4 @@ impl<R: Read + Seek> SealedReader<R> {
 }
 
 #[cfg(test)]
-mod tests {
-    use grapevine_secret::{Secret, Secrets};
-
-    use super::*;
-
-    const PREAMBLE_BYTES: usize = 45;
-    const PIECES: [&[u8]; 3] = [b"first piece", b"other piece", b"third piece"];
-
-    fn keys(secret: u8) -> FileKeys {
-        let secrets = Secrets::new(vec![Secret::from_bytes([secret; 32])]);
-        FileKeys {
-            secrets: secrets.expect("one secret").keys(""),
-            file_key: None,
-            needs_seal: true,
-        }
-    }
-
-    fn sealed(pieces: &[&[u8]]) -> Vec<u8> {
-        let mut sealer = Sealer::new(&keys(1).secrets[0]).expect("memory");
-        let mut file = Vec::new();
-        for piece in pieces {
-            file.extend(sealer.seal(piece).expect("memory"));
-        }
-        let summary = Summary {
-            partitions: 1,
-            entities: 2,
-            listed: PartitionSet::ALL,
-        };
-        [file, sealer.finish(&summary).expect("memory")].concat()
-    }
-
-    fn opened(file: &[u8], keys: &FileKeys) -> Result<Vec<u8>, BundleError> {
-        let mut bytes = Vec::new();
-        BundleFile::open(Cursor::new(file), keys)?.read_to_end(&mut bytes)?;
-        Ok(bytes)
-    }
-
-    /// Anyone can correct the checksum, so it must not be the only defence.
-    fn with_checksum(file: &[u8]) -> Vec<u8> {
-        let content = &file[..file.len() - 32];
-        [content, blake3::hash(content).as_bytes()].concat()
-    }
-
-    #[test]
-    fn a_sealed_file_hides_its_content_and_can_be_read_twice() {
-        let long = vec![7; 3 * SEGMENT_BYTES + 1];
-        let file = sealed(&[PIECES[0], &long]);
-        assert!(
-            !file
-                .windows(8)
-                .any(|window| window == b"first pi" || window == [7; 8])
-        );
-        assert_ne!(
-            file[PREAMBLE_BYTES..70],
-            sealed(&PIECES)[PREAMBLE_BYTES..70]
-        );
-        let mut reader = BundleFile::open(Cursor::new(&file), &keys(1)).expect("the key fits");
-        for _ in 0..2 {
-            let mut bytes = Vec::new();
-            reader.read_to_end(&mut bytes).expect("the seal is valid");
-            assert_eq!(bytes, [PIECES[0], &long].concat());
-            reader.rewind().expect("memory");
-        }
-        assert_eq!(verify_sealed(&file[..]).expect("complete").entities, 2);
-    }
-
-    #[test]
-    fn a_sealed_file_with_any_changed_missing_or_moved_part_is_refused() {
-        let file = sealed(&PIECES);
-        let keys = keys(1);
-        assert_eq!(
-            opened(&with_checksum(&file), &keys).ok(),
-            Some(PIECES.concat())
-        );
-        for offset in 0..file.len() {
-            let mut changed = file.clone();
-            changed[offset] ^= 1;
-            assert!(verify_sealed(&changed[..]).is_err(), "byte {offset}");
-            assert!(opened(&file[..offset], &keys).is_err(), "end at {offset}");
-            if offset < file.len() - 32 {
-                changed = with_checksum(&changed);
-            }
-            assert!(opened(&changed, &keys).is_err(), "byte {offset}");
-        }
-        let block_bytes = 4 + PIECES[0].len() + 16;
-        let (preamble, rest) = file.split_at(PREAMBLE_BYTES);
-        let (blocks, end) = rest.split_at(3 * block_bytes);
-        let blocks: Vec<&[u8]> = blocks.chunks(block_bytes).collect();
-        for order in [&[0, 1][..], &[1, 0, 2], &[0, 1, 2, 2], &[]] {
-            let blocks: Vec<&[u8]> = order.iter().map(|index| blocks[*index]).collect();
-            let forged = with_checksum(&[preamble, &blocks.concat(), end].concat());
-            let refused = opened(&forged, &keys);
-            assert!(matches!(refused, Err(BundleError::Damaged(_))), "{order:?}");
-        }
-    }
-
-    #[test]
-    fn the_key_of_a_file_opens_only_that_file_and_gives_no_trust() {
-        let file = sealed(&PIECES);
-        let refused = opened(&file, &keys(2));
-        assert!(matches!(refused, Err(BundleError::OtherSecret(_))));
-        let seal = Seal::read(&mut Cursor::new(&file)).expect("a seal");
-        let keys = FileKeys {
-            file_key: seal.and_then(|seal| seal.key(&keys(1).secrets)),
-            ..keys(2)
-        };
-        assert_eq!(opened(&file, &keys).ok(), Some(PIECES.concat()));
-        let reader = BundleFile::open(Cursor::new(&file), &keys).expect("the key fits");
-        assert!(!reader.is_trusted());
-        assert!(opened(&sealed(&PIECES), &keys).is_err());
-        assert!(matches!(opened(MAGIC, &keys), Err(BundleError::Unsealed)));
-    }
-}
+mod tests;
