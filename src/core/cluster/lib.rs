@@ -26,6 +26,7 @@ pub mod driver;
 mod entries;
 mod founding;
 mod gossip;
+mod join;
 mod losses;
 mod lost_time;
 mod member_list;
@@ -45,6 +46,7 @@ pub use gossip::socket::GossipTotals;
 pub use gossip::{Gossip, GossipConfig, GossipPeer};
 pub use grapevine_sync::engine::{BlockCause, BlockedBy, Divergence, GcProgress};
 use grapevine_util::mutex;
+pub use join::{JOIN_PATIENCE, JoinError, join};
 pub use losses::loss_count;
 pub use member_list::{
     Eviction, MAX_EVICTIONS, Member, MemberList, MemberListError, MemberListSnapshot,

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::transport::{
-    Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES, Role,
-    TcpConnector, Traffic, admit,
+    Connection, Connector, Frame, FrameError, Link, LinkConfig, Listener, MAX_CHUNK_BYTES,
+    PeerIdentity, Role, TcpConnector, Traffic, admit,
 };
 use grapevine_model::{PARTITIONS, PartitionSummary, Root};
 use grapevine_secret::{Keyring, Secret, Secrets};
@@ -52,7 +52,7 @@ async fn sealed((left, right): (Connection, Connection)) -> (Connection, Connect
     );
     let left = left.expect("both sides have the secret");
     let right = right.expect("both sides have the secret");
-    assert!(left.sealed_with.is_some());
+    assert!(matches!(left.identity, PeerIdentity::Secret(_)));
     (left.connection, right.connection)
 }
 

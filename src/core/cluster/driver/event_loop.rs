@@ -26,6 +26,7 @@ use tokio::{
 
 use super::{
     PeerReport,
+    connect::credentials,
     links::peers::Peers,
     shards::ShardMapSource,
     shared::{Inbound, MemoryPermits, Shared},
@@ -143,6 +144,7 @@ impl EventLoop {
         let mut results = Vec::new();
         self.publish_conditions();
         loop {
+            credentials::watch_registry(&shared);
             if self.peers.is_empty() {
                 self.commits = None;
             }

@@ -31,8 +31,11 @@ use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
     connect::{
         accept,
-        call_links::{self, MAX_CALL_LINKS_WAITING, guard},
+        applicant::MAX_JOINS,
+        call_links::{self, MAX_CALL_LINKS_WAITING},
+        credentials::guard,
         dialer,
+        leaf_limit::LeafLinks,
         refusals::Refusals,
     },
     event_loop::{Control, EventLoop},
@@ -54,6 +57,7 @@ use crate::{
     calls::{CallConnection, CallLink},
     entries::{entry_id, write_entry},
     mutex::lock,
+    registry::Registry,
     transport::{Connection, Connector, Listener, Role, TrafficTotals},
 };
 
@@ -103,6 +107,10 @@ impl Driver {
         let shared = Arc::new(Shared {
             local: ArcSwap::from_pointee(config.local.clone()),
             link_permits: Arc::new(Semaphore::new(config.max_links)),
+            join_permits: Semaphore::new(MAX_JOINS),
+            leaf_links: LeafLinks::default(),
+            registry: Registry::new(store.clone(), config.keyring.clone()),
+            credentials: watch::Sender::default(),
             config,
             store,
             clock,
@@ -540,9 +548,12 @@ impl Driver {
         let handshake = call_links::dial(&self.shared, address, endpoint).await?;
         let handshake = handshake.ok_or_else(|| Refusal::Ourselves.to_string())?;
         let shared = Arc::clone(&self.shared);
-        let sealed_with = handshake.sealed_with;
+        let identity = handshake.identity;
         let sender = handshake.link.sender.clone();
-        let guarding = async move { guard(&shared, sealed_with, &sender).await };
+        let guarding = async move {
+            let link = call_links::ended(&shared, &sender);
+            guard(&shared, identity, &sender, link).await;
+        };
         self.shared.tasks.spawn(guarding);
         let (theirs, link) = handshake.into_link(endpoint);
         Ok((theirs, link.into()))

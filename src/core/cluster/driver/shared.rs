@@ -11,7 +11,6 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Condition, Horizon, PartitionId};
-use grapevine_secret::Fingerprint;
 use grapevine_store::{Snapshot, Store, StoreError, run_blocking};
 use grapevine_sync::{
     HubFitness, Message, PeerInfo,
@@ -24,7 +23,7 @@ use uuid::Uuid;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer,
-    connect::{handshake_limit::Handshakes, refusals::Refusals},
+    connect::{handshake_limit::Handshakes, leaf_limit::LeafLinks, refusals::Refusals},
     guards::Guards,
     links::accounts::TrafficStats,
     topology::overlay::Selection,
@@ -34,6 +33,7 @@ use crate::{
     ShardMap,
     calls::{CallConnection, CallLink},
     mutex::lock,
+    registry::Registry,
     transport::{Connector, LinkSender},
 };
 
@@ -52,8 +52,6 @@ pub(super) struct OpenLink {
     pub(super) ours: ReplicaId,
     /// How far our wall clock was ahead of the monotonic one during the handshake.
     pub(super) base_ms: i64,
-    /// The secret that seals the link.
-    pub(super) sealed_with: Option<Fingerprint>,
     /// True if this node has opened it.
     pub(super) is_dialled: bool,
     pub(super) sender: LinkSender,
@@ -128,6 +126,11 @@ pub(super) struct Shared {
     /// One permit for each accepted connection that has passed the handshake.
     pub(super) link_permits: Arc<Semaphore>,
     pub(super) handshakes: Arc<Handshakes>,
+    pub(super) join_permits: Semaphore,
+    pub(super) leaf_links: LeafLinks,
+    pub(super) registry: Registry,
+    /// The number of changes to the partition of the registry, and the fingerprints of the secrets.
+    pub(super) credentials: watch::Sender<(u64, Vec<String>)>,
     /// Gossip messages from peers, each with the address at which its sender listens for peers.
     pub(super) gossip_sender: mpsc::Sender<(SocketAddr, Bytes)>,
     /// Accepted connections for calls, for each channel.

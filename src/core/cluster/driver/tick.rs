@@ -11,7 +11,7 @@ use grapevine_sync::{
     engine::{Activity, Event},
 };
 
-use super::{PeerReport, event_loop::EventLoop, shared::OpenLink};
+use super::{PeerReport, connect::credentials, event_loop::EventLoop, shared::OpenLink};
 
 /// The time between two checks for members whose sync has stalled. Clock samples are refreshed
 /// then.
@@ -26,9 +26,7 @@ impl EventLoop {
             // This node has introduced itself with an earlier incarnation on these links.
             self.peers.break_off(|link| link.ours != replica);
         }
-        let keyring = &self.shared.config.keyring;
-        self.peers
-            .break_off(|link| !keyring.accepts(link.sealed_with));
+        credentials::watch_secrets(&self.shared);
         self.watch_clock();
         self.update_condition();
         self.update_fitness();

@@ -1,34 +1,44 @@
-//! The start of a connection: both sides agree on a protocol version and, with a cluster secret,
-//! prove that they have it.
+//! The start of a connection: both sides agree on a protocol version, and prove a secret or key.
 //!
-//! With a secret, this is Noise `NNpsk0` (the Noise Protocol Framework, revision 34, sections 7.5
-//! and 9) with X25519, ChaCha20-Poly1305 and BLAKE2s. Each side sends a preface and a message of 56
-//! bytes. Each connection has fresh keys, so a secret that is stolen later does not decrypt it. The
-//! prologue is the name of the cluster. Each message carries a copy of its sender's preface, so
-//! nobody on the network path can force an older version.
+//! Each side sends a preface and one message of a Noise handshake (`noise`). Each connection has
+//! fresh keys, so a secret that is stolen later does not decrypt it. Each message carries a copy of
+//! its sender's preface, so nobody on the network path can force an older version.
 //!
-//! Invariants: a stranger receives no more bytes than it sent. To refuse it, this node computes one
-//! hash and one decryption for each secret, but no key exchange. A stranger cannot make this node
-//! allocate memory by sending a large size.
+//! The first message can be a replay. So the side that accepts must grant nothing until it has read
+//! from the sealed connection.
+//!
+//! Invariants: a stranger receives no more bytes than it sent. To refuse it, this node computes at
+//! most one key exchange for each secret. A stranger cannot make this node allocate memory by
+//! sending a large size.
 
 use std::io;
 
-use grapevine_secret::{Fingerprint, Key, Keyring, SecretKeys};
+use grapevine_secret::{Fingerprint, Invitation, KeyPair, Keyring, PublicKey};
 use grapevine_sync::VersionRange;
-use snow::{Builder, HandshakeState};
+use snow::HandshakeState;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
     Connection, PREFACE_BYTES,
-    preface::{Preface, Reply},
+    noise::{self, HANDSHAKE_MESSAGE_BYTES, KEY_MESSAGE_BYTES},
+    preface::{Mode, Preface, Reply},
     sealed,
 };
 
-const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
-
-/// The size of each of the two handshake messages: an ephemeral key, the encrypted preface, and a
-/// tag.
-pub const HANDSHAKE_MESSAGE_BYTES: usize = 32 + PREFACE_BYTES + 16;
+/// The secret or key that the other side has proved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerIdentity {
+    /// None: the connection is not sealed.
+    Anonymous,
+    /// This cluster secret, so both sides are hubs.
+    Secret(Fingerprint),
+    /// The key of the hubs.
+    Hub,
+    /// Its own key. The caller must check that the key belongs to a leaf.
+    Leaf(PublicKey),
+    /// Its own key, with which it wants to join.
+    Applicant(PublicKey),
+}
 
 /// Which side opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +60,8 @@ pub struct AdmittedConnection {
     pub connection: Connection,
     /// The newest protocol version that both sides speak.
     pub version: u8,
-    /// The fingerprint of the secret that encrypts it.
-    pub sealed_with: Option<Fingerprint>,
+    /// The identity of the other side.
+    pub identity: PeerIdentity,
 }
 
 /// Why a connection was refused.
@@ -87,6 +97,23 @@ pub enum AdmissionError {
     /// The other side could not decrypt our message.
     #[error("it says that this node has another cluster secret, or belongs to another cluster")]
     Unwelcome,
+    /// The other side is not a hub of this leaf.
+    #[error(
+        "it is not a hub of this cluster, or the hubs have replaced their key; in that case, this \
+         leaf needs a new invitation"
+    )]
+    OtherHubKey,
+    /// The other side is a leaf that expects another key of the hubs.
+    #[error("it is a leaf of another cluster, or has joined before the hubs replaced their key")]
+    ForeignLeaf,
+    /// The other side has an invitation that names another key of the hubs.
+    #[error(
+        "its invitation is wrong: it is for another cluster, or the hubs have replaced their key"
+    )]
+    ForeignInvitation,
+    /// No private key has the public key of the other side.
+    #[error("its public key is not valid")]
+    InvalidKey,
     /// The other side closed the connection.
     #[error("it closed the connection")]
     Closed,
@@ -107,22 +134,48 @@ pub async fn admit(
     cluster: &str,
     versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let keys = keyring.keys();
-    match role {
-        Role::Dialled { attempt } => {
-            let index = attempt.checked_rem(keys.len()).unwrap_or_default();
-            let keys = keys.get(index).and_then(Option::as_ref);
-            dial(connection, keys, cluster, versions).await
-        }
-        Role::Accepted => accept(connection, &keys, cluster, versions).await,
+    let Role::Dialled { attempt } = role else {
+        return accept(connection, keyring, cluster, versions).await;
+    };
+    if let Some(leaf) = keyring.leaf() {
+        let state = noise::to_hub(&leaf.key_pair, &leaf.hub_key, cluster)?;
+        return dial_hub(connection, Mode::Leaf, state, versions).await;
     }
+    let keys = keyring.keys();
+    let index = attempt.checked_rem(keys.len()).unwrap_or_default();
+    let Some(keys) = keys.get(index).and_then(Option::as_ref) else {
+        return dial(connection, Mode::Plaintext, None, versions).await;
+    };
+    let handshake = NoiseHandshake {
+        state: Box::new(noise::with_secret(&keys.peer, cluster)?.build_initiator()?),
+        identity: PeerIdentity::Secret(keys.fingerprint),
+    };
+    dial(connection, Mode::Secret, Some(handshake), versions).await
+}
+
+/// Does the admission for a node that has dialled a hub in order to join.
+pub(crate) async fn admit_applicant(
+    connection: Connection,
+    invitation: &Invitation,
+    key_pair: &KeyPair,
+) -> Result<Connection, AdmissionError> {
+    let state = noise::to_hub(key_pair, &invitation.hub_key, &invitation.cluster)?;
+    let admitted = dial_hub(connection, Mode::Join, state, VersionRange::SUPPORTED).await?;
+    Ok(admitted.connection)
+}
+
+/// A running handshake, and the identity that its success proves.
+struct NoiseHandshake {
+    /// The box keeps the task of each link small.
+    state: Box<HandshakeState>,
+    identity: PeerIdentity,
 }
 
 const fn open(connection: Connection, version: u8) -> AdmittedConnection {
     AdmittedConnection {
         connection,
         version,
-        sealed_with: None,
+        identity: PeerIdentity::Anonymous,
     }
 }
 
@@ -134,27 +187,42 @@ fn negotiate(ours: Preface, theirs: Preface) -> Result<u8, AdmissionError> {
             theirs: theirs.versions,
         });
     };
-    match (theirs.sealed, ours.sealed) {
-        (true, false) => Err(AdmissionError::Sealed),
-        (false, true) => Err(AdmissionError::Unsealed),
-        (true, true) | (false, false) => Ok(version),
+    match (ours.mode, theirs.mode) {
+        (ours, theirs) if ours == theirs => Ok(version),
+        (Mode::Plaintext, Mode::Join) => Err(AdmissionError::ForeignInvitation),
+        (Mode::Plaintext, _) => Err(AdmissionError::Sealed),
+        (_, Mode::Plaintext) => Err(AdmissionError::Unsealed),
+        (_, Mode::Secret | Mode::Leaf | Mode::Join) => Err(AdmissionError::Altered),
+    }
+}
+
+async fn dial_hub(
+    connection: Connection,
+    mode: Mode,
+    state: Box<HandshakeState>,
+    versions: VersionRange,
+) -> Result<AdmittedConnection, AdmissionError> {
+    let identity = PeerIdentity::Hub;
+    let handshake = NoiseHandshake { state, identity };
+    match dial(connection, mode, Some(handshake), versions).await {
+        Err(AdmissionError::Stranger | AdmissionError::Unwelcome) => {
+            Err(AdmissionError::OtherHubKey)
+        }
+        result => result,
     }
 }
 
 async fn dial(
     mut connection: Connection,
-    keys: Option<&SecretKeys>,
-    cluster: &str,
+    mode: Mode,
+    mut handshake: Option<NoiseHandshake>,
     versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let ours = Preface::new(versions, keys.is_some(), Reply::Accepted);
-    let mut outgoing = ours.encode().to_vec();
-    let mut noise = None;
-    if let Some(keys) = keys {
-        let mut state = handshake(&keys.peer, cluster)?.build_initiator()?;
-        outgoing.extend(encrypt_preface(&mut state, ours)?);
-        noise = Some((state, keys.fingerprint));
-    }
+    let ours = Preface::new(versions, mode, Reply::Accepted);
+    let outgoing = match &mut handshake {
+        Some(handshake) => preface_and_message(&mut handshake.state, ours)?,
+        None => ours.encode().to_vec(),
+    };
     send(&mut connection, &outgoing).await?;
     let theirs = read_preface(&mut connection).await?;
     let version = negotiate(ours, theirs)?;
@@ -162,72 +230,128 @@ async fn dial(
         Reply::Accepted => {}
         Reply::Incompatible | Reply::Undecryptable => return Err(AdmissionError::Unwelcome),
     }
-    let Some((mut state, fingerprint)) = noise else {
+    let Some(mut handshake) = handshake else {
         return Ok(open(connection, version));
     };
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-    read(&mut connection, &mut message).await?;
-    verify_preface(&mut state, &message, theirs)?;
-    seal(connection, state, fingerprint, version)
+    connection.reading.read_exact(&mut message).await?;
+    verify_preface(&mut handshake.state, &message, theirs)?;
+    seal(connection, handshake, version)
 }
 
-/// With a secret, accepts only after the other side has proved that it has one of ours.
 async fn accept(
     mut connection: Connection,
-    keys: &[Option<SecretKeys>],
+    keyring: &Keyring,
     cluster: &str,
     versions: VersionRange,
 ) -> Result<AdmittedConnection, AdmissionError> {
     let theirs = read_preface(&mut connection).await?;
-    let accepts_kind = keys.iter().any(|keys| keys.is_some() == theirs.sealed);
-    let ours = Preface::new(versions, theirs.sealed == accepts_kind, Reply::Accepted);
+    let mode = if keyring.keys().iter().all(Option::is_none) {
+        Mode::Plaintext
+    } else if theirs.mode == Mode::Plaintext && !keyring.accepts(None) {
+        Mode::Secret
+    } else {
+        theirs.mode
+    };
+    let ours = Preface::new(versions, mode, Reply::Accepted);
     let version = match negotiate(ours, theirs) {
         Ok(version) => version,
         Err(error) => {
-            let refusal = Preface::new(versions, ours.sealed, Reply::Incompatible);
+            let refusal = Preface::new(versions, mode, Reply::Incompatible);
             send(&mut connection, &refusal.encode()).await?;
             return Err(error);
         }
     };
-    if !ours.sealed {
-        send(&mut connection, &ours.encode()).await?;
-        return Ok(open(connection, version));
-    }
+    let (handshake, error) = match mode {
+        Mode::Plaintext => {
+            send(&mut connection, &ours.encode()).await?;
+            return Ok(open(connection, version));
+        }
+        Mode::Secret => (
+            verify_secret(&mut connection, keyring, cluster, theirs).await?,
+            AdmissionError::Stranger,
+        ),
+        Mode::Leaf => (
+            verify_key(&mut connection, keyring, cluster, theirs).await?,
+            AdmissionError::ForeignLeaf,
+        ),
+        Mode::Join => (
+            verify_key(&mut connection, keyring, cluster, theirs).await?,
+            AdmissionError::ForeignInvitation,
+        ),
+    };
+    let Some(mut handshake) = handshake else {
+        let refusal = Preface::new(versions, mode, Reply::Undecryptable);
+        send(&mut connection, &refusal.encode()).await?;
+        return Err(error);
+    };
+    let outgoing = preface_and_message(&mut handshake.state, ours)?;
+    send(&mut connection, &outgoing).await?;
+    seal(connection, handshake, version)
+}
+
+/// Reads the first message of a hub. Returns `None` if none of our secrets decrypts it.
+async fn verify_secret(
+    connection: &mut Connection,
+    keyring: &Keyring,
+    cluster: &str,
+    theirs: Preface,
+) -> Result<Option<NoiseHandshake>, AdmissionError> {
     let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-    read(&mut connection, &mut message).await?;
-    for keys in keys.iter().flatten() {
-        let mut state = handshake(&keys.peer, cluster)?.build_responder()?;
+    connection.reading.read_exact(&mut message).await?;
+    for keys in keyring.keys().iter().flatten() {
+        let mut state = Box::new(noise::with_secret(&keys.peer, cluster)?.build_responder()?);
         match verify_preface(&mut state, &message, theirs) {
             Err(AdmissionError::Stranger) => continue,
             verified => verified?,
         }
-        let mut outgoing = ours.encode().to_vec();
-        outgoing.extend(encrypt_preface(&mut state, ours)?);
-        send(&mut connection, &outgoing).await?;
-        return seal(connection, state, keys.fingerprint, version);
+        let identity = PeerIdentity::Secret(keys.fingerprint);
+        return Ok(Some(NoiseHandshake { state, identity }));
     }
-    let refusal = Preface::new(ours.versions, true, Reply::Undecryptable);
-    send(&mut connection, &refusal.encode()).await?;
-    Err(AdmissionError::Stranger)
+    Ok(None)
+}
+
+/// Reads the first message of a node with its own key. Returns `None` if it is for other hubs.
+async fn verify_key(
+    connection: &mut Connection,
+    keyring: &Keyring,
+    cluster: &str,
+    theirs: Preface,
+) -> Result<Option<NoiseHandshake>, AdmissionError> {
+    let mut message = [0; KEY_MESSAGE_BYTES];
+    connection.reading.read_exact(&mut message).await?;
+    for hub_key in keyring.hub_keys() {
+        let mut state = Box::new(noise::with_key(&hub_key, cluster)?.build_responder()?);
+        match verify_preface(&mut state, &message, theirs) {
+            Err(AdmissionError::Stranger) => continue,
+            verified => verified?,
+        }
+        let key = state.get_remote_static().and_then(PublicKey::from_slice);
+        let key = key.ok_or(AdmissionError::InvalidKey)?;
+        let identity = if theirs.mode == Mode::Join {
+            PeerIdentity::Applicant(key)
+        } else {
+            PeerIdentity::Leaf(key)
+        };
+        return Ok(Some(NoiseHandshake { state, identity }));
+    }
+    Ok(None)
 }
 
 async fn read_preface(connection: &mut Connection) -> Result<Preface, AdmissionError> {
     let mut bytes = [0; PREFACE_BYTES];
-    read(connection, &mut bytes).await?;
+    connection.reading.read_exact(&mut bytes).await?;
     if bytes.starts_with(b"HTTP/") {
         return Err(AdmissionError::Http);
     }
     Preface::decode(bytes).ok_or(AdmissionError::Foreign)
 }
 
-/// Returns our handshake message. Its payload is a copy of our preface.
-fn encrypt_preface(
-    state: &mut HandshakeState,
-    ours: Preface,
-) -> Result<[u8; HANDSHAKE_MESSAGE_BYTES], AdmissionError> {
-    let mut message = [0; HANDSHAKE_MESSAGE_BYTES];
-    state.write_message(&ours.encode(), &mut message)?;
-    Ok(message)
+/// Returns our preface, followed by our handshake message, whose payload is a copy of it.
+fn preface_and_message(state: &mut HandshakeState, ours: Preface) -> Result<Vec<u8>, snow::Error> {
+    let mut message = [0; KEY_MESSAGE_BYTES];
+    let length = state.write_message(&ours.encode(), &mut message)?;
+    Ok([&ours.encode()[..], &message[..length]].concat())
 }
 
 /// Reads the handshake message of the other side, and compares its copy with the open preface.
@@ -248,39 +372,29 @@ fn verify_preface(
 
 fn seal(
     connection: Connection,
-    state: HandshakeState,
-    fingerprint: Fingerprint,
+    handshake: NoiseHandshake,
     version: u8,
 ) -> Result<AdmittedConnection, AdmissionError> {
-    let state = state.into_stateless_transport_mode()?;
+    let state = handshake.state.into_stateless_transport_mode()?;
     Ok(AdmittedConnection {
         connection: sealed::wrap(connection, state),
         version,
-        sealed_with: Some(fingerprint),
+        identity: handshake.identity,
     })
 }
 
-fn handshake<'a>(key: &'a Key, cluster: &'a str) -> Result<Builder<'a>, snow::Error> {
-    let builder = Builder::new(PATTERN.parse()?).psk(0, key.bytes())?;
-    builder.prologue(cluster.as_bytes())
+async fn send(connection: &mut Connection, bytes: &[u8]) -> io::Result<()> {
+    connection.writing.write_all(bytes).await?;
+    connection.writing.flush().await
 }
 
-async fn read(connection: &mut Connection, bytes: &mut [u8]) -> Result<(), AdmissionError> {
-    let read = connection.reading.read_exact(bytes).await;
-    read.map(|_| ()).map_err(closed)
-}
-
-async fn send(connection: &mut Connection, bytes: &[u8]) -> Result<(), AdmissionError> {
-    let sent = connection.writing.write_all(bytes).await;
-    sent.map_err(closed)?;
-    connection.writing.flush().await.map_err(closed)
-}
-
-fn closed(error: io::Error) -> AdmissionError {
-    match error.kind() {
-        io::ErrorKind::UnexpectedEof
-        | io::ErrorKind::ConnectionReset
-        | io::ErrorKind::BrokenPipe => AdmissionError::Closed,
-        _ => AdmissionError::Io(error),
+impl From<io::Error> for AdmissionError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe => Self::Closed,
+            _ => Self::Io(error),
+        }
     }
 }

@@ -9,7 +9,7 @@
 //! one [`Message`] after another. A page that a broken connection cut off goes on (`partial`).
 //!
 //! Before that, [`admit`] does the handshake. Both sides agree on a protocol version and, with a
-//! cluster secret, prove that they have it. From then on all bytes are encrypted (`sealed`), which
+//! cluster secret, prove it or their key. From then on all bytes are encrypted (`sealed`), which
 //! the layers above do not notice.
 //!
 //! A frame is a length (4 bytes, big-endian) and that many bytes of a message encoded with `codec`.
@@ -32,6 +32,7 @@ mod config;
 mod frame;
 mod link;
 mod link_state;
+mod noise;
 mod outbox;
 mod partial;
 mod preface;
@@ -44,11 +45,13 @@ mod traffic;
 mod window;
 mod writer;
 
-pub use admission::{AdmissionError, AdmittedConnection, HANDSHAKE_MESSAGE_BYTES, Role, admit};
+pub(crate) use admission::admit_applicant;
+pub use admission::{AdmissionError, AdmittedConnection, PeerIdentity, Role, admit};
 pub use chunk::MAX_CHUNK_BYTES;
 pub use config::LinkConfig;
 pub use frame::{Frame, FrameError, LENGTH_BYTES};
 pub use link::{Link, LinkSender};
+pub use noise::HANDSHAKE_MESSAGE_BYTES;
 pub use partial::{MAX_PARTIAL_BYTES, PartialPage};
 pub use preface::PREFACE_BYTES;
 pub use receiver::{LinkReceiver, Received};

@@ -1,5 +1,5 @@
 //! The preface: the first bytes of each side of a connection. They name the protocol, the
-//! versions that the sender speaks, and whether the following bytes are sealed.
+//! versions that the sender speaks, and how the following bytes are sealed.
 //!
 //! It is read before anything else, so two nodes that cannot understand each other can report why.
 //! In a sealed connection, the handshake authenticates it, so nobody on the network path can change
@@ -11,16 +11,26 @@ use grapevine_sync::VersionRange;
 pub const PREFACE_BYTES: usize = 8;
 
 const MAGIC: [u8; 4] = *b"GRPV";
-const PLAINTEXT: u8 = 0;
-const SEALED: u8 = 1;
 
-/// The preface: four bytes of magic, the oldest and the newest version, whether the sender seals,
-/// and its reply.
+/// The preface: four bytes of magic, the oldest and the newest version, the mode and the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Preface {
     pub(super) versions: VersionRange,
-    pub(super) sealed: bool,
+    pub(super) mode: Mode,
     pub(super) reply: Reply,
+}
+
+/// The handshake that follows the preface. The side that accepts repeats it if it agrees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// None, because the sender has no secret.
+    Plaintext = 0,
+    /// Two hubs prove the cluster secret.
+    Secret = 1,
+    /// A leaf and a hub prove their keys.
+    Leaf = 2,
+    /// The same for a node with an invitation.
+    Join = 3,
 }
 
 /// The reply of one side to the other.
@@ -28,17 +38,17 @@ pub(super) struct Preface {
 pub(super) enum Reply {
     /// The connection may go on.
     Accepted = 0,
-    /// Refused: there is no common version, or the sealing differs.
+    /// Refused: there is no common version, or the modes differ.
     Incompatible = 1,
     /// Refused: the handshake message could not be decrypted.
     Undecryptable = 2,
 }
 
 impl Preface {
-    pub(super) const fn new(versions: VersionRange, sealed: bool, reply: Reply) -> Self {
+    pub(super) const fn new(versions: VersionRange, mode: Mode, reply: Reply) -> Self {
         Self {
             versions,
-            sealed,
+            mode,
             reply,
         }
     }
@@ -46,21 +56,23 @@ impl Preface {
     pub(super) const fn encode(self) -> [u8; PREFACE_BYTES] {
         let [one, two, three, four] = MAGIC;
         let VersionRange { min, max } = self.versions;
-        let sealed = if self.sealed { SEALED } else { PLAINTEXT };
-        [one, two, three, four, min, max, sealed, self.reply as u8]
+        let mode = self.mode as u8;
+        [one, two, three, four, min, max, mode, self.reply as u8]
     }
 
     /// Returns `None` if the bytes are not a preface.
     pub(super) fn decode(bytes: [u8; PREFACE_BYTES]) -> Option<Self> {
-        let [one, two, three, four, min, max, sealed, reply] = bytes;
+        let [one, two, three, four, min, max, mode, reply] = bytes;
         if [one, two, three, four] != MAGIC || min > max {
             return None;
         }
         Some(Self {
             versions: VersionRange { min, max },
-            sealed: match sealed {
-                PLAINTEXT => false,
-                SEALED => true,
+            mode: match mode {
+                0 => Mode::Plaintext,
+                1 => Mode::Secret,
+                2 => Mode::Leaf,
+                3 => Mode::Join,
                 _ => return None,
             },
             reply: match reply {
@@ -80,11 +92,11 @@ mod tests {
     #[test]
     fn the_encoding_of_a_preface_stays_the_same() {
         let versions = VersionRange { min: 9, max: 11 };
-        let bytes = Preface::new(versions, true, Reply::Undecryptable).encode();
+        let bytes = Preface::new(versions, Mode::Secret, Reply::Undecryptable).encode();
         assert_eq!(bytes, *b"GRPV\x09\x0b\x01\x02");
-        for sealed in [true, false] {
+        for mode in [Mode::Plaintext, Mode::Secret, Mode::Leaf, Mode::Join] {
             for reply in [Reply::Accepted, Reply::Incompatible, Reply::Undecryptable] {
-                let preface = Preface::new(versions, sealed, reply);
+                let preface = Preface::new(versions, mode, reply);
                 assert_eq!(Preface::decode(preface.encode()), Some(preface));
             }
         }
@@ -93,7 +105,7 @@ mod tests {
     #[test]
     fn bytes_that_are_not_a_preface_are_refused() {
         assert_eq!(Preface::decode(*b"GET / HT"), None);
-        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x02\x00"), None);
+        assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x04\x00"), None);
         assert_eq!(Preface::decode(*b"GRPV\x09\x0b\x00\x03"), None);
         assert_eq!(Preface::decode(*b"GRPV\x0b\x09\x00\x00"), None);
     }

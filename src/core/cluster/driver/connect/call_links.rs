@@ -9,17 +9,16 @@
 //! rare, and a caller that waits probes the other side instead.
 //!
 //! Invariants: the number of those that wait to be taken is bounded. They end with the
-//! driver, and when the secret that seals them is no longer accepted.
+//! driver, and when the secret or key of the peer is no longer accepted.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use grapevine_secret::Fingerprint;
 use grapevine_sync::{EndpointId, Message, PeerInfo, engine::Refusal};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::handshake::{Handshake, HandshakeError, Purpose, establish};
+use super::handshake::{Counterpart, Handshake, HandshakeError, Purpose, establish};
 use crate::{
     calls::{CallConnection, CallLink},
     driver::{
@@ -34,9 +33,6 @@ pub(crate) const MAX_CALL_LINKS_WAITING: usize = 64;
 
 /// Maximum length of a request on the sync link of a leaf, in bytes.
 const MAX_LEAF_REQUEST_BYTES: usize = 1_024;
-
-/// The time between two checks that the secret of a connection is still accepted.
-const SECRET_CHECK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Returns the addresses at which to call the node with this store and peer address, in order.
 pub(crate) fn addresses(shared: &Shared, store: Uuid, peer: &str) -> Vec<String> {
@@ -63,7 +59,9 @@ pub(crate) async fn dial(
         let connection = connected.map_err(|error| error.to_string())?;
         let role = Role::Dialled { attempt };
         match establish(shared, connection, role, Purpose::Calls(endpoint)).await {
-            Ok(handshake) => return Ok(Some(handshake)),
+            Ok(Counterpart::Peer(handshake)) => return Ok(Some(*handshake)),
+            // Only an accepted connection can have an applicant.
+            Ok(Counterpart::Applicant(_)) => break,
             Err(HandshakeError::Refused(Refusal::Ourselves)) => return Ok(None),
             Err(error) => refused = error.to_string(),
         }
@@ -73,7 +71,6 @@ pub(crate) async fn dial(
 
 /// Hands an accepted connection to the layer above, and returns when it has ended.
 pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: EndpointId) {
-    let sealed_with = handshake.sealed_with;
     let (theirs, mut link) = handshake.into_link(endpoint);
     if endpoint == EndpointId::Leaves {
         // A leaf looks for a better hub.
@@ -96,7 +93,7 @@ pub(crate) async fn hand_over(shared: &Shared, handshake: Handshake, endpoint: E
         sender.abort();
         return;
     }
-    guard(shared, sealed_with, &sender).await;
+    ended(shared, &sender).await;
 }
 
 /// Lets the sync link between a leaf and its hub carry the calls of the leaf.
@@ -126,14 +123,8 @@ pub(crate) fn deliver(link: &OpenLink, message: Bytes) {
     }
 }
 
-/// Returns when a connection has ended. Ends it when it must not go on.
-pub(crate) async fn guard(shared: &Shared, sealed_with: Option<Fingerprint>, sender: &LinkSender) {
-    while shared.config.keyring.accepts(sealed_with) {
-        tokio::select! {
-            () = sender.ended() => return,
-            () = shared.stopping.cancelled() => break,
-            () = sleep(SECRET_CHECK_PERIOD) => {}
-        }
-    }
+/// Returns when a connection has ended. Ends it when the driver stops.
+pub(crate) async fn ended(shared: &Shared, sender: &LinkSender) {
+    shared.stopping.run_until_cancelled(sender.ended()).await;
     sender.abort();
 }

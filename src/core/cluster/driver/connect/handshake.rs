@@ -5,19 +5,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_secret::Fingerprint;
 use grapevine_sync::{
     EndpointId, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
-use super::refusals::host;
+use super::{
+    applicant::Applicant,
+    credentials::{self, CredentialError},
+    refusals::host,
+};
 use crate::{
     driver::shared::Shared,
+    join::read_request,
     lost_time::undate_records,
     transport::{
-        AdmissionError, Connection, Frame, FrameError, Link, LinkReceiver, Received, Role, admit,
+        AdmissionError, AdmittedConnection, Connection, Frame, FrameError, Link, LinkReceiver,
+        PeerIdentity, Received, Role, admit,
     },
 };
 
@@ -46,6 +51,10 @@ pub(crate) enum HandshakeError {
     Refused(#[from] Refusal),
     #[error("{0}")]
     Frame(#[from] FrameError),
+    #[error("{0}")]
+    Credential(CredentialError),
+    #[error("it refuses this node with the reason {0:?}")]
+    RefusedByHub(String),
 }
 
 /// The result of a successful handshake.
@@ -54,7 +63,7 @@ pub(crate) struct Handshake {
     pub(crate) theirs: PeerInfo,
     pub(crate) purpose: Purpose,
     pub(crate) base_ms: i64,
-    pub(crate) sealed_with: Option<Fingerprint>,
+    pub(crate) identity: PeerIdentity,
     pub(crate) link: Link,
     /// An accepted connection holds this until it ends.
     pub(crate) permit: Option<OwnedSemaphorePermit>,
@@ -71,6 +80,12 @@ impl Handshake {
     }
 }
 
+/// The other side of a connection after the handshake.
+pub(crate) enum Counterpart {
+    Peer(Box<Handshake>),
+    Applicant(Applicant),
+}
+
 /// Does both parts of the handshake: the admission, and the introductions. The side that dials
 /// decides the purpose.
 pub(crate) async fn establish(
@@ -78,19 +93,49 @@ pub(crate) async fn establish(
     connection: Connection,
     role: Role,
     purpose: Purpose,
-) -> Result<Handshake, HandshakeError> {
+) -> Result<Counterpart, HandshakeError> {
     let config = &shared.config;
     let began = Instant::now();
     let keyring = &config.keyring;
     let cluster = &config.local.cluster;
     let admission = admit(connection, role, keyring, cluster, config.versions);
-    let admitted = timeout(config.handshake_timeout, admission)
+    let mut admitted = timeout(config.handshake_timeout, admission)
         .await
         .map_err(|_| HandshakeError::Silent)??;
+    if let PeerIdentity::Applicant(key) = admitted.identity {
+        let reading = read_request(&mut admitted.connection);
+        let request = timeout(config.handshake_timeout, reading)
+            .await
+            .map_err(|_| HandshakeError::Silent)?;
+        return Ok(Counterpart::Applicant(Applicant {
+            key,
+            request: request.map_err(AdmissionError::from)?,
+            connection: admitted.connection,
+        }));
+    }
+    let handshake = introduce(shared, admitted, role, purpose, began).await?;
+    Ok(Counterpart::Peer(Box::new(handshake)))
+}
+
+/// Exchanges and checks the introductions. The admission has begun at `began`.
+async fn introduce(
+    shared: &Shared,
+    admitted: AdmittedConnection,
+    role: Role,
+    purpose: Purpose,
+    began: Instant,
+) -> Result<Handshake, HandshakeError> {
+    let config = &shared.config;
     let version = admitted.version;
-    let sealed_with = admitted.sealed_with;
+    let identity = admitted.identity;
     let traffic = shared.accounts.open();
     let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
+    // A leaf that is locked out gets the reason, and not our introduction.
+    if let PeerIdentity::Leaf(key) = identity
+        && let Err(error) = credentials::leaf_name(shared, &key)
+    {
+        return Err(refuse_credential(&mut link, error).await);
+    }
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
@@ -104,8 +149,14 @@ pub(crate) async fn establish(
     let (mut theirs, purpose) = match message {
         Message::Hello(theirs) => (theirs, purpose),
         Message::CallHello(theirs, endpoint) => (theirs, Purpose::Calls(endpoint)),
+        Message::Refused(reason) if identity == PeerIdentity::Hub => {
+            return Err(HandshakeError::RefusedByHub(reason));
+        }
         _ => return Err(HandshakeError::NoHello),
     };
+    if let Err(error) = credentials::check_introduction(shared, identity, &theirs) {
+        return Err(refuse_credential(&mut link, error).await);
+    }
     // The peer read its clock at some moment of the handshake. As far as a slow link explains that
     // its time looks old, its clock is not behind.
     let now = shared.now();
@@ -150,10 +201,19 @@ pub(crate) async fn establish(
         theirs,
         purpose,
         base_ms: now.base_ms(),
-        sealed_with,
+        identity,
         link,
         permit,
     })
+}
+
+async fn refuse_credential(link: &mut Link, error: CredentialError) -> HandshakeError {
+    if let Ok(frame) = Frame::encode(&Message::Refused(error.to_string())) {
+        link.sender.send_control(frame);
+    }
+    link.sender.finish();
+    let _already_refused = linger(&mut link.receiver).await;
+    HandshakeError::Credential(error)
 }
 
 /// Returns the address under which a refused connection with `remote` is shown.

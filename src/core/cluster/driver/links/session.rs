@@ -16,8 +16,10 @@ use tokio::sync::Semaphore;
 use crate::{
     driver::{
         connect::{
-            call_links,
-            handshake::{Handshake, HandshakeError, Purpose, establish, linger, visible_address},
+            call_links, credentials,
+            handshake::{
+                Counterpart, Handshake, HandshakeError, Purpose, establish, linger, visible_address,
+            },
             handshake_limit::HandshakePermit,
         },
         leaf::allow_list,
@@ -47,7 +49,7 @@ pub(crate) enum SessionEnd {
     Unreachable,
     /// The other side is this node itself.
     Ourselves,
-    /// The handshake failed, or the peer was refused.
+    /// The handshake failed, the peer was refused, or it came only to join.
     Refused,
     /// The link was up and has ended.
     Closed {
@@ -75,21 +77,29 @@ pub(crate) async fn run(
         () = displaced.cancelled() => Err(HandshakeError::Displaced),
         handshake = establish(shared, connection, role, Purpose::Data) => handshake,
     };
+    drop(waiting);
     let mut handshake = match handshake {
-        Ok(handshake) => handshake,
+        Ok(Counterpart::Peer(handshake)) => *handshake,
+        Ok(Counterpart::Applicant(applicant)) => {
+            let serving = Box::pin(applicant.serve(shared, address));
+            shared.stopping.run_until_cancelled(serving).await;
+            return SessionEnd::Refused;
+        }
         Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
         Err(error) => {
             refuse(shared, address, &error);
             return SessionEnd::Refused;
         }
     };
-    drop(waiting);
     let _permit = handshake.permit.take();
     let peer = handshake.theirs.replica;
+    let identity = handshake.identity;
+    let sender = handshake.link.sender.clone();
     let since = Instant::now();
     let mut least = Duration::ZERO;
     if let Purpose::Calls(channel) = handshake.purpose {
-        call_links::hand_over(shared, handshake, channel).await;
+        let link = Box::pin(call_links::hand_over(shared, handshake, channel));
+        credentials::guard(shared, identity, &sender, link).await;
     } else {
         if shared.store.snapshot().state().is_standalone()
             && let Err(error) = found_cluster(&shared.store).await
@@ -97,10 +107,10 @@ pub(crate) async fn run(
             shared.warn(&format!("cannot found the cluster: {error}"));
             return SessionEnd::Refused;
         }
-        let sealed_with = handshake.sealed_with;
-        run_data_link(shared, handshake, role).await;
+        let link = Box::pin(run_data_link(shared, handshake, role));
+        credentials::guard(shared, identity, &sender, link).await;
         // A link that a change of the secret has ended was good, however short: no backoff.
-        if !shared.config.keyring.accepts(sealed_with) {
+        if !credentials::is_accepted(shared, identity) {
             least = GOOD_AFTER;
         }
     }
@@ -141,7 +151,6 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
         id: link,
         ours: ours.replica,
         base_ms: handshake.base_ms,
-        sealed_with: handshake.sealed_with,
         is_dialled: role != Role::Accepted,
         sender: sender.clone(),
         call_inbox: None,
@@ -179,7 +188,11 @@ async fn run_data_link(shared: &Shared, handshake: Handshake, role: Role) {
 /// Counts and logs a refused connection. A peer that introduced itself was already logged by name.
 fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
     let is_reported = match error {
-        HandshakeError::Silent | HandshakeError::Displaced | HandshakeError::NoHello => true,
+        HandshakeError::Silent
+        | HandshakeError::Displaced
+        | HandshakeError::NoHello
+        | HandshakeError::Credential(_)
+        | HandshakeError::RefusedByHub(_) => true,
         HandshakeError::Frame(error) => is_peer_fault(error),
         HandshakeError::Admission(error) => match error {
             AdmissionError::Foreign
@@ -189,7 +202,11 @@ fn refuse(shared: &Shared, address: &str, error: &HandshakeError) {
             | AdmissionError::Unsealed
             | AdmissionError::Sealed
             | AdmissionError::Stranger
-            | AdmissionError::Unwelcome => true,
+            | AdmissionError::Unwelcome
+            | AdmissionError::OtherHubKey
+            | AdmissionError::ForeignLeaf
+            | AdmissionError::ForeignInvitation
+            | AdmissionError::InvalidKey => true,
             AdmissionError::Io(_) | AdmissionError::Handshake(_) => false,
             AdmissionError::Closed => return log_closed(address),
         },

@@ -15,6 +15,8 @@ counters! {
         pub failovers: u64 => "grapevine_leaf_failovers",
         /// Refused handshakes with peers. Strangers count too.
         pub refusals: u64 => "grapevine_sync_refusals",
+        /// Refused requests to join, for example with a used or expired invitation.
+        pub join_refusals: u64 => "grapevine_join_refusals",
         /// Peers that were disconnected because they broke the protocol.
         pub disconnects: u64 => "grapevine_sync_disconnects",
         /// How often two complete partitions with equal vectors had different digests.

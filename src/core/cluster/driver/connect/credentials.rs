@@ -1,0 +1,126 @@
+//! Checks the secret or the key of a peer: at the handshake, and for as long as its link is open.
+//!
+//! Invariant: on a sealed link, an introduction says `metered` if and only if the peer has the key
+//! of a leaf, and it then has the name of that key. The layers above rely on this.
+
+use std::{future::pending, mem::replace, pin::pin};
+
+use grapevine_model::PartitionId;
+use grapevine_secret::PublicKey;
+use grapevine_store::StoreError;
+use grapevine_sync::PeerInfo;
+
+use crate::{
+    driver::shared::Shared,
+    registry::KeyState,
+    transport::{LinkSender, PeerIdentity},
+};
+
+/// The reason why a peer is refused. Both sides log this text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialError {
+    #[error("the leaf {0} is locked out: its key was revoked, and it needs a new invitation")]
+    LockedOut(String),
+    #[error(
+        "the hub does not know the key of the leaf. Either it has not synced since the join, or it \
+         was restored from an older backup; the leaf then needs a new invitation, and keeps its data"
+    )]
+    UnknownKey,
+    #[error("the key of the leaf {0} is valid only for a leaf with that name")]
+    Impersonation(String),
+    #[error("a leaf must not have the cluster secret; use `grapevine cluster invite --leaf`")]
+    LeafWithSecret,
+    #[error("the hub cannot read the keys of its leaves")]
+    Store(#[from] StoreError),
+}
+
+/// Returns the name of the leaf that may connect with `key`.
+pub(crate) fn leaf_name(shared: &Shared, key: &PublicKey) -> Result<String, CredentialError> {
+    match shared.registry.key_state(key)? {
+        KeyState::Leaf(name) => Ok(name),
+        KeyState::Revoked(name) => Err(CredentialError::LockedOut(name)),
+        KeyState::Unknown => Err(CredentialError::UnknownKey),
+    }
+}
+
+/// Checks that the introduction of a peer agrees with its identity.
+pub(crate) fn check_introduction(
+    shared: &Shared,
+    identity: PeerIdentity,
+    theirs: &PeerInfo,
+) -> Result<(), CredentialError> {
+    match identity {
+        PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.metered => {
+            Err(CredentialError::LeafWithSecret)
+        }
+        PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
+        PeerIdentity::Leaf(key) => {
+            let name = leaf_name(shared, &key)?;
+            if theirs.metered && theirs.name == name {
+                Ok(())
+            } else {
+                Err(CredentialError::Impersonation(name))
+            }
+        }
+        PeerIdentity::Applicant(_) => Err(CredentialError::UnknownKey),
+    }
+}
+
+/// Returns true if a link with this identity may stay open.
+pub(crate) fn is_accepted(shared: &Shared, identity: PeerIdentity) -> bool {
+    match identity {
+        PeerIdentity::Anonymous => shared.config.keyring.accepts(None),
+        PeerIdentity::Secret(secret) => shared.config.keyring.accepts(Some(secret)),
+        PeerIdentity::Hub => true,
+        PeerIdentity::Leaf(key) => leaf_name(shared, &key).is_ok(),
+        PeerIdentity::Applicant(_) => false,
+    }
+}
+
+/// Runs `link` to its end. Aborts its `sender` when `identity` is no longer accepted, or has opened
+/// too many newer links.
+pub(crate) async fn guard(
+    shared: &Shared,
+    identity: PeerIdentity,
+    sender: &LinkSender,
+    link: impl Future<Output = ()>,
+) {
+    let displaced = async {
+        let PeerIdentity::Leaf(key) = identity else {
+            return pending().await;
+        };
+        shared.leaf_links.displaced(key).await;
+    };
+    let mut link = pin!(link);
+    tokio::select! {
+        biased;
+        () = revoked(shared, identity) => {}
+        () = displaced => {}
+        () = &mut link => return,
+    }
+    sender.abort();
+    link.await;
+}
+
+async fn revoked(shared: &Shared, identity: PeerIdentity) {
+    let mut changes = shared.credentials.subscribe();
+    while is_accepted(shared, identity) && changes.changed().await.is_ok() {}
+}
+
+/// Lets all links check their identity again if the registry has changed. The event loop calls this
+/// after each event, so that a leaf cannot respond to its lock-out by entering the member list.
+pub(crate) fn watch_registry(shared: &Shared) {
+    let snapshot = shared.store.snapshot();
+    let steps = snapshot.state().partition(PartitionId::tokens()).steps;
+    shared
+        .credentials
+        .send_if_modified(|(last, _)| replace(last, steps) != steps);
+}
+
+/// Does the same if the secrets have changed.
+pub(crate) fn watch_secrets(shared: &Shared) {
+    let secrets = shared.config.keyring.fingerprints();
+    shared
+        .credentials
+        .send_if_modified(|(_, last)| replace(last, secrets) != *last);
+}
