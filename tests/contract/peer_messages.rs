@@ -238,6 +238,7 @@ fn messages() -> Vec<Message> {
         Message::Refused("no".to_owned()),
         Message::Fitness(grapevine_sync::HubFitness::UNMET),
         Message::Notice(partition),
+        Message::Reset(partition),
     ]
 }
 

@@ -18,7 +18,7 @@ use std::{
 
 use grapevine_crdt::raw::{CausalContext, ReplicaId};
 use grapevine_model::{
-    CellName, Claim, Collection, EntityCells, EntityId, Frontier, ObsoleteRecords, Op,
+    CellName, Claim, Collection, EntityCells, EntityId, Frontier, LeafId, ObsoleteRecords, Op,
     PartitionSet, Rejoin,
 };
 use grapevine_store::{
@@ -31,6 +31,7 @@ use grapevine_sync::{
     },
 };
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
+use uuid::Uuid;
 
 use crate::{
     bundles::Bundle,
@@ -170,13 +171,26 @@ impl World {
             last_report_serial: resumed.map_or(0, |node| node.engine.last_report_serial()),
             store: store_id(store),
             metered: self.is_leaf(number),
+            leaf: self.leaf_id(number),
             ..self.settings.engine.clone()
         })
     }
 
+    pub(crate) fn leaf_id(&self, number: usize) -> Option<LeafId> {
+        let has_key = self.settings.keyed_leaves.contains(&number);
+        has_key.then(|| LeafId::new(&format!("node {number}")))
+    }
+
     /// Returns a new replica id for a node.
     pub(crate) fn mint(&mut self, number: usize) -> ReplicaId {
-        let incarnation = ReplicaId::from_bytes(self.rng.random());
+        let mut bytes: [u8; 16] = self.rng.random();
+        if let Some(leaf) = self.leaf_id(number) {
+            bytes = leaf.mint(Uuid::from_bytes(bytes)).into_bytes();
+        } else if LeafId::is_leaf(ReplicaId::from_bytes(bytes)) {
+            // This is the variant of the UUID.
+            bytes[8] = 0;
+        }
+        let incarnation = ReplicaId::from_bytes(bytes);
         self.owners.insert(incarnation, number);
         incarnation
     }

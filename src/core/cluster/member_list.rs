@@ -18,7 +18,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{Field, FieldCell, Rank, ReplicaId, Value, VersionVector};
-use grapevine_model::{Collection, Layout, PartitionId};
+use grapevine_model::{Collection, Layout, LeafId, PartitionId};
 use grapevine_store::{Edit, Listing, Snapshot, Store, StoreError, break_if};
 use grapevine_sync::engine::KnownEvictions;
 use grapevine_util::codec::CodecError;
@@ -39,6 +39,9 @@ use crate::entries::{cell, entry_id, write_entry};
 /// are read.
 pub(crate) const MAX_MEMBERS: usize = 10_000;
 
+/// Maximum number of entries of one leaf that count, so that it cannot crowd out other members.
+const MAX_ENTRIES_PER_LEAF: usize = 8;
+
 /// How often [`MemberList::enter`] tries again when the incarnation changes while it runs.
 const MAX_ATTEMPTS: usize = 8;
 
@@ -50,6 +53,8 @@ pub struct MemberListSnapshot {
     /// Members whose entry cannot be read, or whose tombstone is not covered by the version vector
     /// yet.
     pub unreadable: BTreeSet<ReplicaId>,
+    /// The oldest entries of each leaf that has too many, by its name. They are no members.
+    pub excess: BTreeMap<String, Vec<ReplicaId>>,
     /// The evictions, ordered by incarnation.
     pub evictions: Vec<Eviction>,
     /// The version vector of the member list.
@@ -168,6 +173,10 @@ impl MemberList {
         earlier: ReplicaId,
         successor: ReplicaId,
     ) -> Result<(), MemberListError> {
+        // The directory has belonged to another node. Only a hub can remove that one.
+        if (self.store.identity().leaf).is_some_and(|leaf| !leaf.owns(earlier)) {
+            return Ok(());
+        }
         self.change(earlier, move |edit| {
             let entry = edit.entity.field(&field()).map(Field::winner);
             let entry =
@@ -204,17 +213,20 @@ impl MemberList {
         if layout.is_some() && self.read()?.incarnations().contains(&replica) {
             self.record_loss().await?;
         }
+        if LeafId::is_leaf(replica) {
+            self.remove_excess(replica).await?;
+        }
         let by = self.store.identity().store_id;
         self.change(replica, move |edit| {
-            let Some(bytes) = bytes_of(edit.entity) else {
+            if bytes_of(edit.entity).is_none() {
                 // The entry's tombstone may belong to a write that no member holds completely any
                 // more. A new tombstone replaces it.
                 let stored = edit.entity.field(&field());
                 return stored
                     .map_or_else(Vec::new, |_| vec![cell(edit, field(), Value::Tombstone)]);
-            };
+            }
             let mut cells = vec![cell(edit, field(), Value::Tombstone)];
-            let member = Member::decode(bytes);
+            let member = Member::read(edit.entity);
             let store = member.map_or(Uuid::nil(), |member| member.store_id);
             if store != by && !store.is_nil() {
                 cells.push(eviction_cell(edit, store, by));
@@ -222,6 +234,17 @@ impl MemberList {
             cells
         })
         .await
+    }
+
+    /// Deletes the entries that would take the place of a leaf's entry `replica`.
+    async fn remove_excess(&self, replica: ReplicaId) -> Result<(), MemberListError> {
+        let mut list = self.read()?;
+        let member = list.members.get(&replica);
+        let excess = member.and_then(|member| list.excess.remove(&member.name));
+        for earlier in excess.unwrap_or_default() {
+            self.remove(earlier).await?;
+        }
+        Ok(())
     }
 
     /// Writes an entry again. It wins over a deletion that is still arriving.
@@ -289,6 +312,7 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
     listed
         .unreadable
         .extend(damaged.map(|id| ReplicaId::from_bytes(*id.as_bytes())));
+    let mut leaves = BTreeMap::<String, Vec<ReplicaId>>::new();
     snapshot
         .without_damaged()
         .list(&listing, &mut |id, entity| {
@@ -303,12 +327,25 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
                 return ControlFlow::Continue(());
             };
             let incarnation = ReplicaId::from_bytes(*incarnation.as_bytes());
-            match bytes_of(&entity).map(|bytes| Member::decode(bytes)) {
-                Some(Ok(member)) => {
+            let is_leaf = LeafId::is_leaf(incarnation);
+            match bytes_of(&entity).map(|_| Member::read(&entity)) {
+                Some(Some(member)) => {
+                    if is_leaf {
+                        let entries = leaves.entry(member.name.clone()).or_default();
+                        entries.push(incarnation);
+                        if entries.len() > MAX_ENTRIES_PER_LEAF {
+                            let oldest = entries.remove(0);
+                            listed.members.remove(&oldest);
+                            let excess = listed.excess.entry(member.name.clone());
+                            excess.or_default().push(oldest);
+                        }
+                    }
                     listed.members.insert(incarnation, member);
                 }
-                Some(Err(error)) => {
-                    tracing::debug!(entry = id.key(), %error, "cannot read a member list entry");
+                // The leaf has forged it.
+                Some(None) if is_leaf => {}
+                Some(None) => {
+                    tracing::debug!(entry = id.key(), "cannot read a member list entry");
                     listed.unreadable.insert(incarnation);
                 }
                 None => {
@@ -321,6 +358,10 @@ fn listed(snapshot: &Snapshot) -> Result<MemberListSnapshot, StoreError> {
             listed
                 .evictions
                 .extend(evictions_of(incarnation, &entity, &is_whole));
+            if is_leaf && listed.unreadable.len() > MAX_MEMBERS / 2 {
+                // These tombstones name no leaf, so they share one limit.
+                listed.unreadable.remove(&incarnation);
+            }
             break_if(listed.members.len() + listed.unreadable.len() >= MAX_MEMBERS)
         })?;
     Ok(listed)

@@ -98,6 +98,7 @@ pub use replication::cluster_mark::ClusterMark;
 pub use replication::compact_vector::{CompactVector, HashedVector, InvalidCompactVector, Table};
 pub use replication::frontier::Frontier;
 pub use replication::hash::{short_hash, shorten};
+pub use replication::leaf_id::{EVICTION_PREFIX, LeafId};
 pub use replication::pages::{CellName, EntityState, ListingPage, StatePage};
 pub use replication::rejoin::{CellRewrite, Rejoin, RewriteKind};
 pub use replication::rejoin_builder::{MAX_REJOIN_BYTES, RejoinBuilder, RejoinCause};

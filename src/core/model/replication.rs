@@ -5,6 +5,7 @@ pub(crate) mod cluster_mark;
 pub(crate) mod compact_vector;
 pub(crate) mod frontier;
 pub(crate) mod hash;
+pub(crate) mod leaf_id;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
 pub(crate) mod rejoin_builder;

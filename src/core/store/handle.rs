@@ -123,12 +123,15 @@ impl Store {
             alarm: alarm.clone(),
         };
         let (Files { wal, data }, ReplayedState { live, base }) = opener.start()?;
-        if opener.options.renew_id {
-            data.renew_id()?;
+        let leaf = opener.options.leaf;
+        let stored_id = data.current_id()?;
+        if opener.options.renew_id || leaf.is_some_and(|leaf| !leaf.owns_store(stored_id)) {
+            data.renew_id(leaf)?;
         }
         let identity = Identity {
             store_id: data.current_id()?,
             boots: data.count_boot()?,
+            leaf,
         };
         let publication = Arc::new(Publication::new(live, limits));
         let flusher = Flusher::start(publication.clone(), data, base, opener.rebuild())?;
@@ -144,7 +147,7 @@ impl Store {
             opener,
             files_id: wal.store_id(),
             storage: Storage::Open(OpenStorage { wal, flusher }),
-            incarnation: Incarnation::new(identity.store_id),
+            incarnation: Incarnation::new(identity.store_id, leaf),
             store_id: identity.store_id,
             has_space: true,
             reopened_at: None,

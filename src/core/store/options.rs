@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::Schema;
+use grapevine_model::{LeafId, Schema};
 use uuid::Uuid;
 
 /// The options of a store. All of them have a default, except the directory and the schema.
@@ -41,6 +41,8 @@ pub struct StoreOptions {
     pub compact_at_start: bool,
     /// Gives the store a new id for good, because a copy of it has the same. Default false.
     pub renew_id: bool,
+    /// Set on a leaf with a key. Its store id and its replica ids then prove its name.
+    pub leaf: Option<LeafId>,
     /// The limits of the history of contacts. Default 20 versions of each contact, 30 days.
     pub history: HistoryLimits,
 }
@@ -62,6 +64,7 @@ impl StoreOptions {
             reopen_period_ms: 1_000,
             compact_at_start: false,
             renew_id: false,
+            leaf: None,
             history: HistoryLimits::default(),
         }
     }
@@ -108,6 +111,8 @@ pub struct Identity {
     pub store_id: Uuid,
     /// The number of times that the store was opened, including this one.
     pub boots: u64,
+    /// See [`StoreOptions::leaf`].
+    pub leaf: Option<LeafId>,
 }
 
 /// The limits of the history of entities.

@@ -2,14 +2,20 @@
 //!
 //! The member list forgets an incarnation when the next one begins. The mark still tells which
 //! member made an old write. It has 26 bits, so it is only good for display. The time and the last
-//! 48 bits, which are random, keep the ids apart.
+//! 48 bits, which are random, keep the ids apart. The ids of a leaf with a key have another form
+//! ([`LeafId`]).
 
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafId;
 use uuid::{Builder, Uuid, Variant, Version};
 
 /// Returns a replica id for a new incarnation of the store `store_id`.
-pub(crate) fn new_replica_id(store_id: Uuid) -> ReplicaId {
-    marked(*Uuid::now_v7().as_bytes(), store_id)
+pub(crate) fn new_replica_id(store_id: Uuid, leaf: Option<LeafId>) -> ReplicaId {
+    let id = Uuid::now_v7();
+    match leaf {
+        Some(leaf) => ReplicaId::from_bytes(leaf.mint(id).into_bytes()),
+        None => marked(id.into_bytes(), store_id),
+    }
 }
 
 /// Returns true if `replica` has the mark of the store `store_id`.

@@ -345,6 +345,9 @@ pub enum Message {
     /// The sender has new cells in this partition, and does not push them, because they are bulk
     /// data or have overtaken it.
     Notice(PartitionId),
+    /// A hub refuses what a leaf has in this partition of the system. The leaf must take the state
+    /// of the hub.
+    Reset(PartitionId),
 }
 
 /// The endpoint that serves the calls on a connection.

@@ -16,7 +16,7 @@ use std::{
 use grapevine_cluster::{Member, MemberList, MemberListError, MemberListSnapshot};
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::PartitionSet;
+use grapevine_model::{LeafId, PartitionSet};
 use grapevine_store::{Store, StoreError, run_blocking};
 use uuid::Uuid;
 
@@ -43,6 +43,9 @@ impl OwnIncarnations {
             Some(recorded) => recorded.contains(replica),
             None => member.store_id == store.identity().store_id,
         });
+        if let Some(leaf) = store.identity().leaf {
+            members.retain(|replica, _| leaf.owns(*replica));
+        }
         let replicas = members.into_keys().collect();
         Ok(Self { path, replicas })
     }
@@ -148,7 +151,9 @@ pub(crate) async fn prepare_new_store_id(
     store: &Store,
 ) -> Result<bool, StoreError> {
     let own = OwnIncarnations::read(&config.data, store).await?;
-    let renews = own.needs_new_store_id(config, store, &read_list(store).await?);
+    let identity = store.identity();
+    let was_leaf = identity.leaf.is_none() && LeafId::is_leaf_store(identity.store_id);
+    let renews = was_leaf || own.needs_new_store_id(config, store, &read_list(store).await?);
     if renews {
         // With the new id, only the file tells which entries are ours.
         own.save().await;

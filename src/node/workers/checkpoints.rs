@@ -22,7 +22,8 @@ use crate::context::NodeContext;
 /// Old checkpoints are cleaned up once in this many rounds.
 const ROUNDS_PER_PRUNE: u64 = 6;
 /// With more members, a leaf without a hub prunes only its own checkpoints. Otherwise all leaves
-/// would write the same deletions and the same horizon during an outage.
+/// would write the same deletions and the same horizon during an outage. A leaf with a key never
+/// prunes more, because its hub would refuse these writes.
 const MAX_MEMBERS_PRUNED_BY_LEAF: usize = 10;
 /// The least time between two rounds.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -77,7 +78,8 @@ impl Worker for CheckpointWorker {
         {
             let alive = alive(&*self.cluster).await;
             let prunes_all = !self.node.driver.local().metered
-                || self.node.known().incarnations.len() <= MAX_MEMBERS_PRUNED_BY_LEAF;
+                || (self.node.store.identity().leaf.is_none()
+                    && self.node.known().incarnations.len() <= MAX_MEMBERS_PRUNED_BY_LEAF);
             let origin = Origin::from(ours).to_string();
             let is_chosen =
                 |key: &str| (prunes_all || key == origin) && is_chosen(ours, &alive, key);

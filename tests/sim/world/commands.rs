@@ -82,6 +82,8 @@ impl World {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
+            // A reset is logged on both sides.
+            EngineCommand::Warn(_) if !self.settings.keyed_leaves.is_empty() => {}
             EngineCommand::Warn(warning) => self.errors.push(warning),
         }
     }

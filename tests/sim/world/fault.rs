@@ -149,6 +149,8 @@ pub(crate) enum Fault {
     IgnoresHorizons,
     /// A barrier trusts reports from before its beginning.
     IgnoresPolls,
+    /// A hub takes all system data from a leaf with a key.
+    TrustsLeaves,
 }
 
 /// The number of random runs in which a check must find a fault.
@@ -226,6 +228,7 @@ impl Fault {
             retains_copies: fault != Some(Self::DiscardsEarlyCopies),
             withholds_counters: fault != Some(Self::StoresCountersAtOnce),
             refetches_counters: fault != Some(Self::ForgetsDroppedCounters),
+            restricts_leaves: fault != Some(Self::TrustsLeaves),
         }
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct Settings {
     pub(crate) missing_links: BTreeSet<(usize, usize)>,
     /// The nodes that connect to one hub at a time. The links between hubs connect all hubs.
     pub(crate) leaves: BTreeSet<usize>,
+    /// The leaves that have a key, as in a cluster with a secret.
+    pub(crate) keyed_leaves: BTreeSet<usize>,
     /// The nodes that are ephemeral.
     pub(crate) ephemeral: BTreeSet<usize>,
     /// The partitions of user data. With only some of them, the operator applies layouts.
@@ -76,6 +78,7 @@ impl Settings {
             reorders: chaos,
             bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
             leaves: choose_leaves(nodes, &missing_links),
+            keyed_leaves: BTreeSet::new(),
             ephemeral: BTreeSet::new(),
             missing_links,
             partitions: PartitionSet::USER,
@@ -93,6 +96,7 @@ impl Settings {
                 store: Uuid::nil(),
                 last_report_serial: 0,
                 metered: false,
+                leaf: None,
                 report_period_ms: rng.random_range(200..=1_000),
                 metered_period_ms: 3_000,
                 // In half of the runs, no periodic message hides a mistake.
@@ -126,6 +130,7 @@ impl Settings {
             bandwidth: None,
             missing_links: BTreeSet::new(),
             leaves: BTreeSet::new(),
+            keyed_leaves: BTreeSet::new(),
             ephemeral: BTreeSet::new(),
             partitions: PartitionSet::USER,
             offline_clients: 0,

@@ -107,6 +107,7 @@ impl EventLoop {
             shared: Arc::clone(shared),
             engine: Engine::new(EngineConfig {
                 store: shared.store.identity().store_id,
+                leaf: shared.store.identity().leaf,
                 ..shared.config.engine.clone()
             }),
             rng: StdRng::from_rng(&mut rand::rng()),

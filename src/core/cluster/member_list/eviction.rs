@@ -8,6 +8,7 @@
 //! it.
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, ReplicaId, Value};
+use grapevine_model::EVICTION_PREFIX;
 use grapevine_store::Edit;
 use grapevine_sync::engine::{EvictedStores, EvictionId};
 use uuid::Uuid;
@@ -18,11 +19,6 @@ use crate::entries::cell;
 /// incarnations are kept. If the eviction of a node is forgotten before the node returns, it does
 /// not have to rejoin.
 pub const MAX_EVICTIONS: usize = 1_000;
-
-/// Prefix of the register that records an eviction. The evicted store, the evicting store and the
-/// mark (16 hexadecimal digits) follow, separated by `/`. Each eviction has its own register, so a
-/// node can only clear an eviction that it has seen.
-const EVICTED: &str = "evicted/";
 
 /// An eviction that the evicted node has not cleared yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +70,7 @@ pub(super) fn evictions_of(
         let FieldKey::Register(name) = key else {
             return None;
         };
-        let (store, rest) = name.strip_prefix(EVICTED)?.split_once('/')?;
+        let (store, rest) = name.strip_prefix(EVICTION_PREFIX)?.split_once('/')?;
         let (by, mark) = rest.split_once('/')?;
         let visible = field.winner();
         if visible.value == Value::Tombstone && is_whole(visible.dot) {
@@ -96,5 +92,5 @@ pub(super) fn eviction_cell(edit: &Edit<'_>, store: Uuid, by: Uuid) -> FieldCell
 }
 
 pub(super) fn evicted(store: Uuid, by: Uuid, mark: u64) -> FieldKey {
-    FieldKey::Register(format!("{EVICTED}{store}/{by}/{mark:016x}"))
+    FieldKey::Register(format!("{EVICTION_PREFIX}{store}/{by}/{mark:016x}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{Entity, FieldKey, ReplicaId, Value};
-use grapevine_model::FeatureSet;
+use grapevine_model::{FeatureSet, LeafId};
 use grapevine_sync::engine::Quorum;
 use grapevine_util::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -60,10 +60,18 @@ impl Member {
         }
     }
 
-    /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read.
+    /// Reads an entry from its entity. Returns `None` if it was removed or cannot be read, or if
+    /// a leaf has written it with the role, the name or the store of another node.
     #[must_use]
     pub fn read(entity: &Entity) -> Option<Self> {
-        Self::decode(bytes_of(entity)?).ok()
+        let member = Self::decode(bytes_of(entity)?).ok()?;
+        let writer = entity.field(&field())?.winner().dot.replica;
+        (!LeafId::is_leaf(writer) || member.describes_leaf(writer)).then_some(member)
+    }
+
+    fn describes_leaf(&self, replica: ReplicaId) -> bool {
+        let leaf = LeafId::new(&self.name);
+        self.metered && leaf.owns(replica) && leaf.owns_store(self.store_id)
     }
 
     /// Returns true if it counts in the majorities of other nodes.

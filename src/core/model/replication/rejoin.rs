@@ -6,7 +6,7 @@
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::{CellName, EntityId, Frontier};
+use crate::{CellName, EntityId, Frontier, LeafId};
 
 /// The state of one partition of a peer. It only names the cells, because earlier operations have
 /// already stored them.
@@ -28,6 +28,9 @@ pub struct Rejoin {
     /// True if this member was evicted and comes back. It may have collected cells that the peer
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,
+    /// Set for a *reset*: this leaf rejoins a partition of the system. Of the cells that the peer
+    /// has never seen, only its own entries stay.
+    pub reset: Option<LeafId>,
     /// The dots and times for rewritten cells. The writer thread sets this before the operation
     /// goes to the write-ahead log, so that a replay writes the same cells.
     pub rewrite: Option<CellRewrite>,

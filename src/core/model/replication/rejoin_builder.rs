@@ -5,11 +5,11 @@
 //! garbage-collected. No delta has them any more. So the node compares the names of all its cells
 //! with those of the other side, and finds the deleted ones that way.
 
-use grapevine_crdt::raw::VersionVector;
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 
 use crate::{
-    CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, Op, PartitionId,
-    Rejoin,
+    CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, LeafId, Op,
+    PartitionId, PartitionSet, Rejoin,
 };
 
 /// Maximum number of bytes of keys and dots that the builder buffers for one partition. A partition
@@ -43,6 +43,10 @@ pub struct RejoinBuilder {
     cause: RejoinCause,
     names: Vec<(EntityId, Vec<CellName>)>,
     bytes: usize,
+    reset: Option<LeafId>,
+    /// In a reset, the cells that wait for the last operation. Before it, they could lose against
+    /// cells that it drops.
+    withheld: Vec<EntityCells>,
 }
 
 impl RejoinBuilder {
@@ -53,7 +57,32 @@ impl RejoinBuilder {
             cause,
             names: Vec::new(),
             bytes: 0,
+            reset: None,
+            withheld: Vec::new(),
         }
+    }
+
+    /// Makes it a [reset](Rejoin::reset) if this node is a `leaf` with a key, and the partition
+    /// belongs to the system.
+    pub fn set_leaf(&mut self, leaf: Option<LeafId>, partition: PartitionId) {
+        self.reset = leaf.filter(|_| PartitionSet::SYSTEM.contains(partition));
+    }
+
+    /// In a reset, returns the writes whose cells the other side need not send. Members and access
+    /// tokens come whole, so they change in one commit. The checkpoints of a fleet are too large.
+    #[must_use]
+    pub fn reset_base(
+        &self,
+        partition: PartitionId,
+        ours: &VersionVector,
+    ) -> Option<VersionVector> {
+        let leaf = self.reset?;
+        let entries = ours.iter();
+        Some(
+            entries
+                .filter(|(replica, _)| !is_withheld(leaf, partition, *replica))
+                .collect(),
+        )
     }
 
     /// Why the partition is rejoined.
@@ -87,6 +116,16 @@ impl RejoinBuilder {
                 self.names.push((entity.id, entity.names));
             }
         }
+        if let Some(leaf) = self.reset {
+            let must_wait = |entity: &mut EntityCells| {
+                let mut writers = entity.cells.iter().map(|change| change.cell.dot.replica);
+                writers.any(|writer| is_withheld(leaf, entity.id.partition(), writer))
+            };
+            for entity in cells.extract_if(.., must_wait) {
+                self.bytes += entity.weight();
+                self.withheld.push(entity);
+            }
+        }
         cells
     }
 
@@ -115,8 +154,17 @@ impl RejoinBuilder {
             vector,
             stored,
             returning: self.cause != RejoinCause::Frontier,
+            reset: self.reset,
             rewrite: None,
         };
-        Op::from_claim(partition, Claim::Rejoin(Box::new(rejoin)))
+        Op {
+            partition,
+            entities: std::mem::take(&mut self.withheld),
+            claim: Claim::Rejoin(Box::new(rejoin)),
+        }
     }
+}
+
+fn is_withheld(leaf: LeafId, partition: PartitionId, writer: ReplicaId) -> bool {
+    partition != PartitionId::checkpoints() || leaf.owns(writer)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use grapevine_cluster::Member;
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafId;
 use grapevine_store::has_store_mark;
 use uuid::Uuid;
 
@@ -22,7 +23,13 @@ impl NodeNames {
     pub fn get(&self, replica: ReplicaId) -> Option<String> {
         let name = self.current.get(&replica).or_else(|| {
             let mut members = self.stores.values();
-            let member = members.find(|member| has_store_mark(replica, member.store_id))?;
+            let member = members.find(|member| {
+                if LeafId::is_leaf(replica) {
+                    LeafId::new(&member.name).owns(replica)
+                } else {
+                    has_store_mark(replica, member.store_id)
+                }
+            })?;
             Some(&member.name)
         });
         name.cloned()

@@ -21,7 +21,7 @@ use std::{collections::BTreeSet, ops::Bound, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Layout, PartitionId, Schema, StoredLayout};
+use grapevine_model::{Layout, LeafId, PartitionId, Schema, StoredLayout};
 use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
@@ -126,10 +126,13 @@ impl Data {
     }
 
     /// Replaces that id, durably. The new one has the same time, which tells the age of the store.
-    pub(crate) fn renew_id(&self) -> Result<(), StoreError> {
+    pub(crate) fn renew_id(&self, leaf: Option<LeafId>) -> Result<(), StoreError> {
         const TIME_BYTES: usize = 6;
         let mut id = Uuid::now_v7().into_bytes();
         id[..TIME_BYTES].copy_from_slice(&self.store_id()?.as_bytes()[..TIME_BYTES]);
+        if let Some(leaf) = leaf {
+            id = leaf.mint(Uuid::from_bytes(id)).into_bytes();
+        }
         self.set_meta(RENEWED_ID, &id)
     }
 

@@ -8,7 +8,7 @@
 //!
 //! `local_write` turns a write of this node into an operation.
 //! Each kind of operation has its own file: `merge` (writes, deltas, pushes), `gc`, `rejoin` (with
-//! `unseen_edits` and `rewrite`), `repair`, `transition` (bootstraps and releases), and
+//! `unseen_edits` and `rewrite`), `reset`, `repair`, `transition` (bootstraps and releases), and
 //! `index_steps`.
 //! `replace` is the only place where the row of an entity changes, together with its log rows,
 //! index rows and digest. `history` stores the earlier versions of entities.
@@ -28,6 +28,7 @@ mod origin;
 mod rejoin;
 mod repair;
 mod replace;
+mod reset;
 mod rewrite;
 mod rows;
 mod transition;

@@ -45,6 +45,10 @@ impl WriteBatch<'_> {
             // entity, the same dots would go to different cells. So the replay rewrites no cells.
             rewrite.kind = RewriteKind::DropOnly;
         }
+        if let Some(leaf) = rejoin.reset {
+            self.reset((partition, state), leaf, rejoin, rewrite, entities)?;
+            return Ok(true);
+        }
         let ours = state.clone();
         self.claim(partition, state, &rejoin.vector)?;
         let mut changed = raise_frontier(state, &rejoin.frontier);

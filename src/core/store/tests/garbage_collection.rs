@@ -178,6 +178,7 @@ impl Node {
             stored: cell_names,
             refresh_theirs: !theirs.vector.includes(&ours.frontier.vector),
             returning: false,
+            reset: None,
             rewrite: None,
         };
         let op = Op {

@@ -137,7 +137,7 @@ impl Writer {
     /// Makes the next write begin a new incarnation. A commit failed, and it is unknown whether the
     /// write-ahead log has it.
     pub(super) fn end_incarnation(&mut self) {
-        self.incarnation = Incarnation::new(self.store_id);
+        self.incarnation = Incarnation::new(self.store_id, self.opener.options.leaf);
         self.publication.set_replica(None);
     }
 

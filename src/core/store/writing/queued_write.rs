@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Timestamp};
-use grapevine_model::{Claim, Op, PartitionSet, Transition, UnbindRules};
+use grapevine_model::{Claim, LeafId, Op, PartitionSet, Transition, UnbindRules};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -18,6 +18,7 @@ use crate::{Outcome, StoreError, WriteBatch, read_entity, replica_id::new_replic
 #[derive(Debug, Default)]
 pub(crate) struct Incarnation {
     store_id: Uuid,
+    leaf: Option<LeafId>,
     pub(super) replica: Option<ReplicaId>,
     /// True if the next write must begin a new incarnation.
     ends: bool,
@@ -32,9 +33,10 @@ pub(crate) struct Incarnation {
 const MIN_INCARNATION_DURATION: Duration = Duration::from_secs(10);
 
 impl Incarnation {
-    pub(crate) fn new(store_id: Uuid) -> Self {
+    pub(crate) fn new(store_id: Uuid, leaf: Option<LeafId>) -> Self {
         Self {
             store_id,
+            leaf,
             ..Self::default()
         }
     }
@@ -48,7 +50,7 @@ impl Incarnation {
         }
         *self
             .replica
-            .get_or_insert_with(|| new_replica_id(self.store_id))
+            .get_or_insert_with(|| new_replica_id(self.store_id, self.leaf))
     }
 
     /// Makes the next write begin a new incarnation. Until then, peers still see the old replica

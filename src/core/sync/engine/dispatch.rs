@@ -10,7 +10,7 @@ use super::{
     membership::readmission,
     reports::relay_state::{RelayState, Urgency},
     step::Step,
-    transfer::{probes, push},
+    transfer::{probes, push, resets},
 };
 use crate::PeerInfo;
 
@@ -90,6 +90,7 @@ impl Engine {
             probes::catch_up(step, cluster);
         }
         transfers.interrupt_stalled(step, cluster);
+        resets::request_due(step, cluster);
         self.reporter.tick(step, cluster, transfers);
         let stability = &self.gc.stability;
         self.leaves

@@ -7,7 +7,7 @@ use super::{
     peers::violation::Violation,
     reports::relay,
     step::Step,
-    transfer::{comparison, pulls::PullOutcome, push, scope, serve},
+    transfer::{comparison, pulls::PullOutcome, push, resets, scope, serve},
 };
 use crate::{DeltaRequest, Message, PageId, Report, ReportKind, ShardStatus, StableCut};
 
@@ -101,6 +101,7 @@ impl Engine {
                 transfers.on_push(step, cluster, sender, clock, records)?;
             }
             Message::Notice(partition) => push::on_notice(cluster, sender, partition),
+            Message::Reset(partition) => resets::on_request(step, cluster, sender, partition),
             Message::Behind {
                 id,
                 vector,

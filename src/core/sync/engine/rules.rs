@@ -66,6 +66,8 @@ macro_rules! rules {
             $visibility withholds_counters: bool,
             /// The next pass of a pull fetches the counters that had no space to wait.
             $visibility refetches_counters: bool,
+            /// Of the system's data, a hub takes only a leaf's own entries (42).
+            $visibility restricts_leaves: bool,
         }
     };
 }
@@ -106,6 +108,7 @@ impl Default for Rules {
             retains_copies: true,
             withholds_counters: true,
             refetches_counters: true,
+            restricts_leaves: true,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{CommitRecord, EntityId, Op, Outcome, PartitionId};
+use grapevine_model::{CommitRecord, EntityId, LeafId, Op, Outcome, PartitionId};
 use uuid::Uuid;
 
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
@@ -28,6 +28,8 @@ pub struct EngineConfig {
     pub last_report_serial: u64,
     /// True if this node is a leaf. The bytes on its link cost money.
     pub metered: bool,
+    /// Set if this node is a leaf with a key.
+    pub leaf: Option<LeafId>,
     /// The least time between two reports on changed data. With more than five peers, the time is
     /// longer.
     pub report_period_ms: u64,
@@ -67,6 +69,7 @@ impl Default for EngineConfig {
             store: Uuid::nil(),
             last_report_serial: 0,
             metered: false,
+            leaf: None,
             report_period_ms: 1_000,
             metered_period_ms: 60_000,
             refresh_period_ms: 10 * 60_000,

@@ -11,6 +11,7 @@ use std::{
 
 use grapevine_cluster::{Eviction, MAX_EVICTIONS, Member, MemberListError};
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafId;
 use grapevine_sync::engine::{AbsenceTracker, LocalProgress, PeerStatus, Quorum};
 use uuid::Uuid;
 
@@ -234,7 +235,10 @@ impl RoundMembers<'_> {
         let mut quorum = self.ourselves.quorum(listed, self.alive);
         // A member whose entry cannot be read may be a hub.
         for replica in &self.known.incarnations {
-            if !listed.contains_key(replica) && !self.alive.contains(replica) {
+            if !listed.contains_key(replica)
+                && !self.alive.contains(replica)
+                && !LeafId::is_leaf(*replica)
+            {
                 quorum.insert(Uuid::from_bytes(*replica.as_bytes()), true, false);
             }
         }

@@ -53,7 +53,8 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
         | Message::Confirm { .. }
         | Message::Confirmed { .. }
         | Message::HubReport { .. }
-        | Message::Fitness(_) => return violation("it sent a message that a leaf may not send"),
+        | Message::Fitness(_)
+        | Message::Reset(_) => return violation("it sent a message that a leaf may not send"),
     }
     Ok(())
 }

@@ -45,7 +45,9 @@ pub(crate) fn on_summaries(
     let scope = scope::partitions(cluster, sender);
     for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
         let ours = step.view.summary(partition);
-        if partition == member_list || (ours == *theirs && !ours.open) {
+        // If only leaves are left, the system data of this hub stays as it is.
+        let is_restricted = scope::restricted_leaf(cluster, sender, partition).is_some();
+        if partition == member_list || is_restricted || (ours == *theirs && !ours.open) {
             cluster.evictions.record_rejoined(partition.into());
             continue;
         }

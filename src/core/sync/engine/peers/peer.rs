@@ -3,12 +3,15 @@
 //! Invariants: a peer that is down has no state but the time at which it went down. The number of
 //! remembered peers that are down is bounded.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
-    CommitRecord, Frontier, HashedVector, PARTITIONS, PartitionId, PartitionSet, PartitionSummary,
-    Root,
+    CommitRecord, Frontier, HashedVector, LeafId, PARTITIONS, PartitionId, PartitionSet,
+    PartitionSummary, Root,
 };
 use uuid::Uuid;
 
@@ -58,6 +61,14 @@ impl PullReason {
     }
 }
 
+/// Writes of a leaf to a partition of the system that this hub does not take (`resets`).
+#[derive(Debug)]
+pub(crate) struct RefusedWrites {
+    pub(crate) since_ms: u64,
+    /// The refusal ends if these writes arrive from a hub. Empty if no vector shows the cause.
+    pub(crate) missing: VersionVector,
+}
+
 /// The state of a peer.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
@@ -69,6 +80,11 @@ pub(crate) struct Peer {
     pub(crate) is_metered: bool,
     /// True if it is a leaf, and this node is its hub.
     pub(crate) is_leaf: bool,
+    /// Set if it is a leaf with a key. The handshake has checked its name and its ids.
+    pub(crate) leaf_id: Option<LeafId>,
+    pub(crate) refused: BTreeMap<PartitionId, RefusedWrites>,
+    /// Those of `rejoins` for which it has asked, as our hub.
+    pub(crate) resets: BTreeSet<PartitionId>,
     /// Its wall clock when this connection began (milliseconds since 1970).
     pub(crate) hello_unix_ms: u64,
     /// The last root digest that it sent.
@@ -140,6 +156,7 @@ impl Peer {
         if agrees {
             self.rechecks = 0;
             self.vectors.clear();
+            self.refused.clear();
             let ours = |partition| {
                 scope
                     .contains(partition)
@@ -148,6 +165,14 @@ impl Peer {
             self.vectors.extend(PartitionId::all().map(ours));
         }
         agrees
+    }
+
+    /// Begins the wait before a reset, unless it has begun.
+    pub(crate) fn refuse(&mut self, partition: PartitionId, missing: VersionVector, now: Now) {
+        let since_ms = now.monotonic_ms;
+        self.refused
+            .entry(partition)
+            .or_insert(RefusedWrites { since_ms, missing });
     }
 
     /// Forgets the vectors of the peer. Under another layout, it may have another copy.
@@ -302,6 +327,8 @@ impl Peers {
             hello_unix_ms: info.unix_ms,
             is_metered: info.metered || we_are_leaf,
             is_leaf: info.metered && !we_are_leaf,
+            leaf_id: (info.metered && LeafId::is_leaf(info.replica))
+                .then(|| LeafId::new(&info.name)),
             last_heard_ms: now.monotonic_ms,
             pushes_applying: peer.pushes_applying,
             relay: RelayState::new(now),

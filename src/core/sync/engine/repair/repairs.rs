@@ -75,7 +75,7 @@ impl Repairs {
         if self.running.is_none()
             && let Some(partition) = self.divergences.due(step, peer)
             && !step.is_paused(partition)
-            && scope::accepts_from(cluster, peer, partition)
+            && scope::may_copy(cluster, peer, partition)
         {
             let id = step.request_ids.allocate();
             self.running = Some(RepairSession::new(id, peer, partition));
@@ -102,7 +102,7 @@ impl Repairs {
             .retain(|(peer, partition), _| peers.contains(peer) && partitions.contains(*partition));
         for peer in peers {
             for partition in partitions.iter() {
-                if self.running.is_some() || !scope::accepts_from(cluster, peer, partition) {
+                if self.running.is_some() || !scope::may_copy(cluster, peer, partition) {
                     continue;
                 }
                 if self
@@ -122,7 +122,7 @@ impl Repairs {
     /// copy on another live member would have reached these peers.
     pub(crate) fn lacks_copy(&self, cluster: &ClusterState, view: &dyn View) -> bool {
         let has_no_copy = |peer: ReplicaId, partition| {
-            if !scope::accepts_from(cluster, peer, partition) {
+            if !scope::may_copy(cluster, peer, partition) {
                 return cluster
                     .peers
                     .get(peer)

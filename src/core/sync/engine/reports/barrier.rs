@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{LayoutId, PARTITIONS, PartitionId, PartitionSet, vector_term};
+use grapevine_model::{LayoutId, LeafId, PARTITIONS, PartitionId, PartitionSet, vector_term};
 
 use crate::{
     Report,
@@ -302,6 +302,7 @@ impl Barrier {
             if self.sources.len() < max_sources
                 && source_for(self.kind, node) == node
                 && let Some(vectors) = self.polled_vectors(cluster, view, node)
+                && !may_need_reset(view, node, &vectors)
             {
                 self.add_source(node, &vectors);
             }
@@ -393,6 +394,19 @@ impl Barrier {
         }
         is_verified
     }
+}
+
+/// Returns true if a leaf has system data that this node may never get. A target with such writes
+/// would stay out of reach, so the barrier waits until they have arrived or the leaf has dropped
+/// them.
+fn may_need_reset(view: &dyn View, node: ReplicaId, vectors: &Vectors) -> bool {
+    LeafId::is_leaf(node)
+        && PartitionSet::SYSTEM.iter().any(|id| {
+            let ours = view.partition(id);
+            vectors
+                .get(&id)
+                .is_some_and(|theirs| !ours.vector.includes(theirs))
+        })
 }
 
 fn has_our_vectors(cluster: &ClusterState, view: &dyn View, node: ReplicaId) -> bool {

@@ -123,6 +123,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
         stored: vec![(one, vec![name(ANN, 2)]), (two, vec![name(ANN, 7)])],
         refresh_theirs: false,
         returning: false,
+        reset: None,
         rewrite: None,
     };
     assert_eq!(

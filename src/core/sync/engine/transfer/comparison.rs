@@ -4,7 +4,7 @@
 //! summary of each partition. A partition with another vector is then pulled. A partition with the
 //! same vector but another digest is repaired.
 
-use grapevine_crdt::raw::ReplicaId;
+use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{PartitionId, PartitionSet, PartitionSummary, Root};
 
 use super::{scope, transfers::Transfers};
@@ -97,6 +97,9 @@ pub(crate) fn on_summaries(
                     divergences.agree(sender, partition);
                 } else {
                     divergences.differ(step, sender, partition);
+                    if peer.leaf_id.is_some() && PartitionSet::SYSTEM.contains(partition) {
+                        peer.refuse(partition, VersionVector::default(), step.now);
+                    }
                 }
                 continue;
             }

@@ -12,6 +12,7 @@
 //!   `withheld_counters` has the counters that wait for their idempotency records.
 //! - `bulk` lets large values cross a link after all other data.
 //! - `rejoin` is one rejoin, and `rejoins` runs them in turn.
+//! - `resets` makes a leaf drop the system data that its hub refuses.
 //! - `transfers` starts and stops pulls, rejoins and repairs together.
 //! - `serve` is the other side: it turns the message of a peer into a `request` for the driver.
 //! - `vector_encoding` and `request_encoding` keep the version vectors in these messages short.
@@ -30,6 +31,7 @@ pub(super) mod rejoin;
 pub(super) mod rejoins;
 pub(super) mod request;
 pub(super) mod request_encoding;
+pub(super) mod resets;
 pub(super) mod scope;
 pub(super) mod serve;
 pub(super) mod transfers;

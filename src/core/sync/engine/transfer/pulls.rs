@@ -18,14 +18,16 @@
 use std::collections::BTreeMap;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CompactVector, EntityCells, Frontier, HashedVector, PartitionId, Table};
+use grapevine_model::{
+    CompactVector, EntityCells, Frontier, HashedVector, PartitionId, PartitionSet, Table,
+};
 
 use super::{
     bulk, probes,
     pull::{Action, Pull},
     pull_messages, pull_order, push,
     rejoins::Rejoins,
-    scope,
+    resets, scope,
 };
 use crate::{
     CompactDelta, CompactFrontier, PageId,
@@ -329,7 +331,7 @@ impl Pulls {
             return Ok(PullOutcome::Handled);
         };
         let decoded = pull_messages::decode_delta(step, cluster, pull, announced, compact)?;
-        let Some((page, vector)) = decoded else {
+        let Some((mut page, vector)) = decoded else {
             return Ok(PullOutcome::Handled);
         };
         // A peer that is behind our GC frontier would bring back what was collected here.
@@ -342,6 +344,11 @@ impl Pulls {
             cluster.peers.record_vector(step, sender, partition, vector);
             self.give_up(cluster, id);
             return Ok(PullOutcome::BehindFrontier);
+        }
+        if !resets::admit_page(step, cluster, sender, partition, &mut page) {
+            cluster.peers.record_vector(step, sender, partition, vector);
+            self.abandon(cluster, id);
+            return Ok(PullOutcome::Handled);
         }
         let was_in_records = pull.reads_records();
         let op = pull.take(page, vector.clone(), announced, &cluster.config);
@@ -383,9 +390,14 @@ impl Pulls {
         }
         let ours = step.view.partition(partition);
         let goes_first = vector.vector().includes(&ours.frontier.vector)
+            || (cluster.config.leaf.is_some() && PartitionSet::SYSTEM.contains(partition))
             || step.view.replica().is_some_and(|us| us < sender);
         cluster.peers.record_vector(step, sender, partition, vector);
-        if goes_first && let Some(peer) = cluster.peers.up(sender) {
+        if scope::restricted_leaf(cluster, sender, partition).is_some() {
+            if !ours.vector.includes(&theirs.vector) {
+                resets::refuse(step, cluster, sender, partition, theirs.vector);
+            }
+        } else if goes_first && let Some(peer) = cluster.peers.up(sender) {
             peer.rejoins.insert(partition, theirs);
         }
         Ok(PullOutcome::BehindFrontier)
@@ -601,6 +613,7 @@ impl Pulls {
             return;
         };
         peer.pulls.remove(&pull.partition);
+        peer.refused.remove(&pull.partition);
         if peer.outdated.remove(&pull.partition) == Some(PullReason::Notice) {
             peer.schedule_pull(pull.partition, PullReason::Notice);
         }
@@ -635,6 +648,17 @@ impl Pulls {
         if let Some(peer) = cluster.peers.up(pull.peer) {
             peer.pulls.remove(&pull.partition);
             peer.parked.take(pull.partition);
+        }
+    }
+
+    /// Abandons all pulls of a partition.
+    pub(super) fn abandon_partition(&mut self, cluster: &mut ClusterState, partition: PartitionId) {
+        let pulls = self
+            .in_flight
+            .values()
+            .filter(|pull| pull.partition == partition);
+        for id in pulls.map(|pull| pull.id).collect::<Vec<_>>() {
+            self.abandon(cluster, id);
         }
     }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{Claim, CommitRecord, Op, PartitionId, PartitionSet};
 
-use super::{rejoins::Rejoins, scope};
+use super::{rejoins::Rejoins, resets, scope};
 use crate::{
     Message,
     engine::{
@@ -205,6 +205,15 @@ fn begin_push(
         || !scope::accepts_from(cluster, sender, partition)
     {
         return false;
+    }
+    if let Some(leaf) = scope::restricted_leaf(cluster, sender, partition) {
+        let claimed = [(record.replica, record.upto)].into_iter().collect();
+        if !leaf.owns(record.replica)
+            || !leaf.may_send(partition, &ours.vector, &claimed, &record.entities)
+        {
+            resets::refuse(step, cluster, sender, partition, claimed);
+            return false;
+        }
     }
     let Some(peer) = cluster.peers.up(sender) else {
         return false;

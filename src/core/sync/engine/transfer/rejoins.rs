@@ -22,7 +22,9 @@
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{Frontier, PartitionId, PartitionSet, RejoinCause, StatePage};
+use grapevine_model::{
+    Frontier, PartitionId, PartitionSet, PartitionState, RejoinCause, StatePage,
+};
 
 use super::{probes, rejoin::RejoinSession, scope, vector_encoding};
 use crate::{
@@ -67,6 +69,8 @@ impl Rejoins {
             let relation = relation::with_peer(cluster, replica);
             let is_mutual = relation::is_in_other_half(cluster, replica);
             while let Some((partition, frontier)) = self.next_pending(cluster, replica) {
+                let peer = cluster.peers.up(replica);
+                let is_requested = peer.is_some_and(|peer| peer.resets.remove(&partition));
                 if step.is_paused(partition) {
                     continue;
                 }
@@ -84,7 +88,7 @@ impl Rejoins {
                 } else {
                     cluster.evictions.has_rejoined(partition)
                 };
-                if is_over || !scope::accepts_from(cluster, replica, partition) {
+                if (is_over && !is_requested) || !scope::may_copy(cluster, replica, partition) {
                     continue;
                 }
                 let is_same = |session: &mut RejoinSession| {
@@ -97,7 +101,9 @@ impl Rejoins {
                     return Some(partition);
                 }
                 let id = step.request_ids.allocate();
-                self.running = Some(RejoinSession::new(id, replica, partition, cause, step.now));
+                let mut session = RejoinSession::new(id, replica, partition, cause, step.now);
+                session.builder.set_leaf(cluster.config.leaf, partition);
+                self.running = Some(session);
                 self.request_page(step, cluster);
                 return Some(partition);
             }
@@ -148,7 +154,16 @@ impl Rejoins {
         let ours = step.view.partition(rejoin.partition);
         let likely =
             vector_encoding::likely_to_differ(cluster, step.view, rejoin.peer, rejoin.partition);
-        let vector = vector_encoding::encode_request(cluster, &ours, &likely, &mut rejoin.encoding);
+        let base = rejoin
+            .builder
+            .reset_base(rejoin.partition, &ours.vector)
+            .map(|vector| {
+                let mut base = PartitionState::default();
+                base.join(&vector);
+                base
+            });
+        let base = base.as_ref().unwrap_or(&*ours);
+        let vector = vector_encoding::encode_request(cluster, base, &likely, &mut rejoin.encoding);
         let page = rejoin.next_page;
         rejoin.next_page = page.saturating_add(1);
         rejoin.is_request_in_flight = true;

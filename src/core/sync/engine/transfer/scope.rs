@@ -3,7 +3,7 @@
 //! Without a layout, these are all partitions. `shards::replicas` has the rules for a layout.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{PartitionId, PartitionSet, Root};
+use grapevine_model::{LeafId, PartitionId, PartitionSet, Root};
 
 use crate::engine::{
     View,
@@ -35,6 +35,23 @@ pub(crate) fn accepts_from(
 ) -> bool {
     partitions(cluster, replica).contains(partition)
         && !cluster.shards.releasing().contains(partition)
+}
+
+/// Returns the id of a peer from which this node takes only its own entries of a partition.
+pub(crate) fn restricted_leaf(
+    cluster: &ClusterState,
+    replica: ReplicaId,
+    partition: PartitionId,
+) -> Option<LeafId> {
+    let applies = PartitionSet::SYSTEM.contains(partition) && cluster.config.rules.restricts_leaves;
+    cluster.peers.get(replica)?.leaf_id.filter(|_| applies)
+}
+
+/// Returns true if a rejoin or a repair may copy a partition from a peer. Both change cells that
+/// our vector already covers.
+pub(crate) fn may_copy(cluster: &ClusterState, replica: ReplicaId, partition: PartitionId) -> bool {
+    accepts_from(cluster, replica, partition)
+        && restricted_leaf(cluster, replica, partition).is_none()
 }
 
 /// Returns true if a pull from a peer may begin or go on. An evicted node may pull a partition

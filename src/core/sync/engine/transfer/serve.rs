@@ -109,6 +109,7 @@ pub(crate) fn state(
     validate::cursor(partition, cursor.as_ref())?;
     if let Some(peer) = cluster.peers.up(sender) {
         peer.served_ms = Some(step.now.monotonic_ms);
+        peer.refused.remove(&partition);
     }
     let request = StateRequest {
         id,

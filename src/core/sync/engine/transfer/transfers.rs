@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, PartitionId, Table};
+use grapevine_model::{CommitRecord, PartitionId, PartitionSet, Table};
 
 use super::{probes, pull::Pull, pulls::Pulls, push, rejoins::Rejoins, scope};
 use crate::{
@@ -41,6 +41,10 @@ impl Transfers {
         {
             if let Some(partition) = self.rejoins.start(step, cluster) {
                 self.pulls.forget_interrupted(partition);
+                // A reset lowers our vector, on which a running pull relies.
+                if cluster.config.leaf.is_some() && PartitionSet::SYSTEM.contains(partition) {
+                    self.pulls.abandon_partition(cluster, partition);
+                }
             }
             self.pulls.start(step, cluster, &self.rejoins);
         }

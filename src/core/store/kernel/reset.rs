@@ -1,0 +1,176 @@
+//! Reset: a leaf with a key takes over its hub's state of a partition of the system.
+//!
+//! An ordinary rejoin keeps all cells that the peer has not seen. But a hub takes only the leaf's
+//! own entries. So a reset drops all other such cells, and lowers the vector and the GC frontier to
+//! those of the hub. The leaf keeps its own entries of the vector, so it uses no dot twice.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, Seq, Value, VersionVector};
+use grapevine_model::{
+    CellName, CellRewrite, EntityCells, EntityId, LeafId, PartitionId, PartitionState, Rejoin,
+    RewriteKind, register_cell,
+};
+
+use super::{
+    WriteBatch,
+    frontier::raise_frontier,
+    replace::PreviousRows,
+    rewrite::{DotAllocator, tick_after},
+    unseen_edits::Side,
+};
+use crate::StoreError;
+
+/// The hub's state of one entity.
+#[derive(Default)]
+struct HubEntity<'a> {
+    names: &'a [CellName],
+    cells: Option<&'a EntityCells>,
+}
+
+impl HubEntity<'_> {
+    fn has(&self, field: &FieldKey, cell: &Cell) -> bool {
+        self.names.contains(&CellName::new(field, cell))
+    }
+
+    /// Returns the dots of the hub's cells for which `entity` has no replacement either. The system
+    /// has only registers, so a field has one cell.
+    fn missing_from(&self, entity: &Entity) -> Vec<Dot> {
+        let stored = CellName::all(entity);
+        let is_missing =
+            |name: &&CellName| (stored.iter()).all(|other| other.field_hash() != name.field_hash());
+        let missing = self.names.iter().filter(is_missing);
+        missing.map(|name| name.dot).collect()
+    }
+}
+
+struct Reset<'a> {
+    leaf: LeafId,
+    rejoin: &'a Rejoin,
+    rewrite: CellRewrite,
+    /// Our vector before the reset.
+    before: VersionVector,
+    allocator: DotAllocator,
+}
+
+impl WriteBatch<'_> {
+    /// Resets a partition. `entities` are cells of the hub that our vector may cover.
+    pub(super) fn reset(
+        &mut self,
+        (partition, state): (PartitionId, &mut PartitionState),
+        leaf: LeafId,
+        rejoin: &Rejoin,
+        rewrite: CellRewrite,
+        entities: &[EntityCells],
+    ) -> Result<(), StoreError> {
+        let mut all = BTreeMap::<EntityId, HubEntity<'_>>::new();
+        for id in self.ids(partition)? {
+            all.entry(id).or_default();
+        }
+        for (id, names) in &rejoin.stored {
+            all.entry(id.clone()).or_default().names = names;
+        }
+        for cells in entities {
+            all.entry(cells.id.clone()).or_default().cells = Some(cells);
+        }
+        let mut vector = rejoin.vector.clone();
+        for (replica, seq) in state.vector.raised_above(&rejoin.vector) {
+            if leaf.may_be_ahead(partition, replica) {
+                vector.advance(replica, seq);
+            }
+        }
+        let mut reset = Reset {
+            leaf,
+            rejoin,
+            rewrite,
+            before: state.vector.clone(),
+            allocator: DotAllocator::new(rewrite.replica, vector.get(rewrite.replica)),
+        };
+        let mut dots = Vec::new();
+        for (id, theirs) in &all {
+            let stored = self.load(partition, id)?;
+            let entity = reset.entity(id, &stored.entity, theirs)?;
+            // A dropped cell had replaced these. The next transfer brings them again.
+            for dot in theirs.missing_from(&entity) {
+                if vector.covers(dot) && !leaf.owns(dot.replica) {
+                    let previous = Seq::new(dot.seq.get().saturating_sub(1));
+                    vector = vector.with([(dot.replica, previous)]);
+                }
+            }
+            dots.extend(entity.dots());
+            if entity != stored.entity {
+                let old = PreviousRows::new(id, &stored, self);
+                self.replace(partition, state, id, &old, &entity)?;
+            }
+        }
+        set_vector(state, &vector, reset.allocator.last, dots);
+        raise_frontier(state, &rejoin.frontier);
+        self.observe(reset.allocator.latest);
+        Ok(())
+    }
+}
+
+impl Reset<'_> {
+    /// Returns the hub's entity, with those of our own writes that the hub has not seen.
+    fn entity(
+        &mut self,
+        id: &EntityId,
+        stored: &Entity,
+        theirs: &HubEntity<'_>,
+    ) -> Result<Entity, StoreError> {
+        let hub = &self.rejoin.vector;
+        let is_own = |field: &FieldKey, cell: &Cell| {
+            self.leaf.may_write(id, field, cell, [&self.before, hub])
+        };
+        let mut entity = stored.clone();
+        entity.retain(|field, cell| {
+            theirs.has(field, cell) || (!hub.covers(cell.dot) && is_own(field, cell))
+        });
+        if entity.cells().next().is_none() {
+            // The fence goes with the cells.
+            entity = Entity::default();
+        }
+        if let Some(cells) = theirs.cells {
+            entity.merge_under(cells.fence.as_ref(), cells.cells.iter().cloned());
+        }
+        if self.rewrite.kind == RewriteKind::DropOnly {
+            return Ok(entity);
+        }
+        // A restored hub can have an entry of ours whose tombstone we have collected since.
+        let revived = entity.cells().filter(|(field, cell)| {
+            let was_deleted = self.before.covers(cell.dot) && !stored.has_dot(cell.dot);
+            was_deleted && cell.bytes().is_some() && is_own(field, cell)
+        });
+        let revived: Vec<_> = revived
+            .map(|(field, cell)| (field.clone(), cell.rank.time()))
+            .collect();
+        for (field, time) in revived {
+            let time = tick_after(time)?;
+            self.allocator.latest = self.allocator.latest.max(time);
+            let dot = self.allocator.next_dot()?;
+            entity.merge_cell(register_cell(field, Value::Tombstone, dot, time));
+        }
+        let side = Side {
+            has_seen: &|field, cell| theirs.has(field, cell),
+            collected: &self.rejoin.frontier.vector,
+            min_time: self.rewrite.time,
+        };
+        side.prepare_unseen_edits(&mut entity, &mut self.allocator)?;
+        Ok(entity)
+    }
+}
+
+/// Replaces the vector by `vector` with our `last` write, and empties the GC frontier. `dots` are
+/// those of all stored cells.
+fn set_vector(state: &mut PartitionState, vector: &VersionVector, last: Dot, mut dots: Vec<Dot>) {
+    state.vector = VersionVector::default();
+    state.vector_hash = 0;
+    state.join(vector);
+    state.advance(last.replica, last.seq);
+    state.frontier = Arc::default();
+    state.frontier_hash = 0;
+    dots.retain(|dot| !state.vector.covers(*dot));
+    state.unclaimed = dots.len() as u64;
+    let terms = dots.iter().map(|dot| state.unclaimed_term(*dot));
+    state.unclaimed_hash = terms.fold(0, u128::wrapping_add);
+}

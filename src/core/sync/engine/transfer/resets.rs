@@ -1,0 +1,156 @@
+//! Resets: a leaf with a key has system data that its hub lacks, and must not take from it.
+//!
+//! Usually, the leaf has come from another hub, and the same writes are on their way from there. So
+//! the hub waits. If they do not arrive, it sends [`Message::Reset`]. The leaf then rejoins the
+//! partition, and drops all that the hub lacks, except for its own entries.
+
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
+use grapevine_model::{ClusterMark, DeltaPage, Frontier, LeafId, PartitionId, PartitionSet};
+
+use super::scope;
+use crate::{
+    Message,
+    engine::{
+        EngineCommand,
+        cluster_state::ClusterState,
+        peers::peer::{PullReason, RefusedWrites},
+        step::Step,
+    },
+};
+
+/// The wait before a reset, in report periods.
+const MIN_WAIT_PERIODS: u64 = 3;
+
+/// The wait if another hub may still bring the writes. Barriers wait for as long.
+const MAX_WAIT_PERIODS: u64 = 60;
+
+/// Returns false if this hub refuses a page of a leaf. Otherwise it removes from the page what a
+/// hub does not claim.
+pub(super) fn admit_page(
+    step: &Step<'_>,
+    cluster: &mut ClusterState,
+    sender: ReplicaId,
+    partition: PartitionId,
+    page: &mut DeltaPage,
+) -> bool {
+    let Some(leaf) = scope::restricted_leaf(cluster, sender, partition) else {
+        return true;
+    };
+    let ours = step.view.partition(partition);
+    let frontier = page.frontier.as_mut().map(std::mem::take);
+    let is_admitted = frontier.is_none_or(|frontier| ours.vector.includes(&frontier.vector))
+        && leaf.may_send(partition, &ours.vector, &page.vector, &page.entities);
+    if is_admitted {
+        page.vector = page.vector.with([(ClusterMark::REPLICA, Seq::ZERO)]);
+    } else {
+        let raised = page.vector.raised_above(&ours.vector);
+        let missing = raised.filter(|(replica, _)| !leaf.may_be_ahead(partition, *replica));
+        refuse(step, cluster, sender, partition, missing.collect());
+    }
+    is_admitted
+}
+
+/// Begins the wait before a reset, unless it has begun.
+pub(super) fn refuse(
+    step: &Step<'_>,
+    cluster: &mut ClusterState,
+    leaf: ReplicaId,
+    partition: PartitionId,
+    missing: VersionVector,
+) {
+    if let Some(peer) = cluster.peers.up(leaf) {
+        peer.refuse(partition, missing, step.now);
+    }
+}
+
+/// Ends the waits whose writes have arrived, and asks for the resets that are due.
+pub(crate) fn request_due(step: &mut Step<'_>, cluster: &mut ClusterState) {
+    let mut ended = Vec::new();
+    for (leaf, peer) in cluster.peers.leaves() {
+        for (partition, refused) in &peer.refused {
+            let ours = step.view.partition(*partition);
+            let has_arrived = !refused.missing.is_empty() && ours.vector.includes(&refused.missing);
+            if has_arrived || is_due(step, cluster, *partition, refused) {
+                ended.push((leaf, *partition, has_arrived));
+            }
+        }
+    }
+    for (leaf, partition, has_arrived) in ended {
+        let Some(peer) = cluster.peers.up(leaf) else {
+            continue;
+        };
+        peer.refused.remove(&partition);
+        if has_arrived {
+            peer.schedule_pull(partition, PullReason::Gap);
+        } else {
+            step.send(leaf, Message::Reset(partition));
+            step.commands.push(EngineCommand::Warn(format!(
+                "refused {} from the leaf {leaf}; this is normal after the loss or the restore of \
+                 a hub, and otherwise the leaf may be stolen",
+                contents(partition)
+            )));
+        }
+    }
+}
+
+fn is_due(
+    step: &Step<'_>,
+    cluster: &ClusterState,
+    partition: PartitionId,
+    refused: &RefusedWrites,
+) -> bool {
+    let waited_ms = step.now.monotonic_ms.saturating_sub(refused.since_ms);
+    let has_waited = |periods: u64| waited_ms >= periods * cluster.config.report_period_ms;
+    let mark = |partition| ClusterMark::read(&step.view.partition(partition).vector);
+    // A hub that has not met its cluster has no state to offer (invariant 31).
+    let has_met = mark(PartitionId::member_list()) != ClusterMark::New
+        && mark(PartitionId::member_list()) == mark(PartitionId::tokens());
+    has_met
+        && has_waited(MIN_WAIT_PERIODS)
+        && (has_waited(MAX_WAIT_PERIODS) || !may_arrive(step, cluster, partition))
+}
+
+/// Returns true if another hub may have writes that this one lacks. An absent hub counts only for
+/// the access tokens, where a reset could undo a revocation.
+fn may_arrive(step: &Step<'_>, cluster: &ClusterState, partition: PartitionId) -> bool {
+    let ours = step.view.partition(partition);
+    let is_hub = |node: &ReplicaId| !LeafId::is_leaf(*node) && Some(*node) != step.view.replica();
+    cluster.nodes().filter(is_hub).any(|hub| {
+        if !cluster.reports.topology().is_reachable(hub) {
+            return partition == PartitionId::tokens();
+        }
+        let stored = cluster.reports.stored(hub);
+        let theirs = stored.and_then(|stored| stored.current_vectors()?.get(partition.index()));
+        theirs.is_none_or(|theirs| !ours.vector.includes(theirs.vector()))
+    })
+}
+
+/// At a leaf: schedules the reset for which its hub asks.
+pub(crate) fn on_request(
+    step: &mut Step<'_>,
+    cluster: &mut ClusterState,
+    hub: ReplicaId,
+    partition: PartitionId,
+) {
+    if cluster.config.leaf.is_some()
+        && PartitionSet::SYSTEM.contains(partition)
+        && let Some(peer) = cluster.peers.up(hub)
+    {
+        peer.resets.insert(partition);
+        peer.rejoins.insert(partition, Frontier::default());
+        step.commands.push(EngineCommand::Warn(format!(
+            "this leaf has {} that its hub lacks; it takes the state of the hub",
+            contents(partition)
+        )));
+    }
+}
+
+fn contents(partition: PartitionId) -> &'static str {
+    if partition == PartitionId::tokens() {
+        "changes of access tokens, schemas, quotas or keys"
+    } else if partition == PartitionId::member_list() {
+        "changes of the member list"
+    } else {
+        "checkpoints or fences"
+    }
+}
