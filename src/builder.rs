@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_secret::{Secret, SecretError, Secrets};
+use grapevine_secret::{Invitation, InvitationError, NodeKind, Secret, SecretError, Secrets};
 
 use crate::embedded::{Node, SetupError};
 
@@ -24,6 +24,7 @@ pub fn new_secret() -> String {
 pub struct NodeBuilder {
     config: NodeConfig,
     secrets: Result<Secrets, SecretError>,
+    invitation: Option<Result<Invitation, InvitationError>>,
     is_temporary: bool,
     serves_http: bool,
 }
@@ -35,6 +36,7 @@ impl Node {
         NodeBuilder {
             config: NodeConfig::new(name, PathBuf::new(), any_port, any_port),
             secrets: Ok(Secrets::default()),
+            invitation: None,
             is_temporary: false,
             serves_http: false,
         }
@@ -71,6 +73,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Makes the node a leaf, with the string from `grapevine cluster invite --leaf`. The first
+    /// start waits until a hub responds. Later starts need neither the string nor a network.
+    pub fn join(mut self, invitation: &str) -> Self {
+        self.invitation = Some(Invitation::parse(invitation));
+        self
+    }
+
     /// Listens for peers at this address. Default: a free port on loopback. Any other address needs
     /// a secret.
     pub const fn listen(mut self, address: SocketAddr) -> Self {
@@ -85,6 +94,7 @@ impl NodeBuilder {
     }
 
     /// Makes the node keep one connection, send few bytes and listen nowhere, as suits a laptop.
+    /// In a cluster with a secret, use [`Self::join`] instead.
     pub const fn metered(mut self) -> Self {
         self.config.link = LinkKind::Metered;
         self
@@ -102,7 +112,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the cluster secret, which all nodes must share: see [`new_secret`].
+    /// Sets the cluster secret, which all hubs must share: see [`new_secret`].
     pub fn secret(mut self, secret: &str) -> Self {
         self.secrets = Secrets::parse(secret);
         self.config.cluster_secret_file = None;
@@ -129,14 +139,26 @@ impl NodeBuilder {
         self
     }
 
-    /// Opens the data, and joins the seeds in the background. It waits for no other node.
+    /// Opens the data, and joins the seeds in the background. It waits for another node only to
+    /// [`join`](Self::join).
     ///
     /// If cancelled, the node stops.
     ///
     /// # Errors
-    /// If a setting is wrong, the secret cannot be read, or the directory or an address is in use.
+    /// If a setting or the invitation is wrong, the secret cannot be read, or the directory or an
+    /// address is in use.
     pub async fn start(mut self) -> Result<Node, SetupError> {
         self.config.cluster_secrets = self.secrets.map_err(SetupError::new)?;
+        self.config.join = self.invitation.transpose().map_err(SetupError::new)?;
+        if let Some(Invitation {
+            kind: NodeKind::Hub,
+            ..
+        }) = self.config.join
+        {
+            return Err(SetupError::new(
+                "the invitation is for a hub; an embedded hub needs `secret_file` and `seed`",
+            ));
+        }
         let directory = self
             .is_temporary
             .then(tempfile::tempdir)

@@ -17,7 +17,7 @@ use std::{
 };
 
 use grapevine_client::Client;
-use grapevine_config::NodeConfig;
+use grapevine_config::{NodeConfig, SettingValues};
 use grapevine_http::InProcessApi;
 use grapevine_node::{NodeCore, NodeError, runtime_builder};
 use grapevine_service::Service;
@@ -256,11 +256,18 @@ impl Node {
 
 /// Runs a node until `stop` is cancelled.
 async fn run(
-    config: NodeConfig,
+    mut config: NodeConfig,
     serves_http: bool,
     started: oneshot::Sender<Result<Parts, NodeError>>,
     stop: CancellationToken,
 ) {
+    // A join can wait for ever, and a drop waits for this task.
+    let join = grapevine_node::join(&mut config, SettingValues::new());
+    match stop.run_until_cancelled(join).await {
+        Some(Ok(())) => {}
+        Some(Err(error)) => return drop(started.send(Err(error))),
+        None => return,
+    }
     let parts = |core: &NodeCore, http_addr| Parts {
         client: core.handle(),
         api: Arc::clone(core.api()),

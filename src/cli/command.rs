@@ -5,7 +5,7 @@ use std::{env, process::ExitCode, time::Duration};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::{
-    arguments, cluster, dev, help, lease, lock,
+    arguments, cluster, dev, help, init, lease, lock,
     nodes::{ClientCommand, FencedCommand},
     serve,
     store::{compact, repair_clock, salvage, verify},
@@ -72,6 +72,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum CliCommand {
     Serve(serve::Serve),
+    Init(init::Init),
     Dev(dev::Dev),
     Kv(FencedCommand<kv::Action>),
     #[cfg(feature = "contacts")]
@@ -149,6 +150,7 @@ pub fn run() -> ExitCode {
     let result = runtime.block_on(async {
         match cli.command {
             CliCommand::Serve(serve) => serve.run().await,
+            CliCommand::Init(init) => init.run(),
             CliCommand::Dev(dev) => dev.run().await,
             #[cfg(feature = "contacts")]
             CliCommand::Contacts(contacts) => contacts.run(super::contacts::Action::run).await,

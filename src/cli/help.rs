@@ -9,6 +9,7 @@ use clap::{
     Command,
     error::{ContextKind, ContextValue},
 };
+use grapevine_secret::Secret;
 
 /// The first command of each group, and its heading.
 const GROUPS: [(&str, &str); 8] = [
@@ -49,14 +50,19 @@ pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
     let word = word.or_else(|| error.get(ContextKind::InvalidArg));
     let tip = match word.map(ToString::to_string).unwrap_or_default().as_str() {
         "status" | "info" | "nodes" | "peers" => "`grapevine cluster status` shows the nodes",
-        "start" | "run" | "up" | "init" => {
+        "start" | "run" | "up" => {
             "`grapevine serve` runs a node, and `grapevine dev` runs a cluster to try things out"
         }
         "join" | "--join" | "--peers" => {
-            "`grapevine serve --seed HOST:7901` joins the cluster of that host"
+            "`grapevine serve` joins a cluster with `--join INVITATION` or `--seed HOST:7901`"
         }
         "--port" | "--listen" | "--bind" | "--host" => {
             "a node listens on `--http HOST:PORT`, and a client finds it with `--node HOST:PORT`"
+        }
+        word if Secret::is_like(word) => {
+            let message = "a secret is in the wrong place; for an invitation, run `grapevine \
+                           serve --join INVITATION`\n";
+            return clap::Error::raw(error.kind(), message);
         }
         _ => return error,
     };

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use grapevine_client::{Client, ClientOptions, WriteConcern};
 use grapevine_secret::read_bounded_bytes;
 
-use super::terminal::Output;
+use super::{local_node, terminal::Output};
 
 /// The environment variable with the access token.
 const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";
@@ -19,7 +19,6 @@ const TOKEN_VARIABLE: &str = "GRAPEVINE_TOKEN";
 pub(super) const SESSION_VARIABLE: &str = "GRAPEVINE_SESSION";
 /// Maximum number of bytes that are read from a token file or a certificate file.
 const MAX_FILE_BYTES: u64 = 1_024 * 1_024;
-pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:7801";
 
 /// The heading of these flags in the help texts. It comes last.
 pub(super) const SHARED: &str = "Connection and output";
@@ -28,12 +27,11 @@ pub(super) const SHARED: &str = "Connection and output";
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
     /// URL of a node, or several URLs separated by commas; if a node does not answer, the next one
-    /// is asked
+    /// is asked [default: the node of this machine, usually 127.0.0.1:7801]
     #[arg(
         long,
         global = true,
         env = "GRAPEVINE_NODE",
-        default_value = DEFAULT_NODE,
         value_delimiter = ',',
         value_name = "URL",
         help_heading = SHARED
@@ -63,7 +61,8 @@ pub(super) struct NodeArgs {
 /// every user of the machine can read command lines.
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
-    /// File with the access token [default: the token in the variable `GRAPEVINE_TOKEN`]
+    /// File with the access token [default: the token in the variable `GRAPEVINE_TOKEN`; for the
+    /// node of this machine, the token from `init` or its join]
     #[arg(
         long,
         global = true,
@@ -90,7 +89,12 @@ impl AccessArgs {
         if let Some(ca) = &self.ca {
             options = options.authorities(read(ca)?);
         }
-        let token = match &self.token_file {
+        let variable = env::var(TOKEN_VARIABLE).ok();
+        let file = match (&self.token_file, &variable) {
+            (None, None) => local_node::token_file(&options),
+            (file, _) => file.clone(),
+        };
+        let token = match &file {
             Some(file) => {
                 let token = String::from_utf8(read(file)?);
                 Some(
@@ -98,7 +102,7 @@ impl AccessArgs {
                         .with_context(|| format!("{} does not contain a token", file.display()))?,
                 )
             }
-            None => env::var(TOKEN_VARIABLE).ok(),
+            None => variable,
         };
         let Some(token) = token.filter(|token| !token.trim().is_empty()) else {
             return Ok(options);
@@ -137,6 +141,9 @@ impl NodeArgs {
         }
         if let Some(concern) = self.write_concern {
             options = options.write_concern(concern);
+        }
+        if self.node.is_empty() {
+            options = options.node(&local_node::url())?;
         }
         for node in &self.node {
             options = options.node(node)?;
@@ -211,23 +218,23 @@ impl<A: Subcommand> FencedCommand<A> {
 
 #[derive(Debug, Args)]
 pub(crate) struct OneNode {
-    /// URL of the node; if there are several, separated by commas, the first is used
+    /// URL of the node; if there are several, separated by commas, the first is used [default: the
+    /// node of this machine, usually 127.0.0.1:7801]
     #[arg(
         long,
         env = "GRAPEVINE_NODE",
-        default_value = DEFAULT_NODE,
         value_name = "URL",
         help_heading = SHARED
     )]
-    pub(crate) node: String,
+    node: Option<String>,
     #[command(flatten)]
     access: AccessArgs,
 }
 
 impl OneNode {
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
-        let options =
-            ClientOptions::default().node(self.node.split(',').next().unwrap_or_default())?;
+        let urls = self.node.clone().unwrap_or_else(local_node::url);
+        let options = ClientOptions::default().node(urls.split(',').next().unwrap_or_default())?;
         Ok(self.access.add_to(options)?.connect()?)
     }
 }

@@ -11,17 +11,21 @@ use grapevine_telemetry::traces::Traces;
 use serde::Serialize;
 
 use super::terminal::{Stop, announce};
-use crate::serve::flags::SettingFlags;
+use crate::{local_node, serve::flags::SettingFlags};
 
 /// Run one node of a cluster
+///
+/// Run `grapevine init` before the first start of the first machine. On each other machine, add
+/// --join with the string from `grapevine cluster invite`. The join saves the other flags, so later
+/// starts need none, except --data or --config.
 ///
 /// A setting can come from its flag, its environment variable or the settings file; the first of
 /// these wins. When the node is ready, it prints one line of JSON with its addresses:
 /// {"ready":true,"name":...,"http":...,"peer":...}, and "redis" if the node serves Redis clients.
 /// Ctrl-C or SIGTERM stops it.
 ///
-/// A node that does not listen on loopback refuses clients without an access token. Create the
-/// first token before the first start, with `grapevine token bootstrap --data DIR`, or give it
+/// A node that does not listen on loopback refuses clients without an access token. Without
+/// `init`, create the first token with `grapevine token bootstrap --data DIR`, or give it
 /// with --first-token-file.
 #[derive(Debug, Args)]
 #[command(
@@ -48,17 +52,36 @@ struct Announcement<'a> {
 impl Serve {
     /// Starts the node and returns when it has stopped.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let layers = self.settings.layers()?;
-        let config = layers.node()?;
+        let layers = self.settings.layers()?.with_setup()?;
+        let mut config = layers.node()?;
+        local_node::switch_to_service_user(&config.setup())?;
         logging::start(&layers.log()?, "info");
         use_small_pages();
         let mut stop = Stop::catch()?;
+        if config.join.is_some() || config.join_file.is_some() {
+            listen::check(config.http, false, "HTTP", "--http")?;
+            tokio::select! {
+                joined = grapevine_node::join(&mut config, layers.flags_to_save()) => joined?,
+                signal = stop.requested() => return Ok(signal?),
+            }
+            // The first start uses the saved settings, like all later ones.
+            config = self.settings.layers()?.with_setup()?.node()?;
+            config.join = None;
+            config.join_file = None;
+        }
         check_addresses(&config)?;
-        let name = config.name.clone();
+        local_node::save_url(&config, config.http);
+        let name = config
+            .leaf
+            .as_ref()
+            .map_or(&config.name, |leaf| &leaf.name)
+            .clone();
         let traces = Traces::start(&name).context("cannot start the export of traces")?;
         let node = Node::start(config)
             .await
             .with_context(|| format!("cannot start node {name}"))?;
+        // The system has chosen the port if the setting is 0.
+        local_node::save_url(node.config(), node.http_addr());
         announce(&serde_json::to_string(&Announcement {
             ready: true,
             name: &name,
@@ -110,7 +133,7 @@ fn check_addresses(config: &NodeConfig) -> anyhow::Result<()> {
             );
         }
     }
-    if !config.peer.ip().is_loopback() && config.cluster_secrets.accept_anybody() {
+    if !config.peer.ip().is_loopback() && config.accepts_any_peer() {
         tracing::warn!(
             peer = %config.peer,
             "--insecure: anyone who can reach this address can read and write everything; use a cluster secret to stop this (`grapevine secret new`)"

@@ -18,6 +18,9 @@ pub enum NodeError {
     /// The file of the cluster secret cannot be used.
     #[error("{0}")]
     SecretFile(#[from] grapevine_secret::SecretFileError),
+    /// The invitation cannot be used, for this reason.
+    #[error("cannot join: {0}")]
+    Join(String),
     /// Another process uses an address.
     #[error(
         "the address {address} for {what} is in use; stop the process that uses it, or choose another address with the setting `{what}`"

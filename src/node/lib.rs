@@ -3,7 +3,7 @@
 //! A [`Node`] serves clients over the network, and a [`NodeCore`] only through its handle.
 //!
 //! A node binds every address before it opens the store, so a port that is in use is reported at
-//! once. It needs no other node to start.
+//! once. It needs no other node to start, except once to [`join`] with an invitation.
 //!
 //! * `startup` starts and stops the parts, and `features` the optional ones. `context` has the
 //!   parts that all tasks share.
@@ -30,5 +30,6 @@ mod workers;
 pub use error::NodeError;
 pub use features::{BUILT_FEATURES, schema};
 pub use grapevine_store::runtime_builder;
+pub use startup::join::join;
 pub use startup::running::NodeCore;
 pub use startup::servers::Node;

@@ -24,6 +24,21 @@ impl<const IDENTITY: bool> SettingFlags<IDENTITY> {
         Ok(layers)
     }
 
+    /// Returns `NAME=value` for each flag that other commands need to find the same node.
+    pub(crate) fn location_variables(&self) -> Vec<String> {
+        let variables = ["config", "data", "setup_dir"]
+            .into_iter()
+            .filter_map(|key| {
+                let path = std::path::absolute(self.0.get_raw(key)?.next()?).ok()?;
+                Some(format!(
+                    "GRAPEVINE_{}='{}'",
+                    key.to_uppercase(),
+                    path.display()
+                ))
+            });
+        variables.collect()
+    }
+
     fn settings() -> impl Iterator<Item = &'static Setting> {
         SETTINGS
             .iter()

@@ -150,7 +150,7 @@ pub enum ConfigError {
     },
     /// The credential of a leaf cannot be read.
     #[error(
-        "cannot read {}: {source}; if it is damaged, delete it, and join with a new invitation",
+        "cannot read {}: {source}",
         path.display()
     )]
     Credential {

@@ -56,7 +56,7 @@ settings! {
     ["Node"]
     /// Name of the node, unique in its cluster
     ///
-    /// Default: the host name; the name in an invitation overrides this setting
+    /// Default: the name in the invitation, or the host name; a leaf keeps the name of its join
     name: String, "NAME", name();
     /// Data directory; created if it is missing
     ///

@@ -29,6 +29,9 @@ pub struct LeafCredential {
     pub key_pair: KeyPair,
     /// The key that signs the versions of entities.
     pub versions: Key,
+    /// True if the cluster had access tokens at the join. The leaf then refuses clients without
+    /// one, also before its first sync.
+    pub requires_token: bool,
 }
 
 impl LeafCredential {
@@ -43,6 +46,7 @@ impl LeafCredential {
             hub_key: invitation.hub_key,
             key_pair,
             versions,
+            requires_token: false,
         }
     }
 

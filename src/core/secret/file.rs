@@ -72,6 +72,12 @@ pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>
 /// Creates or replaces a file that only its owner can read. After a crash, the file has either its
 /// old or its new content. The directory must exist.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut directories = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut directories, 0o700);
+    directories
+        .recursive(true)
+        .create(path.with_file_name(""))?;
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let _absent = fs::remove_file(&temporary);

@@ -31,6 +31,8 @@ pub enum JoinGrant {
         versions: Key,
         /// The leaf's own access token, if the invitation has a role.
         token: Option<String>,
+        /// True if the cluster has access tokens.
+        requires_token: bool,
     },
     /// The node becomes a hub.
     Hub {

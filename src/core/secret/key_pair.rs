@@ -95,16 +95,15 @@ impl KeyPair {
         }
     }
 
-    /// Reads the pair in a data directory, or stores a new one. A node does this before it joins,
-    /// so that a retry after a crash is no second use of its invitation.
-    pub fn read_or_create(directory: &Path) -> io::Result<Self> {
-        let path = directory.join(KEY_FILE);
-        if let Some(pair) = encoding::read(PREFIX, &path)? {
-            return Ok(pair);
-        }
-        let pair = Self::random();
-        encoding::write(PREFIX, &path, &pair)?;
-        Ok(pair)
+    /// Reads the pair in a data directory. Returns `None` if it has none.
+    pub fn read(directory: &Path) -> io::Result<Option<Self>> {
+        encoding::read(PREFIX, &directory.join(KEY_FILE))
+    }
+
+    /// Stores the pair in a data directory. A node does this before it joins, so that a retry after
+    /// a crash is no second use of its invitation.
+    pub fn write(&self, directory: &Path) -> io::Result<()> {
+        encoding::write(PREFIX, &directory.join(KEY_FILE), self)
     }
 
     /// Removes the pair from a data directory, if it has one.
@@ -183,10 +182,11 @@ mod tests {
     #[test]
     fn a_stored_pair_stays_the_same_until_it_is_removed() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let read = || KeyPair::read_or_create(directory.path()).expect("a key");
-        let first = read();
-        assert_eq!(read(), first);
+        let read = || KeyPair::read(directory.path()).expect("it can be read");
+        let first = KeyPair::random();
+        first.write(directory.path()).expect("it can be written");
+        assert_eq!(read(), Some(first));
         KeyPair::remove(directory.path()).expect("it can be removed");
-        assert_ne!(read(), first);
+        assert_eq!(read(), None);
     }
 }

@@ -43,6 +43,10 @@ impl FirstAccessToken {
             path: path.clone(),
             reason,
         };
+        if config.leaf.is_some() {
+            let reason = "a leaf gets its tokens from the hubs; delete the file and the setting";
+            return Err(failed(reason.to_owned()));
+        }
         if config.cluster_secrets.accept_anybody() {
             return Err(failed(GrantError::PeersUnguarded.to_string()));
         }

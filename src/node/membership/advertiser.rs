@@ -4,7 +4,7 @@
 //! So its addresses are looked up again while it runs. No name is resolved here.
 
 use std::{
-    io,
+    fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
 };
 
@@ -39,6 +39,8 @@ pub(crate) struct Advertiser {
     http: Option<SocketAddr>,
     /// The seeds that are IP addresses.
     seeds: Vec<SocketAddr>,
+    /// True if the node has no seed at all, like the first hub of a cluster.
+    is_first: bool,
 }
 
 impl Advertiser {
@@ -59,6 +61,7 @@ impl Advertiser {
             configured,
             http,
             seeds: seeds.collect(),
+            is_first: config.seeds.is_empty(),
         }
     }
 
@@ -79,7 +82,8 @@ impl Advertiser {
     }
 
     /// Returns the bound address. If that stands for every address of this machine, returns the one
-    /// from which this machine sends to a seed, or else to the internet, or else to a member.
+    /// from which this machine sends to a seed, or else to the internet, or else to a member. The
+    /// first hub of a network without a gateway has none of them, and takes any of its networks.
     fn routed<'a>(&self, members: impl Iterator<Item = &'a str>) -> Option<SocketAddr> {
         if !self.bound.ip().is_unspecified() {
             return Some(self.bound);
@@ -93,10 +97,27 @@ impl Advertiser {
         let targets = self.seeds.iter().copied().chain([elsewhere]);
         targets
             .chain(members.take(MAX_ROUTED_MEMBERS))
+            .chain(
+                self.is_first
+                    .then_some(())
+                    .into_iter()
+                    .flat_map(|()| route_targets()),
+            )
             .filter_map(|target| source_towards(self.bound.ip(), target).ok())
             .find(|ip| !ip.is_unspecified())
             .map(|ip| SocketAddr::new(ip, self.bound.port()))
     }
+}
+
+/// Returns an address in each IPv4 network to which Linux has a route.
+fn route_targets() -> Vec<SocketAddr> {
+    let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
+    let targets = table.lines().filter_map(|line| {
+        let network = u32::from_str_radix(line.split_whitespace().nth(1)?, 16).ok()?;
+        let first_host = Ipv4Addr::from(u32::from_be(network) | 1);
+        Some(SocketAddr::new(first_host.into(), ELSEWHERE_V4.port()))
+    });
+    targets.collect()
 }
 
 /// Asks the routing table. This sends nothing, and does not block.

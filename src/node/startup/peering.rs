@@ -63,6 +63,7 @@ pub(crate) async fn start(
     let timekeeper = Timekeeper::start(&store, local.metered, !config.seeds.is_empty()).await?;
     let (listener, udp) = addresses.sockets.unzip();
     let (keyring, keys) = Keyring::new(&config.cluster_secrets, &config.cluster);
+    let keyring = config.leaf.clone().map_or(keyring, Keyring::for_leaf);
     let mut ourselves = Member::new(&local, store.identity().store_id);
     ourselves.secret_fingerprints = keyring.fingerprints();
     let switch = addresses.switch;

@@ -10,22 +10,24 @@ use grapevine_cluster::{
     ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster,
     found_cluster, start_without_seeds,
 };
-use grapevine_config::NodeConfig;
+use grapevine_config::{NodeConfig, SettingValues};
 use grapevine_http::InProcessApi;
 use grapevine_model::{ClusterMark, Condition};
-use grapevine_secret::Secrets;
 use grapevine_service::{
     Hints, Service, ServiceOptions,
     access::{GrantError, Grants},
 };
-use grapevine_store::{HistoryLimits, RequestClock, Store, StoreError, StoreOptions, run_blocking};
+use grapevine_store::{RequestClock, Store, StoreError, run_blocking};
 use grapevine_util::{
     clock::{SystemClock, WallClock},
     future::BoxFuture,
 };
 use tokio::sync::{Mutex, watch};
 
-use super::{addresses::PeerAddresses, catching_up::CatchUp, peering, seed_check::SeedCheck};
+use super::{
+    addresses::PeerAddresses, catching_up::CatchUp, join::join, peering, seed_check::SeedCheck,
+    store::open_store,
+};
 use crate::{
     NodeError,
     access::{
@@ -34,10 +36,7 @@ use crate::{
     context::NodeContext,
     features::{self, RunningFeatures},
     leaf::hub_server,
-    membership::{
-        advertiser::Advertiser, id_handover::IdHandover, identity::prepare_new_store_id,
-        takeover::Takeover,
-    },
+    membership::{advertiser::Advertiser, id_handover::IdHandover, takeover::Takeover},
     status::{census::Census, metrics::WorkerMetrics, view::NodeView},
     workers::{
         checkpoints::{CheckpointWorker, tombstone_retention},
@@ -48,7 +47,7 @@ use crate::{
         indexes::IndexWorker,
         retention::TopicRetention,
         trimming::TrimWorker,
-        worker::{Worker as _, blocking},
+        worker::Worker as _,
     },
 };
 
@@ -79,7 +78,7 @@ impl NodeCore {
         mut config: NodeConfig,
     ) -> BoxFuture<'static, Result<Self, NodeError>> {
         Box::pin(async move {
-            prepare(&mut config)?;
+            prepare(&mut config).await?;
             let addresses = PeerAddresses::bind(&config).await?;
             Self::start(&config, addresses, None, Arc::new(SystemClock)).await
         })
@@ -309,13 +308,17 @@ impl std::fmt::Debug for NodeCore {
     }
 }
 
-/// Reads the cluster secrets unless `config` has them, checks the settings, and chooses the
+/// Gets the cluster secrets or the credential of a leaf, checks the settings, and chooses the
 /// features.
-pub(crate) fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
-    if let Some(path) = &config.cluster_secret_file
-        && config.cluster_secrets.is_empty()
-    {
-        config.cluster_secrets = Secrets::read(path)?;
+pub(crate) async fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
+    join(config, SettingValues::new()).await?;
+    if let Some(leaf) = &config.leaf {
+        config.name.clone_from(&leaf.name);
+        config.cluster.clone_from(&leaf.cluster);
+        config.require_token |= leaf.requires_token;
+        if config.seeds.is_empty() {
+            config.seeds.clone_from(&leaf.seeds);
+        }
     }
     config.validate()?;
     // As an owner of partitions, it would count in their majorities.
@@ -356,29 +359,6 @@ fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metric
     });
 }
 
-/// Opens the store. A copy of another store gets an id of its own.
-async fn open_store(config: &NodeConfig, clock: &Arc<dyn WallClock>) -> Result<Store, StoreError> {
-    let open = |renew_id| {
-        let options = StoreOptions {
-            renew_id,
-            ..store_options(config)
-        };
-        let clock = Arc::clone(clock);
-        // Replaying the write-ahead log may take seconds.
-        blocking(move || Store::open(options, clock))
-    };
-    let store = open(false).await?;
-    let renews = prepare_new_store_id(config, &store).await;
-    if matches!(renews, Ok(false)) {
-        return Ok(store);
-    }
-    store.close().await;
-    drop(store);
-    renews?;
-    tracing::info!("the data directory may be a copy, so this node takes a new store id");
-    open(true).await
-}
-
 async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
     let directory = config.data.clone();
     let max_bytes = config.hints_max_mib * 1024 * 1024;
@@ -389,7 +369,7 @@ async fn open_hints(config: &NodeConfig) -> Result<Hints, NodeError> {
 /// Refuses to start if clients need tokens but peers need no secret, because any node could join
 /// and read everything.
 fn check_guarded(config: &NodeConfig, store: &Store) -> Result<(), NodeError> {
-    let is_guarded = !config.cluster_secrets.accept_anybody() || config.insecure;
+    let is_guarded = !config.accepts_any_peer() || config.insecure;
     if !is_guarded && Grants::new(store.clone()).has_tokens()? {
         return Err(NodeError::PeersUnguarded);
     }
@@ -410,40 +390,4 @@ fn config_for(config: &NodeConfig, store: &Store) -> Result<NodeConfig, NodeErro
         config.cluster = cluster;
     }
     Ok(config)
-}
-
-fn store_options(config: &NodeConfig) -> StoreOptions {
-    StoreOptions {
-        cache_bytes: config.cache_mib * 1024 * 1024,
-        compact_at_start: config.compact_at_start,
-        history: HistoryLimits {
-            versions: config.contact_history_versions,
-            age_ms: config.contact_history_age_s.saturating_mul(1_000),
-        },
-        ..StoreOptions::new(config.data.clone(), features::schema(config.features))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_settings_of_the_storage_reach_the_store() {
-        let free = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut config = NodeConfig::new("ann", "data".into(), free, free);
-        assert!(!store_options(&config).compact_at_start);
-        config.compact_at_start = true;
-        config.cache_mib = 8;
-        config.contact_history_versions = 3;
-        config.contact_history_age_s = 60;
-        let options = store_options(&config);
-        assert!(options.compact_at_start);
-        assert_eq!(options.cache_bytes, 8 * 1024 * 1024);
-        let history = HistoryLimits {
-            versions: 3,
-            age_ms: 60_000,
-        };
-        assert_eq!(options.history, history);
-    }
 }

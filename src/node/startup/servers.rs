@@ -28,7 +28,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Binds the addresses, opens the store and serves requests. Waits for no other node.
+    /// Binds the addresses, opens the store and serves requests. Waits for another node only to
+    /// use an invitation.
     pub async fn start(config: NodeConfig) -> Result<Self, NodeError> {
         Self::start_with_clock(config, Arc::new(SystemClock)).await
     }
@@ -59,7 +60,7 @@ impl Node {
         clock: Arc<dyn WallClock>,
         switch: NetworkSwitch,
     ) -> Result<Self, NodeError> {
-        prepare(&mut config)?;
+        prepare(&mut config).await?;
         // A listener is never idle, so listeners must not get all connections.
         config.max_listeners = config.max_listeners.min(max_connections() * 15 / 16);
         let tls = tls(&config)?;

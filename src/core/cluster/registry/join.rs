@@ -5,7 +5,9 @@
 
 use std::slice;
 
-use grapevine_model::{Bearer, Grant, GrantDraft, LeafBinding, RegistryEntry, Scope};
+use grapevine_model::{
+    Bearer, Grant, GrantDraft, LeafBinding, RegistryEntry, Scope, closed_id, is_closed,
+};
 use grapevine_secret::{
     JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys,
 };
@@ -67,10 +69,16 @@ impl Registry {
             }
         }
         let token = join.token(&name).map(|(_, bearer)| bearer.to_text());
+        let mark = self
+            .store
+            .snapshot()
+            .entity(&closed_id())
+            .map_err(unavailable)?;
         Ok(match kind {
             NodeKind::Leaf => JoinGrant::Leaf {
                 name,
                 versions: join.secret_keys.versions.clone(),
+                requires_token: mark.as_ref().is_some_and(is_closed),
                 token,
             },
             NodeKind::Hub => JoinGrant::Hub {

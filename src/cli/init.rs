@@ -1,0 +1,106 @@
+//! `grapevine init`: sets up the first hub of a new cluster.
+
+use std::io;
+
+use anyhow::Context as _;
+use clap::Args;
+use grapevine_config::{LinkKind, NodeConfig, SettingValues};
+use grapevine_secret::{Secret, Secrets, write_private};
+use grapevine_service::access::random_first_token;
+
+use crate::{local_node, serve::flags::SettingFlags, terminal::announce};
+
+/// Set up the first machine of a new cluster
+///
+/// The command creates the settings, the cluster secret and an admin token. The other commands on
+/// this machine then find them. The hub listens on all addresses, and always requires a token.
+///
+/// It takes the settings of `grapevine serve`, and saves those that you give as flags.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  grapevine init\n  \
+    grapevine init --advertise-peer hub1.example:7901")]
+pub(super) struct Init {
+    #[command(flatten)]
+    settings: SettingFlags<true>,
+}
+
+impl Init {
+    /// Runs the command.
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let layers = self.settings.layers()?.with_setup()?;
+        let mut config = layers.node_before_setup()?;
+        let setup = config.setup();
+        local_node::switch_to_service_user(&setup)?;
+        check_is_new(&config)?;
+        config.cluster_secrets = Secrets::new(vec![Secret::random()])?;
+        config.validate()?;
+        let token = random_first_token()?.to_text();
+        save(&config, layers.flags_to_save(), &token)
+            .with_context(|| format!("cannot write to {}", setup.path().display()))?;
+        local_node::save_url(&config, config.http);
+        announce(&self.summary(&config));
+        Ok(())
+    }
+
+    fn summary(&self, config: &NodeConfig) -> String {
+        let setup = config.setup();
+        let token = config.first_token_file.clone();
+        let (start, sudo) = if local_node::is_service(&setup) {
+            ("systemctl restart grapevine", "sudo ")
+        } else {
+            ("grapevine serve", "")
+        };
+        let export = self.settings.location_variables().join(" ");
+        let export = if export.is_empty() {
+            export
+        } else {
+            format!("export {export}\n  ")
+        };
+        format!(
+            "{} is now the first hub of a new cluster.\n\n  \
+             settings        {}\n  \
+             cluster secret  {}\n  \
+             admin token     {}\n  \
+             data            {}\n\n\
+             Keep a copy of the secret on another machine: backups need it.\n\n\
+             Start the hub. While it runs, invite each other machine:\n\n  \
+             {export}{sudo}{start}\n  \
+             {sudo}grapevine cluster invite --hub NAME\n  \
+             {sudo}grapevine cluster invite --leaf NAME",
+            config.name,
+            setup.settings().display(),
+            setup.cluster_secret().display(),
+            token.unwrap_or_else(|| setup.first_token()).display(),
+            config.data.display(),
+        )
+    }
+}
+
+fn check_is_new(config: &NodeConfig) -> anyhow::Result<()> {
+    let reason = if let Some(path) = &config.cluster_secret_file {
+        format!("already has the cluster secret {}", path.display())
+    } else if !config.cluster_secrets.is_empty() {
+        "already has a cluster secret in its environment".to_owned()
+    } else if config.join.is_some() || config.join_file.is_some() {
+        "has an invitation".to_owned()
+    } else if config.link == LinkKind::Metered {
+        "is already a leaf".to_owned()
+    } else {
+        return Ok(());
+    };
+    anyhow::bail!("this node {reason}, so nothing was changed; start it with `grapevine serve`")
+}
+
+/// The secret is the last file, so that the command can be repeated after a crash.
+fn save(config: &NodeConfig, mut settings: SettingValues, token: &str) -> io::Result<()> {
+    let setup = config.setup();
+    settings.insert("name", config.name.as_str().into());
+    setup.save_hub_settings(settings)?;
+    if config.first_token_file.is_none() {
+        write_private(&setup.first_token(), format!("{token}\n").as_bytes())?;
+    }
+    write_private(
+        &setup.cluster_secret(),
+        config.cluster_secrets.reveal().as_bytes(),
+    )
+}

@@ -1,0 +1,97 @@
+//! Checks the data that a node already has, before an invitation merges it into a cluster.
+
+use std::sync::Arc;
+
+use grapevine_cluster::MemberList;
+use grapevine_config::NodeConfig;
+use grapevine_secret::{Invitation, NodeKind};
+use grapevine_service::access::Grants;
+use grapevine_store::{Store, StoreError};
+use grapevine_util::clock::SystemClock;
+
+use super::store::store_options;
+use crate::{NodeError, workers::worker::blocking};
+
+/// The facts about a data directory that matter for a join.
+#[derive(Default)]
+pub(super) struct ExistingData {
+    /// The name under which a cluster knows this node.
+    pub(super) name: Option<String>,
+    /// The addresses of the hubs of that cluster.
+    hubs: Vec<String>,
+    has_tokens: bool,
+    is_standalone: bool,
+}
+
+impl ExistingData {
+    /// Fails if another process uses the directory. Creates no store.
+    pub(super) async fn read(config: &NodeConfig) -> Result<Self, StoreError> {
+        let mut existing = Self::default();
+        if config.data.join("data.redb").exists() {
+            let options = store_options(config);
+            let store = blocking(move || Store::open(options, Arc::new(SystemClock))).await?;
+            let result = Self::from_store(&store);
+            store.close().await;
+            existing = result?;
+        }
+        if let Some(leaf) = &config.leaf {
+            existing.name = Some(leaf.name.clone());
+            existing.hubs.extend_from_slice(&leaf.seeds);
+        }
+        Ok(existing)
+    }
+
+    fn from_store(store: &Store) -> Result<Self, StoreError> {
+        let members = MemberList::new(store.clone()).read()?.members;
+        let (mut own, mut hubs): (Vec<_>, Vec<_>) = members
+            .into_values()
+            .partition(|member| member.store_id == store.identity().store_id);
+        hubs.retain(|member| !member.metered);
+        Ok(Self {
+            name: own
+                .pop()
+                .filter(|_| !hubs.is_empty())
+                .map(|member| member.name),
+            hubs: hubs.into_iter().map(|member| member.peer).collect(),
+            has_tokens: Grants::new(store.clone()).has_tokens()?,
+            is_standalone: store.snapshot().state().is_standalone(),
+        })
+    }
+
+    /// Fails if the join would bring foreign data or access tokens into the cluster.
+    pub(super) fn check(
+        &self,
+        config: &NodeConfig,
+        invitation: &Invitation,
+    ) -> Result<(), NodeError> {
+        // A node that was never set up accepts any local process as a peer, with its tokens.
+        let is_new_hub = invitation.kind == NodeKind::Hub && !config.require_token;
+        if self.has_tokens && (self.is_standalone || is_new_hub) {
+            return Err(NodeError::Join(format!(
+                "{} has access tokens, which would become valid in the cluster; join with an \
+                 empty data directory",
+                config.data.display()
+            )));
+        }
+        let leaf = config.leaf.as_ref();
+        if let Some(leaf) = leaf.filter(|leaf| leaf.cluster != invitation.cluster) {
+            return Err(NodeError::Join(format!(
+                "the invitation is for the cluster {}, but this leaf belongs to another cluster, {}",
+                invitation.cluster, leaf.cluster
+            )));
+        }
+        // Most clusters have the default name, and the hubs get a new key after a theft. Only the
+        // addresses then tell this cluster from another.
+        let is_same_cluster = leaf.is_some_and(|leaf| leaf.hub_key == invitation.hub_key)
+            || invitation.seeds.iter().any(|seed| self.hubs.contains(seed));
+        if is_same_cluster || self.hubs.is_empty() || !config.seeds.is_empty() {
+            return Ok(());
+        }
+        Err(NodeError::Join(format!(
+            "the invitation seems to be for another cluster, because it names no hub that this \
+             node knows; join with an empty data directory. To merge the data of this node into \
+             that cluster, add --seed {}",
+            invitation.seeds.join(",")
+        )))
+    }
+}

@@ -1,0 +1,73 @@
+//! Opens the store with the settings of the node.
+
+use std::sync::Arc;
+
+use grapevine_config::NodeConfig;
+use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
+use grapevine_util::clock::WallClock;
+
+use crate::{features, membership::identity::prepare_new_store_id, workers::worker::blocking};
+
+/// Opens the store. A copy of another store gets an id of its own.
+pub(super) async fn open_store(
+    config: &NodeConfig,
+    clock: &Arc<dyn WallClock>,
+) -> Result<Store, StoreError> {
+    let open = |renew_id| {
+        let options = StoreOptions {
+            renew_id,
+            ..store_options(config)
+        };
+        let clock = Arc::clone(clock);
+        // Replaying the write-ahead log may take seconds.
+        blocking(move || Store::open(options, clock))
+    };
+    let store = open(false).await?;
+    let renews = prepare_new_store_id(config, &store).await;
+    if matches!(renews, Ok(false)) {
+        return Ok(store);
+    }
+    store.close().await;
+    drop(store);
+    renews?;
+    tracing::info!("the data directory may be a copy, so this node takes a new store id");
+    open(true).await
+}
+
+pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
+    StoreOptions {
+        cache_bytes: config.cache_mib * 1024 * 1024,
+        compact_at_start: config.compact_at_start,
+        history: HistoryLimits {
+            versions: config.contact_history_versions,
+            age_ms: config.contact_history_age_s.saturating_mul(1_000),
+        },
+        ..StoreOptions::new(config.data.clone(), features::schema(config.features))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    #[test]
+    fn the_settings_of_the_storage_reach_the_store() {
+        let free = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut config = NodeConfig::new("ann", "data".into(), free, free);
+        assert!(!store_options(&config).compact_at_start);
+        config.compact_at_start = true;
+        config.cache_mib = 8;
+        config.contact_history_versions = 3;
+        config.contact_history_age_s = 60;
+        let options = store_options(&config);
+        assert!(options.compact_at_start);
+        assert_eq!(options.cache_bytes, 8 * 1024 * 1024);
+        let history = HistoryLimits {
+            versions: 3,
+            age_ms: 60_000,
+        };
+        assert_eq!(options.history, history);
+    }
+}
