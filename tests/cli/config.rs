@@ -4,7 +4,7 @@
 use std::{ffi::OsString, fs, path::Path};
 
 use grapevine_config::{ConfigError, Layers, MAX_LIST_VALUES, NodeConfig, SETTINGS, Setting};
-use grapevine_secret::Secret;
+use grapevine_secret::{Invitation, InvitationSecret, KeyPair, NodeKind, Secret};
 
 use crate::support::program::{error_message, grapevine, run};
 
@@ -232,11 +232,11 @@ fn a_wrong_setting_is_refused_with_its_allowed_values_before_any_file_is_opened(
 }
 
 #[test]
-fn the_error_for_a_missing_name_lists_all_ways_to_set_it() {
-    let output = run(grapevine().arg("serve"));
+fn without_a_home_the_error_lists_all_ways_to_set_the_data_directory() {
+    let output = run(grapevine().args(["serve", "--setup-dir", "/nowhere"]));
     let stderr = error_message(&output);
     assert_eq!(output.status.code(), Some(2));
-    for part in ["`name`", "--name", "GRAPEVINE_NAME", "settings file"] {
+    for part in ["`data`", "--data", "GRAPEVINE_DATA", "settings file"] {
         assert!(stderr.contains(part), "no {part:?} in {stderr:?}");
     }
 }
@@ -331,7 +331,7 @@ fn every_setting_can_be_given_as_flag_variable_and_in_the_file() {
         let others = needed.iter().filter(|(of, _)| of.key() != setting.key());
         let value = (setting, good_value(setting, secret));
         let mut given: Vec<_> = others.cloned().chain([value]).collect();
-        if setting.key() == "websocket_peers" {
+        if matches!(setting.key(), "websocket_peers" | "require_token") {
             given.push((self::setting("cluster_secret_file"), secret.to_owned()));
         }
         let lines = given.iter().map(|(setting, value)| {
@@ -514,11 +514,13 @@ fn good_value(setting: &Setting, secret: &str) -> String {
     }
     let value = match setting.key() {
         "http" | "peer" | "redis" | "advertise_http" | "advertise_peer" => "[::1]:0",
+        "join" => return invitation().reveal().to_string(),
         "seeds" => "db.example:7901",
         "cluster_secret_file" => secret,
         "compact_at_start"
         | "ephemeral"
         | "insecure"
+        | "require_token"
         | "new_cluster"
         | "websocket_peers"
         | "redis_allow_flush"
@@ -536,6 +538,17 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         _ => "other",
     };
     value.to_owned()
+}
+
+fn invitation() -> Invitation {
+    Invitation {
+        kind: NodeKind::Hub,
+        cluster: "grapevine".to_owned(),
+        name: None,
+        seeds: Vec::new(),
+        hub_key: KeyPair::random().public(),
+        secret: InvitationSecret::random(),
+    }
 }
 
 fn variables(pairs: &[(&str, &str)]) -> Vec<(OsString, OsString)> {

@@ -1,0 +1,285 @@
+//! `init` and `serve --join`, as an operator types them on machines with their own home directory.
+
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, Output},
+};
+
+use grapevine_secret::{CREDENTIAL_FILE, Invitation, KEY_FILE, KeyPair, LeafCredential};
+use tempfile::TempDir;
+
+use crate::support::{
+    ports::unused_address,
+    program::{error_message, grapevine, run, stdout_of},
+    wait::until,
+};
+
+struct Machine {
+    home: TempDir,
+    http: String,
+    /// The flags for the first command, which replace the default ports.
+    ports: String,
+    node: Option<Child>,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let http = unused_address().to_string();
+        Self {
+            home: tempfile::tempdir().expect("a temporary directory"),
+            ports: format!("--http {http} --peer {}", unused_address()),
+            http,
+            node: None,
+        }
+    }
+
+    async fn first_hub() -> Self {
+        let mut hub = Self::new();
+        hub.stdout(&format!("init --name hub1 {}", hub.ports));
+        hub.serve("").await;
+        hub
+    }
+
+    fn data(&self) -> PathBuf {
+        self.home.path().join(".local/share/grapevine")
+    }
+
+    fn setup(&self, file: &str) -> PathBuf {
+        self.home.path().join(".config/grapevine").join(file)
+    }
+
+    fn credential(&self) -> LeafCredential {
+        LeafCredential::read(&self.data())
+            .expect("it can be read")
+            .expect("it exists")
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = grapevine();
+        command
+            .args(line.split_whitespace())
+            .env("HOME", self.home.path());
+        // Otherwise a test as root would change an installed package.
+        if fs::read_dir(grapevine_config::SetupDir::SYSTEM).is_ok() {
+            command.env("GRAPEVINE_SETUP_DIR", self.setup(""));
+        }
+        command
+    }
+
+    fn run(&self, line: &str) -> Output {
+        run(&mut self.command(line))
+    }
+
+    fn stdout(&self, line: &str) -> String {
+        stdout_of(&self.run(line)).trim().to_owned()
+    }
+
+    fn assert_fails(&self, line: &str, reason: &str) {
+        let output = self.run(line);
+        let message = error_message(&output);
+        assert!(
+            !output.status.success() && message.contains(reason),
+            "{message}"
+        );
+        assert!(!message.contains("gvinvite1_"), "{message}");
+    }
+
+    /// Repeats a command until the node has the token and the data for it.
+    async fn retry(&self, line: &str) -> String {
+        let output = until(line, async || {
+            let output = self.run(line);
+            if output.status.success() {
+                Ok(output)
+            } else {
+                Err((error_message(&output), self.log()))
+            }
+        });
+        stdout_of(&output.await).trim().to_owned()
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.home.path().join("log")).expect("the log can be read")
+    }
+
+    async fn wait_for_log(&self, text: &str) {
+        until(text, async || {
+            let log = self.log();
+            assert!(!log.contains("gvinvite1_"), "{log}");
+            log.contains(text).then_some(()).ok_or(log)
+        })
+        .await;
+    }
+
+    fn spawn(&mut self, flags: &str) {
+        self.kill();
+        let log = File::create(self.home.path().join("log")).expect("the log can be created");
+        let mut command = self.command(&format!("serve {flags}"));
+        command
+            .stdout(log.try_clone().expect("a second handle"))
+            .stderr(log);
+        self.node = Some(command.spawn().expect("the program can be run"));
+    }
+
+    async fn serve(&mut self, flags: &str) {
+        self.spawn(flags);
+        self.wait_for_log(r#""ready":true"#).await;
+    }
+
+    async fn join(&mut self, invitation: &str) {
+        self.serve(&format!("--join {invitation} {}", self.ports))
+            .await;
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut node) = self.node.take() {
+            let _ended = node.kill();
+            let _status = node.wait();
+        }
+    }
+
+    async fn assert_closed(&self) {
+        let client = reqwest::Client::builder()
+            .no_proxy()
+            .build()
+            .expect("a client");
+        let request = client.put(format!("http://{}/v1/kv/open", self.http));
+        let status = request.send().await.expect("a response").status().as_u16();
+        assert!(matches!(status, 401 | 503), "{status}");
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+#[tokio::test]
+async fn hubs_need_no_flag_after_their_setup_and_stay_closed_without_their_data() {
+    let mut first = Machine::first_hub().await;
+    first.assert_fails("init", "nothing was changed");
+    first.stdout("kv put greeting hello");
+    let invitation = first.stdout("cluster invite --hub hub2");
+    let mut second = Machine::new();
+    second.join(&invitation).await;
+    assert_eq!(second.retry("kv get greeting").await, "hello");
+    // The other hub would accept the token, if the command sent it there.
+    first.assert_fails(
+        &format!("kv get greeting --node {}", second.http),
+        "--token-file",
+    );
+    first.stdout(&format!("kv get greeting --node {}", first.http));
+
+    first.kill();
+    second.kill();
+    fs::remove_file(first.setup("admin.token")).expect("the token exists");
+    for (hub, flags) in [
+        (&mut first, String::new()),
+        (&mut second, format!("--join {invitation}")),
+    ] {
+        fs::remove_dir_all(hub.data()).expect("the data exists");
+        hub.serve(&flags).await;
+        hub.assert_closed().await;
+        hub.kill();
+    }
+}
+
+#[tokio::test]
+async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
+    let mut hub = Machine::first_hub().await;
+    let invitation = hub.stdout("cluster invite --leaf --uses 2");
+    hub.kill();
+    let mut shops = [Machine::new(), Machine::new()];
+    for shop in &mut shops {
+        fs::create_dir_all(shop.setup("")).expect("it can be created");
+        fs::write(shop.setup("invitation"), &invitation).expect("it can be written");
+        shop.spawn(&shop.ports.clone());
+        shop.wait_for_log("cannot join through").await;
+        assert!(!shop.data().join(KEY_FILE).exists());
+    }
+    hub.serve("").await;
+    for shop in &shops {
+        shop.wait_for_log(r#""ready":true"#).await;
+        assert!(!shop.setup("invitation").exists() && !shop.setup("cluster_secret").exists());
+    }
+    let [mut shop, other] = shops;
+    let credential = shop.credential();
+    assert_ne!(credential.name, other.credential().name);
+    let late = Machine::new();
+    late.assert_fails(
+        &format!("serve --join {invitation} {}", late.ports),
+        "already used",
+    );
+
+    shop.kill();
+    fs::remove_dir_all(shop.data()).expect("the data exists");
+    shop.assert_fails("serve", "new invitation");
+    // A crash just before the credential is stored leaves only the key.
+    credential
+        .key_pair
+        .write(&shop.data())
+        .expect("it can be written");
+    shop.join(&invitation).await;
+    assert_eq!(shop.credential(), credential);
+
+    // A crash just after it leaves a leaf that has not synced.
+    hub.kill();
+    let mut unsynced = Machine::new();
+    credential
+        .write(&unsynced.data())
+        .expect("it can be written");
+    unsynced.join(&invitation).await;
+    unsynced.assert_closed().await;
+}
+
+#[tokio::test]
+async fn a_leaf_keeps_its_writes_with_a_new_invitation_and_its_key_with_a_bad_one() {
+    let hub = Machine::first_hub().await;
+    let first = hub.stdout("cluster invite --leaf shop7");
+    let mut shop = Machine::new();
+    shop.join(&first).await;
+    shop.retry("kv put state open").await;
+    hub.retry("kv get state").await;
+    shop.assert_fails("init", "already a leaf");
+    shop.kill();
+    hub.stdout("cluster forget shop7 --revoke");
+
+    let second = hub.stdout("cluster invite --leaf shop7");
+    let foreign = Invitation {
+        hub_key: KeyPair::random().public(),
+        seeds: vec![unused_address().to_string()],
+        ..Invitation::parse(&second).expect("an invitation")
+    };
+    let read = |shop: &Machine| fs::read(shop.data().join(CREDENTIAL_FILE)).expect("it exists");
+    let before = read(&shop);
+    shop.join(&foreign.reveal()).await;
+    assert!(shop.log().contains("another cluster"), "{}", shop.log());
+    assert_eq!(read(&shop), before);
+    shop.retry("kv put later yes").await;
+
+    shop.join(&second).await;
+    assert_eq!(hub.retry("kv get later").await, "yes");
+    for leftover in [format!("--join {first}"), "--join-file /nowhere".to_owned()] {
+        shop.serve(&leftover).await;
+        assert!(!shop.log().contains("new invitation"), "{}", shop.log());
+    }
+    assert_eq!(shop.retry("kv get state").await, "open");
+}
+
+#[test]
+fn no_message_repeats_a_misplaced_invitation() {
+    let machine = Machine::new();
+    for line in [
+        "serve --join hunter2",
+        "serve gvinvite1_hunter2",
+        "serve --join-file gvinvite1_hunter2",
+        "serve --help",
+        "dev",
+    ] {
+        let output = run(machine
+            .command(line)
+            .env("GRAPEVINE_JOIN", "gvinvite1_hunter2"));
+        assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
+    }
+}
