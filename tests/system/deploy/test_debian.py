@@ -26,8 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 PROGRAM = Path("/usr/bin/grapevine")
 CONFIG_DIRECTORY = Path("/etc/grapevine")
 CONFIG = CONFIG_DIRECTORY / "grapevine.toml"
-SECRET = CONFIG_DIRECTORY / "cluster_secret"
-DEFAULTS = Path("/etc/default/grapevine")
+SECRET = CONFIG_DIRECTORY / "setup/cluster_secret"
 DATA = Path("/var/lib/grapevine")
 
 
@@ -56,7 +55,7 @@ def contents(package, tmp_path_factory):
 
 @pytest.fixture
 def installation(package):
-    """Installs the package. Afterwards, it removes the package with its files and its user."""
+    """Installs the package, and runs `init`. Afterwards, it removes its files and its user."""
     if os.environ.get("DEB_INSTALL") != "1":
         pytest.skip("set DEB_INSTALL=1 on a machine that may be changed")
     if os.geteuid() != 0:
@@ -66,6 +65,8 @@ def installation(package):
         skip("Grapevine is already installed on this machine")
     try:
         run("dpkg", "--install", package)
+        assert not SECRET.exists(), "a leaf must have no secret"
+        grapevine("init")
         yield
     finally:
         run("dpkg", "--purge", "grapevine", check=False)
@@ -89,8 +90,7 @@ def grapevine(*arguments):
 @contextlib.contextmanager
 def service():
     """Runs the node like the systemd unit, but on free ports. Yields its URL."""
-    command = ["sh", "-c", f'. {DEFAULTS}; export GRAPEVINE_NAME; exec "$@"', "sh"]
-    command += [PROGRAM, "serve", "--config", CONFIG, "--http=127.0.0.1:0", "--peer=127.0.0.1:0"]
+    command = [PROGRAM, "serve", "--config", CONFIG, "--http=127.0.0.1:0", "--peer=127.0.0.1:0"]
     account = {"user": "grapevine", "group": "grapevine", "extra_groups": []}
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=ENVIRONMENT, **account) as process:
         try:
@@ -146,7 +146,7 @@ def test_lintian_finds_no_error(package):
 def test_the_installation_protects_the_secret_and_the_data(installation):
     assert permissions(CONFIG_DIRECTORY) == "drwxr-x--- root:grapevine"
     assert permissions(CONFIG) == "-rw-r--r-- root:root"
-    assert permissions(SECRET) == "-r-------- grapevine:grapevine"
+    assert permissions(SECRET) == "-rw------- grapevine:grapevine"
     assert permissions(DATA) == "drwx------ grapevine:grapevine"
     assert pwd.getpwnam("grapevine").pw_shell == "/usr/sbin/nologin"
     grapevine("secret", "show", SECRET)
@@ -177,9 +177,8 @@ def test_a_removal_keeps_the_configuration_and_a_purge_keeps_only_the_data(insta
 
     run("dpkg", "--remove", "grapevine")
     assert permissions(CONFIG) == "-rw-r--r-- root:root"
-    assert permissions(SECRET) == "-r-------- grapevine:grapevine"
+    assert permissions(SECRET) == "-rw------- grapevine:grapevine"
 
     assert run("dpkg", "--purge", "grapevine").stdout.count("is kept") == 1
     assert not CONFIG_DIRECTORY.exists()
-    assert not DEFAULTS.exists()
     assert (DATA / "data.redb").owner() == "grapevine"

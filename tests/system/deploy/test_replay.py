@@ -326,34 +326,51 @@ def test_containers_with_tls_become_healthy_and_replicate(network):
     check_write("Dockerfile with TLS", *urls, (files / "token").read_text().strip())
 
 
-def test_systemd_services_read_a_new_secret_and_replicate(network):
-    """Two machines with the unit and the settings of the package, changed as the docs say."""
+def test_systemd_services_join_by_invitation_and_read_a_new_secret(network):
+    """Two hubs and a leaf with the unit and the settings of the package, set up as the docs say."""
     unit = re.findall(r"^(\w+)=(.*)$", (DEPLOY / "systemd/grapevine.service").read_text(), re.M)
     user = 999
     values = dict(unit)
     assert "LoadCredential" not in values
-    secret = shell("grapevine secret new")
+
+    def sudo(machine, line):
+        with mock.patch.multiple(machine, user=0, environment={}):
+            return shell(machine.script(["grapevine", *line.split()])).strip()
+
     machines = []
-    secret_files = []
-    for name in ("one", "two"):
-        settings = directory(network.scratch / f"{name}-etc", user, 0o750)
+    setups = []
+    for name, kind in [("one", None), ("two", "hub"), ("shop", "leaf")]:
+        settings = directory(network.scratch / f"{name}-etc")
+        shell(f"cp {DEPLOY}/debian/grapevine.toml {settings}")
+        setup = directory(network.scratch / f"{name}-setup", user, 0o700)
         data = directory(network.scratch / name, user, int(values["StateDirectoryMode"], 8))
         mounts = {"/etc/grapevine": settings, f"/var/lib/{values['StateDirectory']}": data}
+        mounts[values["ReadWritePaths"].removeprefix("-")] = setup
         machine = Machine(network, name, user, mounts)
-        text = (DEPLOY / "debian/grapevine.toml").read_text().replace("127.0.0.1", machine.ip)
-        (settings / "grapevine.toml").write_text(text + 'seeds = ["one:7901"]\n')
-        secret_files.append(settings / "cluster_secret")
-        shell(f"install -m 400 -o {user} /dev/stdin {secret_files[-1]}", input=secret)
         machine.environment = dict(
             value.split("=", 1) for key, value in unit if key == "Environment"
         )
-        machine.environment["GRAPEVINE_NAME"] = name
+        serve = values["ExecStart"].removeprefix("/usr/bin/").split()
+        is_ready = partial(machine.succeeds, ["curl", "-f", "http://127.0.0.1:7801/readyz"])
+        # The package starts the service before the operator sets it up.
+        machine.start(serve)
+        until(f"the first start of {name}", is_ready)
+        if kind:
+            (setup / "invitation").write_text(sudo(machines[0], f"cluster invite --{kind} {name}"))
+        else:
+            sudo(machine, "init")
+        machine.kill()
+        machine.start(serve)
+        until(f"the setup of {name}", is_ready)
         machines.append(machine)
-    data = machines[0].environment["GRAPEVINE_DATA"]
-    token = shell(machines[0].script(["grapevine", "token", "bootstrap", "--data", data])).strip()
-    urls = [f"http://{machine.host}:7801" for machine in machines]
-    for machine, url in zip(machines, urls, strict=True):
-        machine.start(values["ExecStart"].removeprefix("/usr/bin/").split())
-        wait_for_200(f"{url}/v1/tokens", token)
+        setups.append(setup)
+    sudo(machines[2], "kv put state open")
+    sudo(machines[2], "cluster wait --members 3")
+    assert sudo(machines[1], "kv get state") == "open"
+    *secret_files, leaf_secret = (setup / "cluster_secret" for setup in setups)
+    assert not leaf_secret.exists()
+    sudo(machines[0], "cluster forget shop --revoke")
+    token = (setups[0] / "admin.token").read_text().strip()
+    urls = [f"http://{machine.host}:7801" for machine in machines[:2]]
     check_new_secret(urls[0], token, secret_files)
     check_write("deploy/systemd", *urls, token)
