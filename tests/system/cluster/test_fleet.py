@@ -20,9 +20,7 @@ NAMES = ["hub1", "hub2", "office", "shop1", "shop2", "proxy"]
 IPS = {name: f"10.0.0.{number}" for number, name in enumerate(NAMES, 2)}
 # The words of the guide's table of ports. shop2 reaches only its proxy.
 GROUPS = {"hubs": ["hub1", "hub2"], "shops": ["shop1", "proxy"], "office": ["office"]}
-# The files that the guide tells the reader to copy from hub1.
-COPIES = {"hub2": ["secret", "admin.token"]}
-COPIES |= {shop: ["secret", "shop.token"] for shop in ("shop1", "shop2")}
+READY = "curl -fs --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:7801/readyz"
 
 
 class Host:
@@ -39,7 +37,6 @@ class Host:
         self.run(f"""ip link add eth0 type veth peer name {name} netns {os.getpid()}
             ip address add {IPS[name]}/24 dev eth0
             ip link set lo up; ip link set eth0 up
-            ip route add default via 10.0.0.1
             iptables -P INPUT DROP
             iptables -A INPUT -i lo -j ACCEPT
             iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT""")
@@ -136,12 +133,14 @@ def follow_guide(hosts):
     blocks = re.findall(r"(?s)```sh\n# On (.*?)\n(.*?)```", GUIDE)
     assert len(blocks) == GUIDE.count("```sh")
     outputs = {}
-    for names, script in blocks:
-        for name in names.split(" and "):
-            for file in COPIES.get(name, []):
-                if not hosts[name].read(file):
-                    shutil.copy(hosts["hub1"].home / file, hosts[name].home)
-            outputs[name] = hosts[name].run(script)
+    invitation = ""
+    for name, script in blocks:
+        script = script.replace("INVITATION", invitation)
+        # This stands for the second terminal.
+        script = re.sub(r"(?m)^grapevine serve.*", rf"\g<0> 2> node.log &\n{READY}", script)
+        outputs[name] = hosts[name].run(script)
+        invitation = "".join(re.findall(r"gvinvite1_\S+", outputs[name]))
+    assert not any("gvinvite1_" in host.read("node.log") for host in hosts.values())
     assert "shop1" in outputs["hub2"]
     assert outputs["hub2"].split()[-1] == "open"
 
@@ -149,8 +148,8 @@ def follow_guide(hosts):
 def check_calls_reach_each_hub(hosts):
     """Only the voter can grant a lease, whichever hub nginx tries first."""
     for voter in GROUPS["hubs"]:
-        hosts["hub1"].run(f"grapevine cluster voters set {voter} --token-file admin.token")
-        hosts["shop2"].run(f"grapevine lock --token-file shop.token at-{voter} -- true")
+        hosts["hub1"].run(f"grapevine cluster voters set {voter}")
+        hosts["shop2"].run(f"grapevine lock at-{voter} -- true")
 
 
 def check_failover(hosts):
@@ -158,20 +157,24 @@ def check_failover(hosts):
     current = re.findall(r"a peer is connected.*(hub\d)", shop.read("node.log"))[-1]
     hosts[current].kill()
     other = hosts["hub1" if current == "hub2" else "hub2"]
-    shop.run("grapevine kv put shop2/state closed --token-file shop.token")
-    read = "grapevine kv get shop2/state --token-file admin.token 2>&1 || true"
+    shop.run("grapevine kv put shop2/state closed")
+    read = "grapevine kv get shop2/state 2>&1 || true"
     until("the write at the other hub", lambda: other.run(read).strip() == "closed")
 
 
 def expect_log(shop, variables, text):
     """Starts the shop again with other variables, and waits for a text in its log."""
     shop.kill()
+    until("the end of the node", lambda: not shop.run("ss -Hltn"))
     shop.run(f"""rm node.log
-        {variables} grapevine serve --name {shop.name} --data "$(mktemp -dp .)" --link metered \
-            --http 127.0.0.1:0 --cluster-secret-file secret \
-            --seed https://office.example/gv 2> node.log &""")
+        {variables} grapevine serve --seed https://office.example/gv 2> node.log &""")
     until(f"{text!r} in the log", lambda: text in shop.read("node.log"))
     assert "hunter2" not in shop.read("node.log")
+
+
+def test_two_hubs_and_a_shop_take_six_commands():
+    blocks = re.findall(r"(?s)```sh\n# On .*?\n(.*?)```", GUIDE.split("## 3. Check it")[0])
+    assert len("".join(blocks).splitlines()) == 6
 
 
 def test_the_guide_gives_a_fleet_that_works_through_nginx_and_a_proxy(hosts):
