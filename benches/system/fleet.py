@@ -95,8 +95,7 @@ class Fleet:
                 http=f"127.0.0.1:{CLIENT_PORT + number}",
                 peer=f"127.0.0.1:{PEER_PORT + number}",
                 seed=",".join(seed.peer for seed in self.nodes[:2]) or None,
-                link="metered" if number >= hubs else None,
-                cluster_secret_file=secret,
+                cluster_secret_file=secret if number < hubs else None,
             )
             node.timeout_s = LIMIT_S
             cleanup.callback(node.kill)
@@ -114,6 +113,10 @@ class Fleet:
     def join(self):
         for node in self.nodes[:2]:
             node.start(env=ENVIRONMENT)
+        if leaves := self.nodes[len(self.hubs) :]:
+            invitation = self.hubs[0].invite_leaves(len(leaves))
+            for node in leaves:
+                node.settings["join"] = invitation
         for node in self.nodes[2:]:
             node.spawn(env=ENVIRONMENT, stdout=subprocess.DEVNULL)
         for hub in self.hubs:

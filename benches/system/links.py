@@ -164,7 +164,8 @@ class SiteNode(Node):
     timeout_s = 600
 
     def __init__(self, row, name, site, ip, **settings):
-        settings |= {"peer": f"{ip}:7901", "cluster_secret_file": row.secret}
+        if not settings.get("join"):
+            settings |= {"peer": f"{ip}:7901", "cluster_secret_file": row.secret}
         super().__init__(row.options.program, row.directory, name, **settings)
         self.site = site
         row.nodes.append(self)
@@ -238,7 +239,8 @@ class Row:
             )
             for index, ip in enumerate(link.home_ips)
         ]
-        ship = SiteNode(self, "ship", link.ship, SHIP_IP, seed=seed, link=ship_link)
+        invitation = home[0].invite_leaves() if ship_link == "metered" else None
+        ship = SiteNode(self, "ship", link.ship, SHIP_IP, seed=seed, join=invitation)
         wait_for_cluster([ship, *home])
         return ship, home
 
@@ -534,10 +536,10 @@ def report_delays(row, what, seconds, goal_s, limit_s):
 
 def quiet(row, nodes, is_metered):
     options = row.options
-    if is_metered and "--link" not in subprocess.check_output(
+    if is_metered and "--join" not in subprocess.check_output(
         [options.program, "serve", "--help"], text=True
     ):
-        raise Skipped("this program has no --link")
+        raise Skipped("this program has no --join")
     link = Link(10 * MBIT, home_nodes=nodes - 1)
     ship, home = row.cluster(link, "metered" if is_metered else None)
     row.begin()

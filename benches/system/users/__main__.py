@@ -68,8 +68,7 @@ def start_cluster(stack, directory, program, has_layout):
     first.send("PUT", "/v1/admin/users/quota", QUOTA)
     if not has_layout:
         # While a leaf is off, the others retain all deletions.
-        settings = {"cluster": cluster.name, "cluster_secret_file": secret, "seed": first.peer}
-        leaf = start_node(stack, program, directory, "leaf", link="metered", **settings)
+        leaf = start_node(stack, program, directory, "leaf", join=first.invite_leaves())
         leaf.wait_until_ready()
         leaf.stop()
     return cluster.nodes

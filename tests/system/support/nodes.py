@@ -183,6 +183,11 @@ class Node:
     def status(self):
         return self.call("GET", "/v1/cluster").json()
 
+    def invite_leaves(self, uses=1):
+        """Returns the value of the setting `join` for leaves, which choose their own names."""
+        draft = {"kind": "leaf", "uses": uses}
+        return self.call("POST", "/v1/cluster/invitations", draft).json()["invitation"]
+
     def alive(self):
         return {member["name"] for member in self.status()["members"] if member["alive"]}
 
