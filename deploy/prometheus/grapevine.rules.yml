@@ -79,6 +79,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} peers; see /v1/cluster for the reason"
+      - alert: GrapevineJoinConflict
+        expr: grapevine_join_conflicts > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees an invitation or a name that too many nodes have used"
       - alert: GrapevineCollectionBlocked
         expr: max by (instance, peer, why) (grapevine_collection_blocked_seconds) > 0
         for: 1d

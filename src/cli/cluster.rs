@@ -1,8 +1,9 @@
-//! `grapevine cluster`: shows the members, waits for convergence, and removes members.
+//! `grapevine cluster`: shows the members, waits for convergence, invites and removes members.
 
 mod forget;
 pub(crate) mod health;
 mod hints;
+mod invitations;
 mod layout;
 pub(crate) mod ping;
 mod status;
@@ -27,7 +28,7 @@ const MEMBERS_PERIOD: Duration = Duration::from_millis(100);
 /// The consequence of `cluster voters set --anew`.
 const ANEW_NOTE: &str = "with --anew, all leases end, and their holders lose them";
 
-/// Show the cluster, wait for it, shard it, and remove members
+/// Show the cluster, wait for it, shard it, and invite or remove members
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
     /// Show the state of a node, its members and its warnings
@@ -40,6 +41,17 @@ pub(super) enum Action {
     /// List the members
     #[command(after_help = "Example:\n  grapevine cluster members --json")]
     Members,
+    /// Create the string with which a machine joins, and print it once
+    ///
+    /// The new machine runs `grapevine serve --join STRING`. To replace a leaf that has lost its
+    /// disk or was locked out, invite its name again.
+    #[command(after_help = "Examples:\n  grapevine cluster invite --leaf shop7\n  \
+            grapevine cluster invite --hub\n  \
+            grapevine cluster invite --leaf --uses 50 --expires 90d --seed https://office.example/")]
+    Invite(invitations::Invite),
+    /// List the invitations and the machines that have used them, or revoke one
+    #[command(after_help = "Example:\n  grapevine cluster invitations")]
+    Invitations(invitations::Invitations),
     /// Show the partitions of each member, the progress of a rebalance, and the nodes to back up
     #[command(after_help = "Example:\n  grapevine cluster layout")]
     Layout,
@@ -66,13 +78,16 @@ pub(super) enum Action {
     /// Remove members that will not come back, so that garbage collection does not wait for them
     ///
     /// If several members have the same name, removes those that are not alive. A removed member
-    /// rejoins if it comes back. To lock out a stolen machine, change the cluster secret and run
-    /// `token revoke-all`.
-    #[command(after_help = "Example:\n  grapevine cluster forget ship shop7")]
+    /// rejoins if it comes back. To lock out a stolen leaf, add --revoke.
+    #[command(after_help = "Examples:\n  grapevine cluster forget ship shop7\n  \
+            grapevine cluster forget shop7 --revoke")]
     Forget {
         /// Names of the members, or their replica ids from `cluster members --json`
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<String>,
+        /// Lock leaves out, alive or not: also revoke their keys, invitations and access tokens
+        #[arg(long)]
+        revoke: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -191,8 +206,16 @@ impl Action {
             Self::Locate { key } => {
                 output.emit(&client.cluster().locate(&key).await?, layout::location_text)?;
             }
+            Self::Invite(invite) => invite.run(client, output).await?,
+            Self::Invitations(invitations) => invitations.run(client, output).await?,
             Self::Forget {
                 members,
+                revoke: true,
+                confirmation,
+            } => forget::lock_out(&members, confirmation, client, output).await?,
+            Self::Forget {
+                members,
+                revoke: false,
                 confirmation,
             } => forget::run(&members, confirmation, client, output).await?,
             Self::Leave { seconds } => {

@@ -183,6 +183,14 @@ async fn lost_member(client: &Client, at: &TestNode, site: &TestCluster) -> Stri
     replica
 }
 
+/// Returns the id of a new invitation.
+async fn invite(client: &Client, http: &str) -> String {
+    let request = client.post(format!("{http}/v1/cluster/invitations"));
+    let response = request.json(&json!({"kind": "leaf"})).send().await;
+    let created: Value = response.expect("a response").json().await.expect("JSON");
+    created["id"].as_str().expect("an id").to_owned()
+}
+
 /// Returns a client that sends `token`.
 fn bearing(token: &str) -> Client {
     let mut headers = reqwest::header::HeaderMap::new();
@@ -256,6 +264,9 @@ async fn every_example_in_the_api_description_works() {
                     "forgetMember" => known.insert("id".to_owned(), lost.clone()),
                     "getToken" | "revokeToken" | "confirmToken" => {
                         known.insert("id".to_owned(), token)
+                    }
+                    "revokeInvitation" => {
+                        known.insert("id".to_owned(), invite(&client, &http).await)
                     }
                     "undoImport" => known.insert("id".to_owned(), import(&client, &http).await),
                     "getMessage" | "deleteMessage" => known.insert("id".to_owned(), message),

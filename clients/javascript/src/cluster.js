@@ -44,6 +44,29 @@ export class Cluster {
     });
     return { converged, disagreeing, uncompared };
   }
+  /**
+   * Creates the string with which a machine joins.
+   * @param {Schemas["InvitationDraft"]} draft @returns {Promise<Schemas["NewInvitation"]>}
+   */
+  invite(draft) {
+    return this.#client.request("POST", "/v1/cluster/invitations", { json: draft });
+  }
+  /** @param {Paging} [query] @returns {Promise<Page<Schemas["InvitationInfo"]>>} */
+  invitations(query) {
+    return this.#client.request("GET", "/v1/cluster/invitations", { query });
+  }
+  /** The machines that have used it stay. @param {string} id @returns {Promise<void>} */
+  revokeInvitation(id) {
+    return this.#client.request("DELETE", path("cluster", "invitations", id));
+  }
+  /**
+   * Removes a leaf, and revokes its key, its invitation and its access tokens.
+   * @param {string} name @returns {Promise<Schemas["LockOutReport"]>}
+   */
+  lockOut(name) {
+    const query = { revoke: true };
+    return this.#client.request("DELETE", path("cluster", "members", name), { query });
+  }
   /** Removes a member that will not come back. @param {string} replica @returns {Promise<void>} */
   remove(replica) {
     return this.#client.request("DELETE", path("cluster", "members", replica));

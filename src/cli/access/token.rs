@@ -77,7 +77,8 @@ enum Action {
     /// Revoke all tokens, also unknown ones, and print a new admin token once
     ///
     /// Use it after a machine with the cluster secret was stolen, when every node has only the new
-    /// secret. `token list` then shows the old tokens as suspended.
+    /// secret. `token list` then shows the old tokens as suspended. It also revokes all invitations.
+    /// Machines that have already joined stay, so check `cluster invitations` for strangers.
     #[command(after_help = "Example:\n  \
             grapevine token revoke-all --keep 0123456789abcdef0123456789abcdef --out new.token")]
     RevokeAll(RevokeAll),
@@ -166,6 +167,9 @@ struct New {
         conflicts_with = "prefix"
     )]
     key: Option<String>,
+    /// End the token when this leaf is locked out
+    #[arg(long, value_name = "NAME", conflicts_with = "data")]
+    leaf: Option<String>,
     /// Data directory of a stopped node. Use it if every admin token is lost
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -339,6 +343,7 @@ impl New {
             prefix: self.prefix.clone(),
             key: self.key.clone(),
             expires_in: self.days.map(|days| days * 86_400),
+            leaf: self.leaf.clone(),
         }
     }
 }
@@ -397,6 +402,11 @@ async fn create_offline(
     mut output: Output,
     create: impl AsyncFnOnce(Grants) -> Result<(Grant, Bearer), GrantError>,
 ) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !data.join(grapevine_secret::CREDENTIAL_FILE).exists(),
+        "this directory belongs to a leaf, and hubs accept no access token from a leaf; run the \
+         command on a hub"
+    );
     let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
     let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
     let store = opened

@@ -13,7 +13,8 @@ use std::{
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
     AccessTokenEpoch, Bearer, Collection, EntityId, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
-    InvalidGrant, RecordSchema, UserRule, closed_id, closing, is_closed,
+    InvalidGrant, LeafBinding, RecordSchema, RegistryEntry, UserRule, closed_id, closing,
+    is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
@@ -146,9 +147,19 @@ impl Grants {
         draft: GrantDraft,
         now_ms: u64,
     ) -> Result<(Grant, Bearer), GrantError> {
+        self.create_for_leaf(draft, None, now_ms).await
+    }
+
+    /// Like [`Self::create`], for a token that ends with `leaf`.
+    pub async fn create_for_leaf(
+        &self,
+        draft: GrantDraft,
+        leaf: Option<LeafBinding>,
+        now_ms: u64,
+    ) -> Result<(Grant, Bearer), GrantError> {
         self.reserve_slot(MAX_GRANTS, now_ms).await?;
         let bearer = draft.bearer(random()?);
-        let grant = Grant::new(&bearer, draft, now_ms)?;
+        let grant = Grant::new(&bearer, draft, now_ms)?.with_leaf(leaf)?;
         Ok((self.add(grant, false).await?, bearer))
     }
 
@@ -325,7 +336,17 @@ pub(super) fn find(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, St
 
 fn stored(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
     let entity = snapshot.entity(&id.entity_id())?;
-    Ok(entity.and_then(|entity| Grant::read(id, &entity)))
+    let grant = entity.and_then(|entity| Grant::read(id, &entity));
+    // The hub that has locked the leaf out may not have known this token.
+    if let Some(key) = grant.as_ref().and_then(|grant| grant.leaf()?.key) {
+        let entry = snapshot
+            .entity(&RegistryEntry::key_id(&key))?
+            .unwrap_or_default();
+        if !RegistryEntry::exists(&entry) || RegistryEntry::revocation(&entry).is_some() {
+            return Ok(None);
+        }
+    }
+    Ok(grant)
 }
 
 fn epoch(snapshot: &Snapshot) -> Result<AccessTokenEpoch, StoreError> {
@@ -361,6 +382,7 @@ fn put(
     let epoch = epoch_in(writer)?;
     Ok(writer.write(&grant.id().entity_id(), |edit| {
         let mut cells = vec![grant.put(edit.dot, edit.time)];
+        cells.extend(grant.put_leaf(edit.dot, edit.time));
         // The first token comes from a file, which may be older than the epoch.
         if !must_be_first {
             cells.extend(grant.confirm(epoch, edit.dot, edit.time));

@@ -95,6 +95,18 @@ pub(super) fn name() -> CheckedParser<String> {
     })
 }
 
+/// Checks the name of a node. The error describes the allowed names.
+pub fn parse_name(text: &str) -> Result<String, String> {
+    let parser = name();
+    (parser.parse)(text).ok_or(parser.description)
+}
+
+/// Checks one value of the setting `seeds`, and returns its normal form.
+#[must_use]
+pub fn parse_seed(text: &str) -> Option<String> {
+    (seed().parse)(text)
+}
+
 /// The path of a `kind` of file. A secret or a token itself is refused, because a path is shown in
 /// messages.
 pub(super) fn path(kind: &str) -> CheckedParser<PathBuf> {

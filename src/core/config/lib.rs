@@ -32,7 +32,7 @@ mod node_config;
 mod setting;
 mod setup;
 
-pub use allowed::{MAX_LIST_VALUES, resolve_address};
+pub use allowed::{MAX_LIST_VALUES, parse_name, parse_seed, resolve_address};
 pub use error::{ConfigError, Origin};
 #[cfg(feature = "clap")]
 pub use layers::{Layers, SETTINGS};

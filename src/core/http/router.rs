@@ -20,7 +20,7 @@ use crate::{
         metadata, recovery, schemas, tokens, unbind, users,
     },
     cluster::{
-        health, hints, layout, log_level,
+        health, hints, invitations, layout, log_level,
         members::{self, MAX_CONVERGENCE_WAIT, MAX_LEAVE_WAIT},
         metrics,
     },
@@ -169,6 +169,9 @@ fn system_routes() -> Routes {
     Routes::default()
         .route(Policy::READ, routes!(members::get))
         .route(Policy::ADMIN, routes!(members::forget))
+        .route(Policy::ADMIN, routes!(invitations::create))
+        .route(Policy::ADMIN, routes!(invitations::list))
+        .route(Policy::ADMIN, routes!(invitations::revoke))
         .route(convergence, routes!(members::convergence))
         .route(leave, routes!(members::leave))
         .route(Policy::READ, routes!(layout::get))

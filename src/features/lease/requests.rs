@@ -280,7 +280,7 @@ impl Leases {
         caller: &Caller,
         body: &VotersBody,
     ) -> Result<Voters, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.service.require_hub_admin(caller)?;
         self.service.require_cluster()?;
         let audit = caller.begin(Role::Admin, "voters put");
         let min_token = FencingToken::new(body.min_token);

@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::Member;
+use grapevine_cluster::{Member, registry::describe_entry};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{
-    AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId, RecordSchema, UserRule,
-    short_hash,
+    AccessTokenEpoch, Collection, EntityId, Grant, GrantId, PartitionId, RecordSchema,
+    RegistryEntry, UserRule, short_hash,
 };
 use grapevine_store::{Listing, PartitionState, Snapshot, Store, StoreError};
 use grapevine_util::{codec, mutex::lock};
@@ -43,7 +43,7 @@ struct AuditedCollection {
     entries: BTreeMap<String, AuditedEntry>,
 }
 
-/// A token, a member, a rule for a user, or the epoch of the tokens.
+/// A token, a member, a rule for a user, an invitation, a key, or the epoch of the tokens.
 #[derive(PartialEq, Eq)]
 struct AuditedEntry {
     /// A description; `None` if it was revoked or removed.
@@ -179,7 +179,10 @@ impl AuditedCollection {
         let has_remote_writes = before.lag_behind(now) > own_writes;
         for (key, entry) in &self.entries {
             let previous = last.entries.get(key);
-            if previous == Some(entry) || (Some(entry.writer) == own && !has_remote_writes) {
+            // A join is no request of a client, so nothing else writes it to the audit log.
+            let is_key = key.starts_with(RegistryEntry::Key.key_prefix());
+            let is_audited = Some(entry.writer) == own && !has_remote_writes && !is_key;
+            if previous == Some(entry) || is_audited {
                 continue;
             }
             let change = match (previous.map(|previous| &previous.detail), &entry.detail) {
@@ -234,6 +237,10 @@ fn entry(id: &EntityId, entity: &Entity) -> Option<AuditedEntry> {
                 short_hash(text.as_bytes())
             )
         })
+    } else if RegistryEntry::Invitation.subject(id).is_some() {
+        describe_entry(RegistryEntry::Invitation, entity)
+    } else if RegistryEntry::Key.subject(id).is_some() {
+        describe_entry(RegistryEntry::Key, entity)
     } else if UserRule::Block.subject(id).is_some() {
         UserRule::read(entity).map(|_| "a block".to_owned())
     } else if UserRule::Quota.subject(id).is_some() {

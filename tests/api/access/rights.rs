@@ -18,7 +18,10 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 29] = [
+const ADMIN: [&str; 32] = [
+    "createInvitation",
+    "listInvitations",
+    "revokeInvitation",
     "putSchema",
     "deleteSchema",
     "checkSchema",

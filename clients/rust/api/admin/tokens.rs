@@ -34,6 +34,9 @@ pub struct TokenDraft {
     #[serde(deserialize_with = "duration::optional_seconds")]
     #[schema(value_type = Option<DurationSchema>)]
     pub expires_in: Option<u64>,
+    /// The name of a leaf. The token ends when that leaf is locked out, and cannot be `admin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaf: Option<String>,
 }
 
 /// A role for a part of the data.
@@ -85,6 +88,9 @@ pub struct TokenInfo {
     pub expires_at: Option<String>,
     /// True if all tokens were revoked, and no admin has confirmed this one since. It is refused.
     pub suspended: bool,
+    /// The name of the leaf with which the token ends, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaf: Option<String>,
 }
 
 /// The rights that a token must have to be confirmed. The fields are those of the token.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use grapevine_api::{ClusterStatus, Converged, LeaveResult, Nothing};
+use grapevine_api::{ClusterStatus, Converged, LeaveResult, LockOutReport, Nothing};
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_service::{Convergence, name_list, rebalance};
 use serde::Deserialize;
@@ -107,23 +107,42 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
         .with("uncompared", json!(uncompared)))
 }
 
-/// Remove a lost member
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ForgetQuery {
+    /// Lock a leaf out, alive or not: also revoke its key, its invitation and its access tokens.
+    #[param(value_type = Option<bool>, example = false)]
+    revoke: Option<String>,
+}
+
+/// Remove a lost member, or lock out a leaf
 ///
-/// Use this for a member that will not come back.
+/// Without `revoke`, the member rejoins if it comes back.
 #[utoipa::path(
     delete, path = "/v1/cluster/members/{id}", tag = "admin: cluster", operation_id = "forgetMember",
-    params((
-        "id" = String, Path, description = "The replica id of the member",
-        example = "01974c2e-8a00-7000-8000-00000000000a",
-        pattern = "^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$"
-    )),
+    params(
+        (
+            "id" = String, Path,
+            description = "The replica id of the member; with `revoke`, also its name or its key",
+            example = "01974c2e-8a00-7000-8000-00000000000a", pattern = "^[0-9A-Za-z._-]{1,64}$"
+        ),
+        ForgetQuery
+    ),
     responses(
+        (status = 200, description = "The leaf is locked out", body = LockOutReport),
         (status = 204, description = "The member is removed"),
         (status = 404, description = "There is no such member"),
-        (status = 409, description = "The member is alive, or this node is a leaf")
+        (
+            status = 409,
+            description = "The member is alive; with `revoke`, it is a hub; or this node is a leaf"
+        )
     )
 )]
-pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQuery>) -> ApiResult {
+    if flag("revoke", request.query.revoke.as_deref())? {
+        return ok_json(&request.state.lock_out(&request.caller, &id).await?);
+    }
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");
         Problem::malformed("id", detail)

@@ -2,6 +2,7 @@
 
 pub(super) mod health;
 pub(super) mod hints;
+pub(super) mod invitations;
 pub(super) mod layout;
 pub(super) mod log_level;
 pub(super) mod members;

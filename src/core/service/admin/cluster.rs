@@ -71,6 +71,9 @@ impl Service {
         let damaged = snapshot.state().damaged().iter();
         let mut warnings = Vec::from_iter(damage_warning(&members));
         warnings.extend(self.cluster.membership_warnings());
+        if let Ok(registry) = self.registry().read().await {
+            warnings.extend(registry.warnings());
+        }
         Ok(ClusterStatus {
             damaged: damaged
                 .take(MAX_DAMAGED_LISTED)
@@ -285,6 +288,7 @@ impl Service {
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
         caller.check_sees_cluster()?;
         self.cluster.measure(out).await;
+        self.measure_registry(out).await;
         measure_sharding(self.router.map().as_deref(), out);
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());

@@ -2,6 +2,8 @@
 
 pub(crate) mod bundles;
 pub(crate) mod cluster;
+mod invitation_terms;
+mod invitations;
 pub(crate) mod metadata;
 pub(crate) mod purge;
 pub(crate) mod recovery;

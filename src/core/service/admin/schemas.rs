@@ -57,7 +57,7 @@ impl Service {
         prefix: &str,
         text: &str,
     ) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let schema = compile(prefix, text).await?.definition;
         let stored = self.schemas.get(&self.store.snapshot())?;
         if stored.prefixes().count() >= MAX_SCHEMAS
@@ -72,7 +72,7 @@ impl Service {
 
     /// Deletes a schema with its indexes. The records stay.
     pub async fn delete_schema(&self, caller: &Caller, prefix: &str) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         self.get_schema(caller, prefix)?;
         self.write_schema(caller, "schema delete", prefix, None)
             .await

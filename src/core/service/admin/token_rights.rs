@@ -86,7 +86,7 @@ fn read_limit(collection: Collection, right: &AccessRight) -> Result<Limit, Serv
     }
 }
 
-fn read_role(name: &str) -> Result<Role, ServiceError> {
+pub(super) fn read_role(name: &str) -> Result<Role, ServiceError> {
     Role::from_name(name).ok_or_else(|| {
         let names = Role::ALL.map(Role::name).join(", ");
         ServiceError::invalid("role", format!("role must be one of: {names}"))
@@ -124,6 +124,7 @@ pub(crate) fn info(grant: &Grant, suspended: bool) -> TokenInfo {
         created_at: to_api::time(grant.created_ms()),
         expires_at: grant.expires_ms().map(to_api::time),
         suspended,
+        leaf: grant.leaf().map(|leaf| leaf.name.clone()),
     }
 }
 

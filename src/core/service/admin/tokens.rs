@@ -20,19 +20,23 @@ impl Service {
         caller: &Caller,
         draft: TokenDraft,
     ) -> Result<NewToken, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let now_ms = self.now_ms();
+        let leaf = match draft.leaf.clone() {
+            Some(name) => Some(self.leaf_binding(name).await?),
+            None => None,
+        };
         let draft = grant_draft(draft, now_ms)?;
         let grants = self.grants_for(caller);
-        audit_creation(caller, CREATE, grants.create(draft, now_ms)).await
+        audit_creation(caller, CREATE, grants.create_for_leaf(draft, leaf, now_ms)).await
     }
 
     /// Creates the first access token. It has the role `admin`, and from then on every request
     /// needs a token.
     pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let creating = self.grants.create_first(self.now_ms());
@@ -46,7 +50,7 @@ impl Service {
         caller: &Caller,
         body: RevokeAllBody,
     ) -> Result<NewToken, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         self.check_token_creation().await?;
         let _writing = self.begin_writing()?;
         let keep: Option<_> = body.keep.iter().map(|id| GrantId::parse(id)).collect();
@@ -79,7 +83,7 @@ impl Service {
         id: GrantId,
         rights: Option<TokenRights>,
     ) -> Result<TokenInfo, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens confirm");
         let audited = audited.with_entity(&id.entity_id());
@@ -135,8 +139,9 @@ impl Service {
         caller.require(Role::Admin)?;
         let tokens = self.reader(caller, DataView::Local(self.store.snapshot()));
         let epoch = self.grants.epoch()?;
-        let tokens = tokens.list(Collection::Tokens, request, move |_, id, entity| {
-            let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, entity));
+        let grants = self.grants.clone();
+        let tokens = tokens.list(Collection::Tokens, request, move |_, id, _| {
+            let grant = GrantId::parse(id.key()).map_or(Ok(None), |id| grants.find(id))?;
             let info = grant.map(|grant| info(&grant, grant.is_suspended(epoch)));
             info.as_ref().map(to_api::json).transpose()
         });
@@ -161,7 +166,7 @@ impl Service {
 
     /// Revokes an access token.
     pub async fn revoke_token(&self, caller: &Caller, id: GrantId) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let _writing = self.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens revoke");
         let audited = audited.with_entity(&id.entity_id());

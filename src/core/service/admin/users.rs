@@ -58,7 +58,7 @@ impl Service {
 
     /// Blocks or unblocks a user.
     pub async fn set_block(&self, caller: &Caller, body: BlockBody) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let id = rule_id(UserRule::Block, "user", &body.user)?;
         if !body.blocked {
             return self.set_rule(caller, "users unblock", id, None).await;
@@ -76,7 +76,7 @@ impl Service {
 
     /// Sets the quota of a prefix, or restores the default.
     pub async fn set_quota(&self, caller: &Caller, body: QuotaBody) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let id = rule_id(UserRule::Quota, "prefix", &body.prefix)?;
         if let (Some(_), prefix) = Right::split_collection(&body.prefix)
             && !prefix.is_empty()

@@ -41,7 +41,7 @@ impl Service {
         body: UnbindBody,
     ) -> BoxFuture<'a, Result<(UnbindReport, String), ServiceError>> {
         Box::pin(async move {
-            caller.require(Role::Admin)?;
+            self.require_hub_admin(caller)?;
             let (operation, subject) = match (&body.key, &body.prefix, &body.reset) {
                 (Some(key), None, None) => ("leases unbind", entity_id(Collection::Fences, key)?),
                 (None, Some(prefix), None) => {

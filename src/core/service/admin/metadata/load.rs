@@ -24,6 +24,7 @@ impl Service {
             let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
             return Ok(self.write(caller, session, write).await?.1);
         }
+        self.require_hub_admin(caller)?;
         // Every node has the fences, so this write goes to no replica.
         let Metadata::Holder(token) = item.data else {
             return Err(invalid());

@@ -52,7 +52,7 @@ impl Service {
         caller: &'a Caller,
         options: RecoveryOptions,
     ) -> Result<Recovery<'a>, ServiceError> {
-        caller.require(Role::Admin)?;
+        self.require_hub_admin(caller)?;
         let filter = RecoveryFilter::new(&options.collections, &options.prefix);
         let filter =
             filter.map_err(|error| ServiceError::malformed("collection", error.to_string()))?;

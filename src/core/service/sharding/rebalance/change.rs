@@ -32,7 +32,7 @@ pub fn rebalance<'a>(
     body: &'a RebalanceBody,
 ) -> BoxFuture<'a, Result<RebalancePlan, ServiceError>> {
     Box::pin(async move {
-        caller.require(Role::Admin)?;
+        service.require_hub_admin(caller)?;
         service.require_cluster()?;
         let audited = (!body.dry_run).then(|| caller.begin(Role::Admin, "cluster rebalance"));
         let plan = match &body.replace {

@@ -1,0 +1,134 @@
+//! `cluster invite` and `cluster invitations`: the strings with which machines join.
+
+use clap::{ArgGroup, Args, Subcommand};
+use grapevine_client::{ApiDuration, Client, InvitationDraft, InvitationInfo};
+use grapevine_secret::{Invitation, Secret};
+use serde_json::json;
+
+use crate::terminal::{Column, ListLimit, Output, counted, or_dash, printable};
+
+/// The flags of `cluster invite`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("kind").required(true)))]
+pub(crate) struct Invite {
+    /// Invite a leaf, such as a shop. It gets a key of its own
+    #[arg(long, group = "kind")]
+    leaf: bool,
+    /// Invite a hub. It gets the cluster secret
+    #[arg(long, group = "kind")]
+    hub: bool,
+    /// Name of the new node [default: its host name]
+    name: Option<String>,
+    /// Number of machines that can join, as for a disk image
+    #[arg(long, default_value_t = 1, value_name = "COUNT")]
+    uses: usize,
+    /// Lifetime, such as 2h or 90d [default: 7d for a leaf, 1d for a hub]
+    #[arg(long, value_name = "DURATION")]
+    expires: Option<ApiDuration>,
+    /// Peer address of a hub, or its HTTPS URL for a leaf. Repeat it for more [default: the
+    /// advertised addresses of the hubs]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    seed: Vec<String>,
+    /// Role of the node's own access token [default: write for a leaf, admin for a hub]
+    #[arg(long, value_parser = ["none", "metrics", "read", "add", "write", "admin"])]
+    role: Option<String>,
+}
+
+/// The flags of `cluster invitations`.
+#[derive(Debug, Args)]
+pub(crate) struct Invitations {
+    #[command(subcommand)]
+    action: Option<Action>,
+    #[command(flatten)]
+    limit: ListLimit,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Revoke invitations. The machines that have used them stay members
+    #[command(after_help = "Example:\n  grapevine cluster invitations revoke 0123456789abcdef")]
+    Revoke {
+        /// Ids from `cluster invitations`, or the invitations themselves
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<String>,
+    },
+}
+
+const COLUMNS: &[Column<InvitationInfo>] = &[
+    ("ID", |invitation| invitation.id.clone()),
+    ("KIND", |invitation| invitation.kind.clone()),
+    ("NAME", |invitation| or_dash(invitation.name.as_ref())),
+    ("STATE", |invitation| invitation.state.clone()),
+    ("USES", |invitation| {
+        format!("{}/{}", invitation.joined.len(), invitation.uses)
+    }),
+    ("UNTIL", |invitation| invitation.expires_at.clone()),
+    ("JOINED", joined_text),
+];
+
+impl Invite {
+    /// Prints only the string on standard output, so that a script can pass it on.
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let kind = if self.hub && !self.leaf {
+            "hub"
+        } else {
+            "leaf"
+        };
+        let draft = InvitationDraft {
+            kind: kind.to_owned(),
+            name: self.name,
+            uses: Some(self.uses),
+            expires_in: self.expires.map(|lifetime| lifetime.0.as_secs()),
+            seeds: self.seed,
+            role: self.role,
+        };
+        let created = client.cluster().invite(&draft).await?;
+        let summary = format!(
+            "the invitation {} lets {} join at {} until {}. Keep it secret, and run `grapevine \
+             serve --join STRING` on the new {kind}",
+            created.info.id,
+            counted(self.uses, "machine", "machines"),
+            created.seeds.join(", "),
+            created.info.expires_at,
+        );
+        eprintln!("grapevine: {}", printable(&summary));
+        for warning in &created.warnings {
+            eprintln!("grapevine: warning: {}", printable(warning));
+        }
+        output.emit(&created, |created| printable(&created.invitation))
+    }
+}
+
+impl Invitations {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let Some(Action::Revoke { ids }) = self.action else {
+            return self
+                .limit
+                .print(output, client.cluster().invitations(), COLUMNS)
+                .await;
+        };
+        for id in ids {
+            // The id is part of a URL, which a proxy may log.
+            let id = if Secret::is_like(&id) {
+                Invitation::parse(&id)?.secret.id()
+            } else {
+                id
+            };
+            client.cluster().revoke_invitation(&id).await?;
+            output.emit_text(
+                &json!({ "id": id, "revoked": true }),
+                &format!("revoked {id}"),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+fn joined_text(invitation: &InvitationInfo) -> String {
+    let names = invitation.joined.iter().map(|node| {
+        let note = if node.revoked { " (revoked)" } else { "" };
+        format!("{}{note}", node.name)
+    });
+    let names: Vec<String> = names.collect();
+    or_dash((!names.is_empty()).then(|| grapevine_cluster::name_list(&names)))
+}
