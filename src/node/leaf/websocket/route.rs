@@ -1,5 +1,5 @@
 //! The route at which a hub accepts leaves. It needs no access token, because the handshake that
-//! follows proves the cluster secret.
+//! follows proves the key of the leaf.
 
 use std::{net::SocketAddr, sync::Arc};
 

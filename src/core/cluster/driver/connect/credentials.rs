@@ -1,11 +1,12 @@
 //! Checks the secret or the key of a peer: at the handshake, and for as long as its link is open.
 //!
 //! Invariant: on a sealed link, an introduction says `metered` if and only if the peer has the key
-//! of a leaf, and it then has the name of that key. The layers above rely on this.
+//! of a leaf, and it then has the name and the ids of that leaf. The layers above rely on this.
 
 use std::{future::pending, mem::replace, pin::pin};
 
-use grapevine_model::PartitionId;
+use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::{LeafId, PartitionId};
 use grapevine_secret::PublicKey;
 use grapevine_store::StoreError;
 use grapevine_sync::PeerInfo;
@@ -26,7 +27,7 @@ pub(crate) enum CredentialError {
          was restored from an older backup; the leaf then needs a new invitation, and keeps its data"
     )]
     UnknownKey,
-    #[error("the key of the leaf {0} is valid only for a leaf with that name")]
+    #[error("the key of the leaf {0} is valid only for a leaf with that name and its own ids")]
     Impersonation(String),
     #[error("a leaf must not have the cluster secret; use `grapevine cluster invite --leaf`")]
     LeafWithSecret,
@@ -43,11 +44,13 @@ pub(crate) fn leaf_name(shared: &Shared, key: &PublicKey) -> Result<String, Cred
     }
 }
 
-/// Checks that the introduction of a peer agrees with its identity.
+/// Checks that the introduction of a peer agrees with its identity. During the handover of a
+/// replica id, a node has no ids.
 pub(crate) fn check_introduction(
     shared: &Shared,
     identity: PeerIdentity,
     theirs: &PeerInfo,
+    is_handover: bool,
 ) -> Result<(), CredentialError> {
     match identity {
         PeerIdentity::Secret(_) | PeerIdentity::Hub if theirs.metered => {
@@ -56,7 +59,12 @@ pub(crate) fn check_introduction(
         PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
         PeerIdentity::Leaf(key) => {
             let name = leaf_name(shared, &key)?;
-            if theirs.metered && theirs.name == name {
+            let leaf = LeafId::new(&name);
+            let has_own_ids = leaf.owns(theirs.replica) && leaf.owns_store(theirs.store);
+            let has_no_ids = is_handover
+                && theirs.store.is_nil()
+                && theirs.replica == ReplicaId::from_bytes([0; 16]);
+            if theirs.metered && theirs.name == name && (has_own_ids || has_no_ids) {
                 Ok(())
             } else {
                 Err(CredentialError::Impersonation(name))

@@ -1,6 +1,7 @@
 //! The handshake of a connection: the admission, and the introductions of both sides.
 
 use std::{
+    mem,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -9,7 +10,11 @@ use grapevine_sync::{
     EndpointId, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
-use tokio::{sync::OwnedSemaphorePermit, time::timeout};
+use tokio::{
+    io::{self, AsyncReadExt as _},
+    sync::OwnedSemaphorePermit,
+    time::timeout,
+};
 
 use super::{
     applicant::Applicant,
@@ -22,7 +27,7 @@ use crate::{
     lost_time::undate_records,
     transport::{
         AdmissionError, AdmittedConnection, Connection, Frame, FrameError, Link, LinkReceiver,
-        PeerIdentity, Received, Role, admit,
+        MAX_CHUNK_BYTES, PeerIdentity, Received, Role, admit,
     },
 };
 
@@ -113,6 +118,12 @@ pub(crate) async fn establish(
             connection: admitted.connection,
         }));
     }
+    if let PeerIdentity::Leaf(key) = admitted.identity
+        && let Err(error) = credentials::leaf_name(shared, &key)
+    {
+        refuse_key(shared, admitted.connection, &error).await;
+        return Err(HandshakeError::Credential(error));
+    }
     let handshake = introduce(shared, admitted, role, purpose, began).await?;
     Ok(Counterpart::Peer(Box::new(handshake)))
 }
@@ -130,12 +141,6 @@ async fn introduce(
     let identity = admitted.identity;
     let traffic = shared.accounts.open();
     let mut link = Link::open(admitted.connection, &config.link, Arc::clone(&traffic));
-    // A leaf that is locked out gets the reason, and not our introduction.
-    if let PeerIdentity::Leaf(key) = identity
-        && let Err(error) = credentials::leaf_name(shared, &key)
-    {
-        return Err(refuse_credential(&mut link, error).await);
-    }
     let local_hello = shared.hello(version).ok_or(HandshakeError::NotReady)?;
     let hello = match purpose {
         Purpose::Data => Message::Hello(local_hello.clone()),
@@ -154,8 +159,12 @@ async fn introduce(
         }
         _ => return Err(HandshakeError::NoHello),
     };
-    if let Err(error) = credentials::check_introduction(shared, identity, &theirs) {
-        return Err(refuse_credential(&mut link, error).await);
+    let is_handover = purpose == Purpose::Calls(EndpointId::ReplicaIds);
+    if let Err(error) = credentials::check_introduction(shared, identity, &theirs, is_handover) {
+        send_refusal(&link, &error);
+        link.receiver.trust();
+        let _already_refused = linger(&mut link.receiver).await;
+        return Err(HandshakeError::Credential(error));
     }
     // The peer read its clock at some moment of the handshake. As far as a slow link explains that
     // its time looks old, its clock is not behind.
@@ -207,13 +216,21 @@ async fn introduce(
     })
 }
 
-async fn refuse_credential(link: &mut Link, error: CredentialError) -> HandshakeError {
+/// Sends only the reason, and not our introduction. The other side may be a stranger, so this node
+/// decodes none of its bytes.
+async fn refuse_key(shared: &Shared, mut connection: Connection, error: &CredentialError) {
+    let reading = mem::replace(&mut connection.reading, Box::new(io::empty()));
+    let link = Link::open(connection, &shared.config.link, Arc::default());
+    send_refusal(&link, error);
+    let mut reading = reading.take(MAX_CHUNK_BYTES as u64);
+    let _already_refused = timeout(LINGER, io::copy(&mut reading, &mut io::sink())).await;
+}
+
+fn send_refusal(link: &Link, error: &CredentialError) {
     if let Ok(frame) = Frame::encode(&Message::Refused(error.to_string())) {
         link.sender.send_control(frame);
     }
     link.sender.finish();
-    let _already_refused = linger(&mut link.receiver).await;
-    HandshakeError::Credential(error)
 }
 
 /// Returns the address under which a refused connection with `remote` is shown.
