@@ -10,6 +10,7 @@
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod events;
+pub(crate) mod invitations;
 pub(crate) mod nodes;
 pub(crate) mod ports;
 pub(crate) mod process;

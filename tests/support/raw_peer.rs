@@ -1,15 +1,17 @@
 //! A peer whose messages the test writes by hand.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use grapevine_cluster::transport::{
     Connection, Connector, Frame, Link, LinkConfig, LinkReceiver, LinkSender, Role, TcpConnector,
     Traffic, admit,
 };
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafId;
 use grapevine_secret::Keyring;
 use grapevine_sync::{Message, PROTOCOL_VERSION, PeerInfo, VersionRange};
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::{
     nodes::{TestNode, cluster_of},
@@ -35,31 +37,56 @@ impl RawPeer {
         number: u8,
         keyring: &Keyring,
     ) -> Self {
-        let connection = admitted(node, keyring).await;
-        let traffic = Arc::new(Traffic::default());
-        let link = Link::open(connection, &LinkConfig::default(), traffic);
-        let mut raw_peer = Self {
-            replica_of_node: replica(0),
-            sender: link.sender,
-            receiver: link.receiver,
-        };
+        Self::introduce(node, name, number, keyring, Message::Hello).await
+    }
+
+    /// Connects, and sends the message that `hello` makes of a valid introduction.
+    pub(crate) async fn introduce(
+        node: &TestNode,
+        name: &str,
+        number: u8,
+        keyring: &Keyring,
+        hello: impl FnOnce(PeerInfo) -> Message,
+    ) -> Self {
+        let mut raw_peer = Self::open(node, keyring).await;
         let Some(Message::Hello(theirs)) = raw_peer.next().await else {
             panic!("a node sends a hello first");
         };
         raw_peer.replica_of_node = theirs.replica;
         raw_peer.receiver.trust();
-        raw_peer.say(&Message::Hello(PeerInfo {
+        let leaf_id = keyring
+            .leaf()
+            .map(|_| LeafId::new(name).mint(Uuid::from_bytes([number; 16])));
+        raw_peer.say(&hello(PeerInfo {
             version: PROTOCOL_VERSION,
             name: name.to_owned(),
-            replica: replica(number),
-            store: uuid::Uuid::nil(),
+            replica: leaf_id.map_or(replica(number), |id| ReplicaId::from_bytes(id.into_bytes())),
+            store: leaf_id.unwrap_or_default(),
             // No server listens at this address.
             http: "127.0.0.1:1".to_owned(),
             peer: "127.0.0.1:1".to_owned(),
-            metered: false,
+            metered: leaf_id.is_some(),
             ..theirs
         }));
         raw_peer
+    }
+
+    /// Connects, but neither reads nor sends an introduction.
+    pub(crate) async fn open(node: &TestNode, keyring: &Keyring) -> Self {
+        let connection = admitted(node, keyring).await;
+        let traffic = Arc::new(Traffic::default());
+        let link = Link::open(connection, &LinkConfig::default(), traffic);
+        Self {
+            replica_of_node: replica(0),
+            sender: link.sender,
+            receiver: link.receiver,
+        }
+    }
+
+    /// Sends keep-alives often enough for every kind of link.
+    pub(crate) fn keep_alive(&self) {
+        self.sender
+            .set_keep_alive_period(Duration::from_millis(200));
     }
 
     pub(crate) fn say(&self, message: &Message) {

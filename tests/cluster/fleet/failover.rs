@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_config::NodeConfig;
 
 use super::{bundles::carry, uplink::hub_of};
 use crate::support::{
+    invitations::leaf_credential,
     nodes::{Kind, TestCluster, TestNode, all_equal, close, get, put, secrets, url},
     wait::eventually,
 };
@@ -69,16 +70,19 @@ async fn leaves_meet(address: fn(&TestNode) -> String) {
         config.advertise_peer = Some("127.0.0.1:1".to_owned());
         hubs.push(TestNode::start(config).await);
     }
+    let mut credentials = Vec::new();
+    for name in ["north", "south"] {
+        credentials.push((name, leaf_credential(&hubs[0], name).await));
+    }
     for (from, to) in [(0, 1), (1, 0)] {
         carry(&hubs[from], &hubs[to])
             .await
             .expect("the bundle is accepted");
     }
     let mut shops = Vec::new();
-    for (name, hub) in ["north", "south"].into_iter().zip(&hubs) {
+    for ((name, credential), hub) in credentials.into_iter().zip(&hubs) {
         let config = NodeConfig {
-            link: LinkKind::Metered,
-            cluster_secrets: secrets(),
+            leaf: Some(credential),
             seeds: vec![address(hub)],
             ..site.config(name, &[])
         };

@@ -4,13 +4,15 @@
 use std::time::Duration;
 
 use grapevine_cluster::{MemberStatus, Route};
-use grapevine_config::{LinkKind, NodeConfig};
+use grapevine_config::NodeConfig;
 use grapevine_model::{Collection, EntityId};
+use grapevine_secret::Secrets;
 use tokio::task::JoinSet;
 
 use crate::support::{
     client::{NodeClient, http_client},
     events::Events,
+    invitations::leaf_credential,
     nodes::{
         TestCluster, TestNode, all_equal, close, get, invented_session, put, secrets, sees_alive,
         url,
@@ -56,7 +58,8 @@ async fn ship_with(
     shape: Shape,
 ) -> (TestNode, ShapedProxy) {
     let link = ShapedProxy::start(shore.peer_addr().to_string(), shape).await;
-    config.link = LinkKind::Metered;
+    config.cluster_secrets = Secrets::default();
+    config.leaf = Some(leaf_credential(shore, &config.name).await);
     config.seeds = vec![link.address()];
     (TestNode::start(config).await, link)
 }

@@ -6,6 +6,7 @@ use futures_util::{SinkExt as _, StreamExt as _, future::select_all};
 use grapevine_cluster::driver::MAX_HANDSHAKES_OF_ONE;
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_lease::FencingToken;
+use grapevine_secret::{Invitation, InvitationSecret, Key, KeyPair, LeafCredential, NodeKind};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream, connect_async,
@@ -13,6 +14,7 @@ use tokio_tungstenite::{
 };
 
 use crate::support::{
+    invitations::invite,
     nodes::{Kind, TestCluster, TestNode, all_equal, close, get, put, secrets, url},
     wait::eventually,
 };
@@ -31,12 +33,24 @@ fn hub(site: &TestCluster) -> NodeConfig {
     }
 }
 
+/// Returns the settings of a leaf whose key no hub knows.
 fn leaf(site: &TestCluster, seeds: Vec<String>) -> NodeConfig {
+    let config = site.config("shop", &[]);
+    let key = KeyPair::random();
+    let invitation = Invitation {
+        kind: NodeKind::Leaf,
+        cluster: config.cluster.clone(),
+        name: None,
+        seeds: Vec::new(),
+        hub_key: key.public(),
+        secret: InvitationSecret::random(),
+    };
+    let credential = LeafCredential::new(&invitation, key, config.name.clone(), Key::random());
     NodeConfig {
         link: LinkKind::Metered,
-        cluster_secrets: secrets(),
+        leaf: Some(credential),
         seeds,
-        ..site.config("shop", &[])
+        ..config
     }
 }
 
@@ -61,14 +75,19 @@ async fn open_from(hub: &TestNode, client: &str) -> Socket {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leaf_syncs_and_calls_a_hub_whose_peer_port_it_cannot_reach() {
+async fn a_leaf_joins_syncs_and_calls_a_hub_whose_peer_port_it_cannot_reach() {
     let site = TestCluster::new();
     let mut config = hub(&site);
     config.advertise_peer = Some("127.0.0.1:1".to_owned());
     let office = TestNode::start(config).await;
     let large: Vec<u8> = (0..300_000).map(|_| rand::random()).collect();
     put(office.store(), "down", &large).await;
-    let shop = TestNode::start(leaf(&site, vec![url(&office)])).await;
+    let config = NodeConfig {
+        join: Some(invite(&office, "shop").await),
+        seeds: vec![url(&office)],
+        ..site.config("shop", &[])
+    };
+    let shop = TestNode::start(config).await;
     put(shop.store(), "up", &large).await;
     all_equal(&[&office, &shop]).await;
     assert_eq!(shop.sync_totals().handshakes, 1);
@@ -172,6 +191,7 @@ fn websockets_need_a_secret_a_leaf_that_dials_and_a_hub_that_accepts() {
         assert!(
             error(NodeConfig {
                 cluster_secrets,
+                leaf: None,
                 ..config
             })
             .contains("cluster secret")

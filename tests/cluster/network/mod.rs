@@ -3,6 +3,8 @@
 mod exchange;
 mod hostile_peer;
 mod invalid_messages;
+mod join;
+mod leaf_keys;
 mod links;
 mod secret;
 mod slow;

@@ -55,7 +55,7 @@ fn sealed(site: &TestCluster, name: &str, seeds: &[&TestNode]) -> NodeConfig {
 }
 
 /// Waits until `node` reports that it refused a peer for a reason that contains `words`.
-async fn refuses(node: &TestNode, words: &str) -> RefusedStatus {
+pub(super) async fn refuses(node: &TestNode, words: &str) -> RefusedStatus {
     eventually(words, async || {
         let refused = node.cluster().refused().into_iter();
         refused.into_iter().find(|of| of.reason.contains(words))
