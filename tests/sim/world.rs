@@ -178,7 +178,7 @@ impl World {
 
     pub(crate) fn leaf_id(&self, number: usize) -> Option<LeafId> {
         let has_key = self.settings.keyed_leaves.contains(&number);
-        has_key.then(|| LeafId::new(&format!("node {number}")))
+        has_key.then(|| LeafId::new(&format!("node-{number}")))
     }
 
     /// Returns a new replica id for a node.

@@ -12,6 +12,7 @@ mod failover;
 mod fleet;
 mod gc;
 mod idempotency_records;
+mod leaf_keys;
 mod leaves;
 mod links;
 mod lost_past;

@@ -11,6 +11,7 @@ use crate::{
     Coordinator, Service,
     cbor::Cbor,
     data::maps::query::SearchCall,
+    fencing::holders::VerifyHolderCall,
     quota::{deletions::DeletionsCall, report::UsageCall},
     sharding::{
         CapacityCall, ChangesCall, EventsCall, MessagesCall, RowsCall, SessionCall, VectorsCall,
@@ -55,6 +56,7 @@ impl Service {
         self.register::<VectorsCall>(&mut endpoint, self.clone());
         self.register::<ConfirmCall>(&mut endpoint, self.clone());
         self.register::<ConfirmOnHubsCall>(&mut endpoint, self.clone());
+        self.register::<VerifyHolderCall>(&mut endpoint, self.clone());
         self.register::<MessagesCall>(&mut endpoint, self.clone());
         self.register::<SessionCall>(&mut endpoint, self.clone());
         self.register::<CapacityCall>(&mut endpoint, self.clone());

@@ -1,12 +1,41 @@
 //! Prepares the first writes of a new holder: verifies its fencing token, and waits for the writes
 //! of earlier holders.
 
+use std::time::Duration;
+
 use grapevine_crdt::raw::Fence;
 use grapevine_model::{FeatureName, HolderRecord, PartitionSet};
 use grapevine_store::BatchWriter;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
-use super::checks::{holder_id, read_holder};
-use crate::{Caller, Command, Service, ServiceError, Write};
+use super::checks::{check_lease_text, holder_id, read_holder};
+use crate::{Call, Caller, Command, Handler, PeerInfo, Service, ServiceCall, ServiceError, Write};
+
+/// How long a leaf waits for the response of its hub, and then for the record of the holder.
+const HUB_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Asks a hub to verify and to store a holder, because it takes no fence from a leaf with a key.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct VerifyHolderCall(Fence);
+
+impl Call for VerifyHolderCall {
+    const NAME: &'static str = "verify-holder";
+    type Response = bool;
+    type Error = ServiceError;
+}
+
+impl ServiceCall for VerifyHolderCall {}
+
+impl Handler<VerifyHolderCall> for Service {
+    async fn admit_leaf(&self, _: &PeerInfo, call: VerifyHolderCall) -> Option<VerifyHolderCall> {
+        check_lease_text("lease", &call.0.lease).ok().map(|()| call)
+    }
+
+    async fn handle(&self, call: VerifyHolderCall) -> Result<bool, ServiceError> {
+        self.verify(&call.0).await
+    }
+}
 
 impl Service {
     /// Prepares the writes that give an entity a new fence. Such a write replaces the entity by
@@ -55,13 +84,46 @@ impl Service {
         if record.accepts(holder) {
             return Ok(true);
         }
-        if holder.token < record.token() || !hook.is_holder(holder).await? {
+        if holder.token < record.token() {
+            return Ok(false);
+        }
+        if self.store.identity().leaf.is_some() {
+            return self.verify_at_hub(holder).await;
+        }
+        if !hook.is_holder(holder).await? {
             return Ok(false);
         }
         let holder = holder.clone();
         self.store
             .write_batch(move |batch| record_holder(&holder, batch))
             .await?
+    }
+
+    /// Lets the hub verify a holder, and waits until sync has brought its record.
+    async fn verify_at_hub(&self, holder: &Fence) -> Result<bool, ServiceError> {
+        let unavailable = || {
+            let detail = "the hub of this leaf has not confirmed the fencing token; try again";
+            ServiceError::Unavailable(detail.to_owned())
+        };
+        let hub = self.connected_hub().ok_or_else(unavailable)?;
+        let call = VerifyHolderCall(holder.clone());
+        let response = self.call_member(hub, call, HUB_TIMEOUT).await;
+        if !response.map_err(|_| unavailable())? {
+            return Ok(false);
+        }
+        let mut changes = self.store.changes();
+        let arrival = async {
+            loop {
+                let record = read_holder(&*self.store.snapshot(), &holder.lease)?;
+                if record.token() >= holder.token {
+                    return Ok::<_, ServiceError>(record.accepts(holder));
+                }
+                changes.changed().await.map_err(|_| unavailable())?;
+            }
+        };
+        timeout(HUB_TIMEOUT, arrival)
+            .await
+            .map_err(|_| unavailable())?
     }
 }
 

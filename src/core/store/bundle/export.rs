@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Cursor, Cut, PartitionId};
+use grapevine_model::{Cursor, Cut, PartitionId, PartitionSet};
 use grapevine_secret::{KeyPair, PublicKey, SecretKeys};
 
 use super::{
@@ -92,6 +92,17 @@ impl Export {
         recipient: &PublicKey,
         attachment: &[u8],
     ) -> Result<Self, BundleError> {
+        // A leaf with system data that this hub lacks needs the whole partition, to reset its own.
+        if let ExportSource::Live(store) = &self.source
+            && store.identity().leaf.is_none()
+        {
+            let snapshot = store.snapshot();
+            for id in PartitionSet::SYSTEM.iter() {
+                if !(snapshot.state().partition(id).vector).includes(self.since.vector(id)) {
+                    self.since.set(id, VersionVector::default());
+                }
+            }
+        }
         self.sealer = Some(Box::new(Sealer::signed(sender, recipient, attachment)?));
         Ok(self)
     }

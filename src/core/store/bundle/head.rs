@@ -28,6 +28,8 @@ pub enum Admission {
 pub enum Plan {
     /// It merges the pages like a delta.
     Merge,
+    /// It merges a leaf's own entries, and takes neither its cluster mark nor its GC frontier.
+    OwnEntries,
     /// It merges the pages, and repairs the entities that differ nevertheless. The bundle has the
     /// whole partition, and each node has all deletions that the other has collected.
     Repair,
@@ -38,7 +40,8 @@ pub enum Plan {
     Skip,
     /// Nothing yet: the writer lacks deletions that were garbage-collected here. It rejoins the
     /// partition from the next bundle of this node, and sends its own edits again after that.
-    /// Or the writer has to learn first that this node has returned.
+    /// Or the writer has to learn first that this node has returned, or it is a leaf with system
+    /// data that the hubs lack.
     Defer,
     /// Nothing: this node does not have the partition.
     Absent,

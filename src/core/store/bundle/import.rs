@@ -15,6 +15,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 use super::{
     format::{BundleError, BundleHeader, BundleReader, PartitionHead, Section, damaged},
     head::{Admission, Plan},
+    leaf_rules::{LeafCheck, plan_at_leaf},
     partition_import::PartitionImport,
     seal::{SEALED_MAGIC, SIGNED_MAGIC, verify_sealed},
     stats::ImportStats,
@@ -56,6 +57,7 @@ struct BundleIndex {
     /// The pieces of the member list, which is not applied in its turn.
     member_list: Vec<Piece>,
     member_list_bytes: usize,
+    leaf_check: Option<LeafCheck>,
 }
 
 impl BundleIndex {
@@ -65,7 +67,12 @@ impl BundleIndex {
             Piece::Omission(partition) => {
                 self.omissions.insert(*partition);
             }
-            Piece::Page(_) | Piece::Done => {}
+            Piece::Page(entities) => {
+                if let (Some(check), Some(head)) = (&mut self.leaf_check, self.heads.last()) {
+                    check.check_page(head, entities);
+                }
+            }
+            Piece::Done => {}
         }
         let partition = PartitionId::member_list();
         if self.heads.last().map(|head| head.partition) == Some(partition) {
@@ -119,7 +126,12 @@ impl Importer {
         mut input: impl Read + Seek,
         admit: &mut dyn FnMut(&BundleHeader) -> Result<Admission, BundleError>,
     ) -> Result<ImportStats, BundleError> {
-        let mut index = BundleIndex::default();
+        let header = BundleReader::begin(&mut input)?.1;
+        input.rewind()?;
+        let mut index = BundleIndex {
+            leaf_check: LeafCheck::new(&header, self.store.snapshot().state()),
+            ..BundleIndex::default()
+        };
         let (header, mut imported) = walk(&mut input, &mut |piece| index.add(piece))?;
         if header.cluster != self.cluster {
             return Err(BundleError::Foreign {
@@ -136,7 +148,7 @@ impl Importer {
         }
         let mut missing: u64 = 0;
         for head in &index.heads {
-            match self.plan(head, admission, &index.omissions) {
+            match self.plan(head, admission, &index) {
                 Err(BundleError::Base { missing: more }) => missing = missing.saturating_add(more),
                 plan => drop(plan?),
             }
@@ -144,13 +156,14 @@ impl Importer {
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
+        let mut member_list = std::mem::take(&mut index.member_list).into_iter();
         let mut ops = PendingOps::new(&self.store);
         let mut apply = |piece| match piece {
             Piece::Partition(head) => {
                 if admit(&header)? != admission {
                     return Err(BundleError::ReaderEvicted);
                 }
-                let plan = self.plan(&head, admission, &index.omissions)?;
+                let plan = self.plan(&head, admission, &index)?;
                 imported.deferred += u64::from(plan == Plan::Defer);
                 imported
                     .skipped
@@ -168,7 +181,6 @@ impl Importer {
         // The member list comes first, so that garbage collection waits for a writer that has
         // returned before its data arrives. In our own return it comes last: it has the evictions,
         // which would make this node rejoin from its peers at the same time.
-        let mut member_list = index.member_list.into_iter();
         if !is_returning {
             member_list.try_for_each(&mut apply)?;
         }
@@ -190,14 +202,17 @@ impl Importer {
         &self,
         head: &PartitionHead,
         admission: Admission,
-        omissions: &BTreeSet<PartitionId>,
+        index: &BundleIndex,
     ) -> Result<Plan, BundleError> {
         let is_untrusted = admission == Admission::DataOnly;
-        if is_untrusted && PartitionSet::SYSTEM.contains(head.partition) {
+        let is_system = PartitionSet::SYSTEM.contains(head.partition);
+        if is_untrusted && is_system {
             return Ok(Plan::Skip);
         }
         let ahead_ms = head.clock.unix_ms().saturating_sub(self.now_unix_ms);
-        if ahead_ms > MAX_CLOCK_AHEAD_MS {
+        // A leaf must not move our clock so far that other hubs refuse it.
+        let max_ahead_ms = MAX_CLOCK_AHEAD_MS / if index.leaf_check.is_some() { 2 } else { 1 };
+        if ahead_ms > max_ahead_ms {
             return Err(BundleError::Clock { ahead_ms });
         }
         let snapshot = self.store.snapshot();
@@ -205,14 +220,21 @@ impl Importer {
         if !snapshot.state().present().contains(partition) {
             return Ok(Plan::Absent);
         }
+        if is_system && let Some(check) = &index.leaf_check {
+            return Ok(check.plan(head));
+        }
         let ours = snapshot.state().partition(partition);
         let missing = ours.vector.lag_behind(&head.base);
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
-        match head.plan(ours, admission)? {
+        let plan = match self.store.identity().leaf {
+            Some(leaf) if is_system => plan_at_leaf(leaf, &snapshot, head, admission)?,
+            Some(_) | None => head.plan(ours, admission)?,
+        };
+        match plan {
             Plan::Rejoin(_) if is_untrusted => Err(BundleError::Untrusted),
-            Plan::Rejoin(_) if omissions.contains(&partition) => {
+            Plan::Rejoin(_) if index.omissions.contains(&partition) => {
                 Err(BundleError::Omission { partition })
             }
             plan => Ok(plan),
@@ -339,7 +361,8 @@ impl<'a> PendingOps<'a> {
     fn begin(&mut self, head: PartitionHead, plan: Plan) {
         let snapshot = self.store.snapshot();
         let ours = snapshot.state().partition(head.partition);
-        self.current = PartitionImport::begin(head, plan, ours);
+        self.current = PartitionImport::begin(head, plan, ours)
+            .map(|import| import.at_leaf(self.store.identity().leaf));
         self.is_incomplete = false;
     }
 

@@ -20,6 +20,7 @@ mod format;
 mod head;
 mod head_compression;
 mod import;
+mod leaf_rules;
 mod partition_import;
 mod restore;
 mod seal;

@@ -1,8 +1,9 @@
 //! Turns the pages of one partition of a bundle into operations for the store.
 
-use grapevine_crdt::raw::{Entity, VersionVector};
+use grapevine_crdt::raw::{Entity, Seq, VersionVector};
 use grapevine_model::{
-    CellName, Claim, EntityCells, EntityState, Op, PartitionState, RejoinBuilder,
+    CellName, Claim, ClusterMark, EntityCells, EntityState, Frontier, LeafId, Op, PartitionState,
+    RejoinBuilder,
 };
 
 use super::{BundleError, PartitionHead, Plan};
@@ -20,13 +21,29 @@ pub struct PartitionImport {
 impl PartitionImport {
     /// Returns `None` if the plan is to import nothing.
     #[must_use]
-    pub fn begin(head: PartitionHead, plan: Plan, ours: &PartitionState) -> Option<Self> {
+    pub fn begin(mut head: PartitionHead, plan: Plan, ours: &PartitionState) -> Option<Self> {
         let rejoin = match plan {
             Plan::Merge | Plan::Repair => None,
+            Plan::OwnEntries => {
+                head.vector = head.vector.with([(ClusterMark::REPLICA, Seq::ZERO)]);
+                head.frontier = Frontier::default();
+                None
+            }
             Plan::Rejoin(cause) => Some((RejoinBuilder::new(cause), ours.vector.clone())),
             Plan::Skip | Plan::Defer | Plan::Absent => return None,
         };
         Some(Self { head, plan, rejoin })
+    }
+
+    /// Makes a rejoin of system data a reset, if this node is a `leaf` with a key.
+    pub(super) fn at_leaf(mut self, leaf: Option<LeafId>) -> Self {
+        if let Some((builder, base)) = &mut self.rejoin {
+            builder.set_leaf(leaf, self.head.partition);
+            if let Some(lower) = builder.reset_base(self.head.partition, base) {
+                *base = lower;
+            }
+        }
+        self
     }
 
     /// The head of the partition.

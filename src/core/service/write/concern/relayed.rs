@@ -119,7 +119,7 @@ impl Service {
     }
 
     /// Returns the store of the only peer of this leaf.
-    fn connected_hub(&self) -> Option<Uuid> {
+    pub(crate) fn connected_hub(&self) -> Option<Uuid> {
         let our_store = self.store.identity().store_id;
         let connected = self.cluster.driver()?.conditions();
         connected.keys().copied().find(|store| *store != our_store)

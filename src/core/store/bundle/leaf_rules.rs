@@ -1,0 +1,109 @@
+//! Decides how the system data in a bundle passes between a hub and a leaf with a key.
+//!
+//! The rule is that of links, [`LeafId::may_send`]. A hub leaves out a partition that breaks it.
+//! Its next bundle has that partition whole, and the leaf resets its own from there.
+
+use grapevine_crdt::raw::Timestamp;
+use grapevine_model::{EntityCells, LeafId, PartitionSet, RejoinCause};
+
+use super::{
+    format::{BundleError, BundleHeader, PartitionHead},
+    head::{Admission, Plan},
+};
+use crate::{DeltaBudget, Snapshot, State, StoreError};
+
+const PAGE: DeltaBudget = DeltaBudget {
+    entities: 1_000,
+    bytes: 1024 * 1024,
+};
+
+/// The check of a leaf's bundle, during its first reading.
+pub(super) struct LeafCheck {
+    leaf: LeafId,
+    ours: State,
+    refused: PartitionSet,
+}
+
+impl LeafCheck {
+    /// Returns `None` unless a leaf with a key has written the bundle. The caller of the import
+    /// compares the header with the signature.
+    pub(super) fn new(header: &BundleHeader, ours: &State) -> Option<Self> {
+        LeafId::is_leaf_store(header.store).then(|| Self {
+            leaf: LeafId::new(&header.node),
+            ours: ours.clone(),
+            refused: PartitionSet::EMPTY,
+        })
+    }
+
+    pub(super) fn check_page(&mut self, head: &PartitionHead, entities: &[EntityCells]) {
+        if !self.allows(head, entities) {
+            self.refused.insert(head.partition);
+        }
+    }
+
+    /// Returns the plan for a partition of the system. It is never a rejoin or a repair.
+    pub(super) fn plan(&self, head: &PartitionHead) -> Plan {
+        let ours = &self.ours.partition(head.partition).vector;
+        let is_complete = ours.includes(&head.base) && ours.includes(&head.frontier.vector);
+        if is_complete && self.allows(head, &[]) && !self.refused.contains(head.partition) {
+            Plan::OwnEntries
+        } else {
+            Plan::Defer
+        }
+    }
+
+    fn allows(&self, head: &PartitionHead, entities: &[EntityCells]) -> bool {
+        let ours = &self.ours.partition(head.partition).vector;
+        self.leaf
+            .may_send(head.partition, ours, &head.vector, entities)
+    }
+}
+
+/// Returns the plan of a leaf for a partition of the system. Each rejoin of it is a reset.
+pub(super) fn plan_at_leaf(
+    leaf: LeafId,
+    snapshot: &Snapshot,
+    head: &PartitionHead,
+    admission: Admission,
+) -> Result<Plan, BundleError> {
+    let ours = snapshot.state().partition(head.partition);
+    let plan = head.plan(ours, admission)?;
+    if !head.base.is_empty() || !ours.damaged.is_empty() {
+        return Ok(plan);
+    }
+    Ok(match newest_refused_write(leaf, snapshot, head)? {
+        Some(time) if time <= head.clock => Plan::Rejoin(RejoinCause::Frontier),
+        // The bundle is old. A reset would undo later revocations.
+        Some(_) if matches!(plan, Plan::Rejoin(_)) => Plan::Skip,
+        Some(_) | None => plan,
+    })
+}
+
+/// Returns the time of the newest write that the writer of the bundle lacks and would refuse.
+fn newest_refused_write(
+    leaf: LeafId,
+    snapshot: &Snapshot,
+    head: &PartitionHead,
+) -> Result<Option<Timestamp>, StoreError> {
+    let partition = head.partition;
+    let hub = &head.vector;
+    let ours = snapshot.state().partition(partition);
+    let is_accepted =
+        hub.includes(&ours.frontier.vector) && leaf.may_send(partition, hub, &ours.vector, &[]);
+    let mut newest = (!is_accepted).then(|| ours.frontier.rank.time());
+    let mut cursor = None;
+    loop {
+        let page = snapshot.delta(partition, hub, cursor, PAGE)?;
+        for entity in &page.entities {
+            for change in &entity.cells {
+                if !leaf.may_write(&entity.id, &change.field, &change.cell, [&ours.vector, hub]) {
+                    newest = newest.max(Some(change.cell.rank.time()));
+                }
+            }
+        }
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(newest);
+        }
+    }
+}
