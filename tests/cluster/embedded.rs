@@ -16,7 +16,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use grapevine::{ClientError, Condition, ContactBody, Node, NodeBuilder, ProblemKind, new_secret};
+use grapevine::{
+    ClientError, Condition, ContactBody, InvitationDraft, Node, NodeBuilder, ProblemKind,
+    new_secret,
+};
 use serde_json::json;
 
 use crate::support::{
@@ -195,6 +198,31 @@ async fn a_program_can_wait_for_its_first_download() -> Result<()> {
         assert_eq!(node.counters().list("").take(2_000).await?.len(), 1_000);
         assert!(office.wait_until_synced(DEADLINE).await);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_joins_by_invitation_and_can_cancel_the_wait_for_a_hub() -> Result<()> {
+    let site = TestCluster::new();
+    let office = builder(&site, "office")
+        .secret(&new_secret())
+        .start()
+        .await?;
+    let draft = InvitationDraft::leaf("kiosk");
+    let invitation = office.cluster().invite(&draft).await?.invitation;
+    let kiosk = builder(&site, "kiosk").join(&invitation);
+
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let waiting = kiosk.clone().seed(silent.local_addr()?);
+    tokio::select! {
+        result = waiting.start() => panic!("it did not wait: {result:?}"),
+        _connection = silent.accept() => {}
+    }
+
+    let kiosk = kiosk.start().await?;
+    kiosk.counters().increment("visits", 1).await?;
+    assert!(kiosk.wait_until_synced(DEADLINE).await);
+    assert_eq!(visits(&office).await?, 1);
     Ok(())
 }
 

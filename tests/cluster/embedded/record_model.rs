@@ -6,7 +6,7 @@
 use std::{fmt::Debug, fs};
 
 use anyhow::Result;
-use grapevine::{ClientError, Condition, Node, Record, Table, new_secret};
+use grapevine::{ClientError, Condition, Node, Record, Table};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -131,8 +131,7 @@ enum Puts {
 
 /// Metered nodes listen nowhere, so only bundles connect them.
 pub(super) async fn start_apart(site: &TestCluster) -> Result<[Node; 2]> {
-    let secret = new_secret();
-    let start = |name| builder(site, name).secret(&secret).metered().start();
+    let start = |name| builder(site, name).metered().start();
     Ok([start("office").await?, start("van").await?])
 }
 
