@@ -173,7 +173,7 @@ pub fn run() -> ExitCode {
             CliCommand::Salvage(salvage) => salvage.run(),
             CliCommand::Compact(compact) => compact.run(),
             CliCommand::RepairClock(repair) => repair.run(),
-            CliCommand::Secret(secret) => secret.run(),
+            CliCommand::Secret(secret) => secret.run().await,
             CliCommand::Cert(cert) => cert.run(),
             CliCommand::Bundle(bundle) => bundle.run().await,
             CliCommand::Backup(backup) => backup.run().await,

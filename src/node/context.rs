@@ -15,7 +15,7 @@ use grapevine_cluster::{
 };
 use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_secret::Keyring;
+use grapevine_secret::{Keyring, SecretFile};
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
@@ -38,6 +38,7 @@ pub(super) struct NodeContext {
     pub(super) store: Store,
     pub(super) checkpoints: Arc<Checkpoints>,
     pub(super) keyring: Keyring,
+    pub(super) secret_file: Option<Arc<SecretFile>>,
     pub(super) member_list: MemberList,
     pub(super) driver: Driver,
     pub(super) gossip: Gossip,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use self::operation::{METHODS, check, check_response, operations};
 use crate::support::{
     client::http_client,
-    nodes::{TestCluster, TestNode, url},
+    nodes::{TestCluster, TestNode, url, with_secret_file},
     wait::until,
 };
 
@@ -229,7 +229,7 @@ async fn every_example_in_the_api_description_works() {
     // One of the examples changes the log level.
     logging::start(&LogConfig::default(), "error");
     let site = TestCluster::new();
-    let here = site.start("here", &[]).secret().await;
+    let here = TestNode::start(with_secret_file(site.config("here", &[]))).await;
     let client = http_client();
     let http = url(&here);
     let description = described(&client, &http).await;

@@ -3,6 +3,7 @@
 mod certificate;
 mod first_token;
 mod hostile;
+mod rotation;
 mod sealed_files;
 mod secrets;
 mod stolen_laptop;

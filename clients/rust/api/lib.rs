@@ -51,6 +51,7 @@ pub use admin::recovery::{
     RecoveryReport,
 };
 pub use admin::schemas::{IndexStatus, InvalidRecord, SchemaEntry, SchemaError};
+pub use admin::secret::{RotationBlocker, RotationBody, RotationProgress};
 pub use admin::tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };

@@ -120,7 +120,7 @@ impl Restore {
             (None, Err(_)) => Secrets::default(),
         };
         Ok(FileKeys {
-            secrets: secrets.keys(""),
+            secrets: secrets.backup_keys(),
             file_key: None,
             needs_seal: !secrets.accept_anybody(),
         })

@@ -45,7 +45,7 @@ impl SecretFile {
         let Some(seal) = Seal::read(&mut input).with_context(cannot_read)? else {
             return Ok(FileAccess::Unsealed);
         };
-        let key = seal.key(&secrets.keys(""));
+        let key = seal.key(&secrets.backup_keys());
         Ok(key.map_or(FileAccess::ByNode, FileAccess::Key))
     }
 }

@@ -108,6 +108,7 @@ impl DevOptions {
                 Destination::create_new(&path)?.save_text(&Secret::random().reveal())?;
             }
             config.cluster_secrets = Secrets::read(&path)?;
+            config.cluster_secret_file = Some(path);
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use crate::{
     admin::{
         bundle::{self, MAX_IMPORT_TIME},
-        metadata, recovery, schemas, tokens, unbind, users,
+        metadata, recovery, schemas, secret, tokens, unbind, users,
     },
     cluster::{
         health, hints, invitations, layout, log_level,
@@ -195,6 +195,7 @@ fn system_routes() -> Routes {
         .route(read_by_post, routes!(schemas::check))
         .route(Policy::ADMIN, routes!(users::block))
         .route(Policy::ADMIN, routes!(users::quota))
+        .route(Policy::ADMIN, routes!(secret::rotate))
         .route(Policy::ADMIN, routes!(log_level::get))
         .route(Policy::ADMIN, routes!(log_level::put))
         .route(Policy::METRICS, routes!(metrics::get))

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Fingerprint, KeyPair, LeafCredential, Secret, SecretKeys, Secrets, secrets::NONE};
+use super::{
+    Fingerprint, JoinRequest, Key, KeyPair, LeafCredential, RotationState, Secret, SecretKeys,
+    Secrets, secrets::NONE,
+};
 
 /// The current keys of a node. The first is used to send; `None` stands for messages without a
 /// secret. There is at least one entry. Cheap to clone; all clones change together.
@@ -77,6 +80,12 @@ impl Keyring {
     #[must_use]
     pub fn secrets(&self) -> Secrets {
         self.state.borrow().secrets.clone()
+    }
+
+    /// See [`Secrets::rotation_state`].
+    #[must_use]
+    pub fn rotation_state(&self) -> Option<RotationState> {
+        self.state.borrow().secrets.rotation_state()
     }
 
     /// Returns the hubs' key, or two while the secret is replaced by one that is not its successor.

@@ -3,7 +3,7 @@
 //! Anyone with the secret can join the cluster: it seals gossip, peer connections and bundles.
 //! [`Secret`] is one secret and its text form. [`Secrets`] has the one or two secrets that a node
 //! was given. [`SecretKeys`] has the keys of one secret for one cluster. [`Keyring`] has the
-//! current keys of a running node, which may change.
+//! current keys of a running node, which follow its [`SecretFile`], also during a [`Rotation`].
 //!
 //! A leaf never has the secret. It makes a [`KeyPair`], sends the secret of its [`Invitation`] in a
 //! [`JoinRequest`], and then stores a [`LeafCredential`].
@@ -24,6 +24,8 @@ mod key;
 mod key_pair;
 mod keyring;
 mod keys;
+mod rotation;
+mod secret_file;
 mod secrets;
 mod value;
 
@@ -35,6 +37,8 @@ pub use key::Key;
 pub use key_pair::{KEY_FILE, KeyPair, PublicKey};
 pub use keyring::{Keyring, KeyringWriter};
 pub use keys::SecretKeys;
+pub use rotation::{Rotation, RotationState, SecretProof};
+pub use secret_file::SecretFile;
 pub use secrets::{SecretFileError, Secrets, warn_if_shared};
 pub(crate) use value::MAX_SECRETS;
 pub use value::{Fingerprint, Secret, SecretError};

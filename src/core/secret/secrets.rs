@@ -49,6 +49,21 @@ pub enum SecretFileError {
         /// The cause.
         source: SecretError,
     },
+    /// The file of a running node got the word `none`.
+    #[error("`none` in {} lets anybody join, and needs a restart", .0.display())]
+    NeedsRestart(PathBuf),
+    /// The file cannot be replaced.
+    #[error(
+        "the cluster secret file {} cannot be replaced: {source}; the node must own the file, and \
+         be able to write it and its directory",
+        path.display()
+    )]
+    Unwritable {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
 }
 
 impl Secrets {
@@ -116,12 +131,34 @@ impl Secrets {
         text
     }
 
-    /// Returns only the accepted secrets.
+    /// Returns the first accepted secret.
     #[must_use]
-    pub fn without_retired(&self) -> Self {
-        Self {
-            accepted: self.accepted.clone(),
-            retired: Vec::new(),
+    pub fn first(&self) -> Option<&Secret> {
+        self.accepted.iter().flatten().next()
+    }
+
+    /// Returns the retired secrets that are no longer accepted, the latest first.
+    pub fn retired(&self) -> impl Iterator<Item = &Secret> {
+        let is_accepted =
+            |secret: &Secret| self.accepted.iter().flatten().any(|other| other == secret);
+        self.retired
+            .iter()
+            .filter(move |secret| !is_accepted(secret))
+    }
+
+    /// Logs the fingerprints of the accepted secrets.
+    pub fn log_fingerprints(&self) {
+        let secrets = self.accepted.iter().flatten();
+        let mut fingerprints = secrets.map(|secret| secret.fingerprint().to_string());
+        let Some(sends_with) = fingerprints.next() else {
+            return;
+        };
+        let also_accepts = fingerprints.next().unwrap_or_default();
+        tracing::info!(%sends_with, also_accepts, "peers need one of these cluster secrets");
+        if self.accept_anybody() {
+            tracing::warn!(
+                "the cluster secrets include `none`, so peers without a secret can join"
+            );
         }
     }
 

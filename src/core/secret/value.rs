@@ -8,6 +8,7 @@ use core::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use rand::RngExt as _;
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 /// The prefix of the text form, so that people and secret scanners recognize it.
@@ -38,7 +39,7 @@ pub struct Secret {
 }
 
 /// Identifies a secret without revealing it: 32 bits of a hash.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Fingerprint(u32);
 
 /// Why a text is not a valid secret. The error does not repeat the text.

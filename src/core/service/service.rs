@@ -12,7 +12,7 @@ use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
 use grapevine_model::{PartitionSet, Retention, WriteConcern};
-use grapevine_secret::Keyring;
+use grapevine_secret::{Keyring, SecretFile};
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
@@ -67,6 +67,8 @@ pub struct ServiceOptions {
     /// The cluster secrets, of which peers must have one. If peers need no secret, nobody can
     /// create the first access token.
     pub peers: Option<Keyring>,
+    /// The file of these secrets, which a rotation changes.
+    pub secret_file: Option<Arc<SecretFile>>,
     /// Whether requests need no token until the first one is created.
     pub is_open: bool,
     /// The issuer whose JWTs are accepted. With one, every request needs a token.
@@ -119,6 +121,7 @@ impl From<&NodeConfig> for ServiceOptions {
             checkpoints: None,
             lease_hook: None,
             peers: None,
+            secret_file: None,
             issuer: None,
             is_open: (config.is_local() || config.insecure)
                 && config.first_token_file.is_none()
@@ -174,6 +177,7 @@ pub struct Service {
     pub(crate) grants: Grants,
     /// The cluster secrets, which seal bundles and backups.
     pub(crate) keyring: Keyring,
+    pub(crate) secret_file: Option<Arc<SecretFile>>,
     pub(crate) signer: VersionSigner,
     pub(crate) query_stats: QueryStats,
     /// The changes that the audit log records.
@@ -243,6 +247,7 @@ impl Service {
             query_stats: QueryStats::default(),
             signer: VersionSigner::new(keyring.clone()),
             keyring,
+            secret_file: options.secret_file,
             audit: options.audit,
             settings: Settings {
                 region: options.region,

@@ -12,7 +12,7 @@ use grapevine_cluster::{
     transport::{LinkConfig, NetworkSwitch, Switched},
 };
 use grapevine_config::{LinkKind, NodeConfig};
-use grapevine_secret::Keyring;
+use grapevine_secret::{Keyring, SecretFile};
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use grapevine_sync::engine::EngineConfig;
@@ -119,6 +119,10 @@ pub(crate) async fn start(
 
     let node = Arc::new(NodeContext {
         seeds: watch::Sender::new(config.seeds.clone()),
+        secret_file: config
+            .cluster_secret_file
+            .clone()
+            .map(|path| Arc::new(SecretFile::new(path, config.cluster_secrets.clone(), keys))),
         config,
         clock,
         store,
@@ -135,7 +139,7 @@ pub(crate) async fn start(
         stopping: CancellationToken::new(),
         tasks: TaskTracker::new(),
     });
-    secret_file::watch(&node, keys);
+    secret_file::watch(&node);
     let membership = Membership {
         node: Arc::clone(&node),
         ourselves,

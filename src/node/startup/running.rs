@@ -262,6 +262,7 @@ impl NodeCore {
             clock: Arc::new(RequestClock(node.store.confirmed_clock().clone())),
             checkpoints: Some(Arc::clone(&node.checkpoints)),
             peers: Some(node.keyring.clone()),
+            secret_file: node.secret_file.clone(),
             hints,
             issuer: key_loader.as_ref().map(KeyLoader::issuer),
             ..ServiceOptions::from(&node.config)

@@ -21,6 +21,7 @@ use super::{
     metrics::{self, WorkerMetrics},
 };
 use crate::{
+    access::secret_file::hub_key_warning,
     context::{KnownMembers, NodeContext, read_member_list},
     leaf::hub_requests::fetch_hub_view,
     membership::takeover::Takeover,
@@ -143,6 +144,7 @@ impl ClusterView for NodeView {
         let mut warnings = self.node.known().copy_warnings.clone();
         warnings.extend(self.node.eviction_status.borrow().warnings());
         warnings.extend(self.node.driver.hub_warning());
+        warnings.extend(hub_key_warning(&self.node));
         warnings
     }
 

@@ -18,7 +18,7 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 32] = [
+const ADMIN: [&str; 33] = [
     "createInvitation",
     "listInvitations",
     "revokeInvitation",
@@ -47,6 +47,7 @@ const ADMIN: [&str; 32] = [
     "rebalance",
     "recover",
     "revokeToken",
+    "rotateSecret",
     "setLogLevel",
     "putVoters",
     "purgeCounter",

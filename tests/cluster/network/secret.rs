@@ -30,6 +30,7 @@ use crate::support::{
     wait::{DEADLINE, eventually},
 };
 
+mod invited;
 mod replay;
 mod rotation;
 

@@ -383,6 +383,15 @@ pub(crate) fn secrets() -> Secrets {
     Secrets::new(vec![Secret::from_bytes([7; 32])]).expect("one secret is allowed")
 }
 
+/// Gives a node these secrets in a file beside its data directory.
+pub(crate) fn with_secret_file(mut config: NodeConfig) -> NodeConfig {
+    let path = config.data.with_extension("secret");
+    grapevine_secret::write_private(&path, secrets().reveal().as_bytes()).expect("it is writable");
+    config.cluster_secrets = secrets();
+    config.cluster_secret_file = Some(path);
+    config
+}
+
 /// Returns the default options of a service with the address book.
 pub(crate) fn service_options() -> ServiceOptions {
     ServiceOptions {

@@ -25,7 +25,9 @@ mod network;
 mod node;
 mod store;
 
-pub(crate) use builder::{Kind, MAX_BODY_BYTES, NodeBuilder, TOKEN_WAIT, secrets, service_options};
+pub(crate) use builder::{
+    Kind, MAX_BODY_BYTES, NodeBuilder, TOKEN_WAIT, secrets, service_options, with_secret_file,
+};
 pub(crate) use cluster::TestCluster;
 pub(crate) use fakes::{FakeCluster, ShiftedClock, UnresponsiveServer, nobody};
 pub(crate) use memory::MemoryNetwork;

@@ -24,6 +24,7 @@ EXCLUDED_OPERATIONS = [
     # These would end the run.
     "leaveCluster",
     "rebalance",
+    "rotateSecret",
     "createFirstToken",
     "revokeAllTokens",
     # schemathesis cannot generate a bundle or a backup.

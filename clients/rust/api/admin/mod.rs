@@ -7,5 +7,6 @@ pub(crate) mod invitations;
 pub(crate) mod layout;
 pub(crate) mod recovery;
 pub(crate) mod schemas;
+pub(crate) mod secret;
 pub(crate) mod tokens;
 pub(crate) mod users;

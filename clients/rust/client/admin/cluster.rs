@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use grapevine_api::{
     ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation,
-    LockOutReport, NewInvitation, RebalanceBody, RebalancePlan,
+    LockOutReport, NewInvitation, RebalanceBody, RebalancePlan, RotationBody, RotationProgress,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -19,8 +19,8 @@ use crate::{
 
 /// How much longer the client waits than the node.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
-/// The timeout of a rebalance, in which the node asks all members.
-const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout of a request for which the node asks all members.
+const ALL_MEMBERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of comparing the members with the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -89,7 +89,23 @@ impl Cluster<'_> {
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn rebalance(&self, body: &RebalanceBody) -> Result<RebalancePlan> {
         let call = Call::post("/v1/cluster/rebalance").json(body)?;
-        self.0.send(call.timeout(REBALANCE_TIMEOUT)).await?.json()
+        self.0.send(call.timeout(ALL_MEMBERS_TIMEOUT)).await?.json()
+    }
+
+    /// Runs the next round of a routine change of the cluster secret. Repeat it every second, with
+    /// the first `old` that it returns, until all rounds are complete. Do not use it after a hub
+    /// was stolen, because the new secret travels over links that the old one protects.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if a hub cannot write its secret.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn rotate_secret(&self, body: &RotationBody) -> Result<RotationProgress> {
+        let call = Call::post("/v1/cluster/secret/rotate")
+            .json(body)?
+            .repeatable();
+        self.0.send(call.timeout(ALL_MEMBERS_TIMEOUT)).await?.json()
     }
 
     /// Lists the hints of the node that responds, the oldest first. Each node has its own, so use a

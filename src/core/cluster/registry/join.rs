@@ -9,7 +9,7 @@ use grapevine_model::{
     Bearer, Grant, GrantDraft, LeafBinding, RegistryEntry, Scope, closed_id, is_closed,
 };
 use grapevine_secret::{
-    JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys,
+    JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys, Secrets,
 };
 use grapevine_store::{BatchWriter, StoreError};
 
@@ -54,6 +54,9 @@ impl Registry {
     /// gets the same response, and is no second use. The caller logs refusals.
     pub async fn join(&self, key: PublicKey, request: &JoinRequest, now_ms: u64) -> JoinResponse {
         let join = self.authenticate(key, request, now_ms)?;
+        if join.invitation.terms.kind == NodeKind::Hub {
+            self.secrets_for_hub()?;
+        }
         // Refusals and retries do not occupy the writer.
         let mut decision = join.decide(&self.read().await.map_err(unavailable)?)?;
         if !decision.is_retry {
@@ -83,10 +86,21 @@ impl Registry {
             },
             NodeKind::Hub => JoinGrant::Hub {
                 name,
-                secrets: self.keyring.secrets().reveal().to_string(),
+                secrets: self.secrets_for_hub()?.reveal().to_string(),
                 token,
             },
         })
+    }
+
+    /// A stolen hub can create invitations while its secret is accepted. It must not get the secret
+    /// that replaces its own.
+    fn secrets_for_hub(&self) -> Result<Secrets, JoinRefusal> {
+        let secrets = self.keyring.secrets();
+        if secrets.is_in_manual_change() {
+            let reason = "no hub can join while the cluster secret is being changed by hand";
+            return Err(JoinRefusal::Unavailable(reason.to_owned()));
+        }
+        Ok(secrets)
     }
 
     /// Finds the invitation. It reads only one entity, because strangers get this far.

@@ -14,6 +14,7 @@ mod admin;
 mod entry;
 mod handle;
 mod join;
+mod joining_hubs;
 mod snapshot;
 mod writes;
 

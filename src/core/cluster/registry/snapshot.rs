@@ -179,6 +179,11 @@ impl RegistrySnapshot {
                  --leaf NAME`, or remove them with `grapevine cluster forget`",
                 name_list(&keyless),
             ));
+            if keys.is_empty() && !self.foreign.is_empty() {
+                let cause = "a new cluster secret has ended the keys of all leaves; if no hub was \
+                             stolen, use one from `grapevine secret new --after OLD_FILE` instead";
+                warnings.push(cause.to_owned());
+            }
         }
         warnings
     }

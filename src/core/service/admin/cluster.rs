@@ -204,6 +204,8 @@ impl Service {
         let id = EntityId::new(Collection::Members, replica.to_string());
         let id = id.map_err(ServiceError::internal)?;
         let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
+        let mut members = self.cluster.known_members().await.into_iter();
+        let hub = members.find(|member| member.replica == replica && !member.leaf);
         let forgotten = self.cluster.forget(replica).await;
         audited.record(forgotten.map_err(|error| match error {
             ForgetError::Unknown => ServiceError::NotFound(error.to_string()),
@@ -211,7 +213,11 @@ impl Service {
                 ServiceError::conflict(None, error.to_string())
             }
             ForgetError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
-        }))
+        }))?;
+        if let Some(hub) = hub {
+            self.registry().end_hub_join(&hub.name).await?;
+        }
+        Ok(())
     }
 
     /// Leaves the cluster, if the live members have all data of this node before `until`.
@@ -230,6 +236,9 @@ impl Service {
         };
         // A write that was in progress may have become a hint.
         self.wait_for_hints(until).await?;
+        self.registry()
+            .end_hub_join(&self.cluster.node().name)
+            .await?;
         let left = self.cluster.leave(until - Instant::now()).await;
         left.map_err(|error| match error {
             LeaveError::Alone | LeaveError::Leaving | LeaveError::HasPartitions => {

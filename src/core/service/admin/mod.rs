@@ -8,6 +8,7 @@ pub(crate) mod metadata;
 pub(crate) mod purge;
 pub(crate) mod recovery;
 mod schemas;
+pub(crate) mod secret_rotation;
 pub(crate) mod token_rights;
 mod tokens;
 mod users;

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::request::{Request, Response, ServiceCall, UnknownVector};
 use crate::{
     Coordinator, Service,
+    admin::secret_rotation::{NewSecretCall, RotationCall},
     cbor::Cbor,
     data::maps::query::SearchCall,
     fencing::holders::VerifyHolderCall,
@@ -60,6 +61,8 @@ impl Service {
         self.register::<MessagesCall>(&mut endpoint, self.clone());
         self.register::<SessionCall>(&mut endpoint, self.clone());
         self.register::<CapacityCall>(&mut endpoint, self.clone());
+        self.register::<RotationCall>(&mut endpoint, self.clone());
+        self.register::<NewSecretCall>(&mut endpoint, self.clone());
         self.register::<UsageCall>(&mut endpoint, self.clone());
         self.register::<DeletionsCall>(&mut endpoint, self.clone());
         let driver = self.cluster.driver();

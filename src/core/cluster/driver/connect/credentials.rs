@@ -7,7 +7,7 @@ use std::{future::pending, mem::replace, pin::pin};
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionId};
-use grapevine_secret::PublicKey;
+use grapevine_secret::{PublicKey, RotationState};
 use grapevine_store::StoreError;
 use grapevine_sync::PeerInfo;
 
@@ -110,9 +110,20 @@ pub(crate) async fn guard(
     link.await;
 }
 
-async fn revoked(shared: &Shared, identity: PeerIdentity) {
+async fn revoked(shared: &Shared, mut identity: PeerIdentity) {
     let mut changes = shared.credentials.subscribe();
-    while is_accepted(shared, identity) && changes.changed().await.is_ok() {}
+    while is_accepted(shared, identity) {
+        // A rotation has sent the new secret to every hub that has the old one. Closing their links
+        // would protect nothing, and requests to other replicas would fail for a moment.
+        if let Some(RotationState::SendsNew(rotation)) = shared.config.keyring.rotation_state()
+            && identity == PeerIdentity::Secret(rotation.old)
+        {
+            identity = PeerIdentity::Secret(rotation.new);
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Lets all links check their identity again if the registry has changed. The event loop calls this

@@ -100,6 +100,7 @@ impl Recovery<'_> {
         let (sender, mut chunks) = mpsc::channel(1);
         let filter = self.filter.clone();
         let mut keys = service.file_keys();
+        keys.secrets = service.keyring.secrets().backup_keys();
         keys.needs_seal &= !self.options.foreign;
         let reading = run_blocking(move || {
             let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);

@@ -1,0 +1,141 @@
+//! The file with the secrets of a running node. A person or a rotation changes it, and the keyring
+//! follows.
+//!
+//! Invariants: a file that cannot be read or has no secret changes nothing. A running node never
+//! begins to accept peers without a secret. A rotation changes the keyring only after the file is
+//! durable.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
+
+use zeroize::Zeroizing;
+
+use super::{KeyringWriter, SecretFileError, Secrets, is_stream, read_bounded, warn_if_shared};
+use crate::secrets::MAX_SECRET_FILE_BYTES;
+
+/// The file of the setting `cluster_secret_file`. All methods block.
+#[derive(Debug)]
+pub struct SecretFile {
+    path: PathBuf,
+    keys: KeyringWriter,
+    /// The secrets in use. The lock keeps a slow read from undoing a later one.
+    current: Mutex<Secrets>,
+}
+
+impl SecretFile {
+    /// Connects the file to the keyring of `keys`, which has the secrets `current`.
+    #[must_use]
+    pub fn new(path: PathBuf, current: Secrets, keys: KeyringWriter) -> Self {
+        warn_if_shared(&path);
+        Self {
+            path,
+            keys,
+            current: Mutex::new(current),
+        }
+    }
+
+    /// Reads the file, updates the keyring, and returns the secrets.
+    pub fn reload(&self) -> Result<Secrets, SecretFileError> {
+        let mut current = self.current.lock().expect("no holder of the lock panics");
+        let secrets = Secrets::read(&self.path)?;
+        // Only a start checks that a node may accept peers without a secret.
+        if secrets.accept_anybody() && !current.accept_anybody() {
+            return Err(SecretFileError::NeedsRestart(self.path.clone()));
+        }
+        if secrets != *current {
+            self.keys.replace(&secrets);
+            secrets.log_fingerprints();
+            warn_if_shared(&self.path);
+            current.clone_from(&secrets);
+        }
+        Ok(secrets)
+    }
+
+    /// Replaces the secrets with the result of `change`, unless that is `None`. Returns the secrets
+    /// in use afterwards. Nodes that share the file change it one after another.
+    pub fn update(
+        &self,
+        change: impl FnOnce(&Secrets) -> Option<Secrets>,
+    ) -> Result<Secrets, SecretFileError> {
+        let unwritable = |source| SecretFileError::Unwritable {
+            path: self.path.clone(),
+            source,
+        };
+        let file = LockedFile::open(&self.path).map_err(unwritable)?;
+        if let Some(secrets) = change(&self.reload()?) {
+            file.replace(&secrets).map_err(unwritable)?;
+        }
+        self.reload()
+    }
+}
+
+/// A file that no other node replaces at the moment.
+struct LockedFile {
+    /// The path without symbolic links, so that a link stays a link.
+    path: PathBuf,
+    file: File,
+}
+
+impl LockedFile {
+    fn open(path: &Path) -> io::Result<Self> {
+        if is_stream(path) {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        let path = path.canonicalize()?;
+        // The system would let root write it anyway.
+        if path.metadata()?.permissions().readonly() {
+            return Err(io::Error::other("it is read-only"));
+        }
+        loop {
+            let file = File::options().write(true).open(&path)?;
+            file.lock()?;
+            // The previous holder of the lock may have replaced the file.
+            if file.metadata()?.ino() == path.metadata()?.ino() {
+                return Ok(Self { path, file });
+            }
+        }
+    }
+
+    /// Replaces the file atomically. It keeps its owner, its mode, and its lines of comments.
+    fn replace(&self, secrets: &Secrets) -> io::Result<()> {
+        let mut text = Zeroizing::new(String::new());
+        for line in read_bounded(&self.path, MAX_SECRET_FILE_BYTES)?.lines() {
+            if line.trim_start().starts_with('#') {
+                text.extend([line, "\n"]);
+            }
+        }
+        text.push_str(&secrets.reveal());
+        if text.len() as u64 > MAX_SECRET_FILE_BYTES {
+            return Err(io::Error::other("it is full; remove some retired secrets"));
+        }
+        let mut temporary = self.path.clone().into_os_string();
+        temporary.push(".rotating");
+        let _left_by_a_crash = fs::remove_file(&temporary);
+        self.write_copy(Path::new(&temporary), &text)
+            .and_then(|()| fs::rename(&temporary, &self.path))
+            .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        File::open(self.path.parent().unwrap_or(&self.path))?.sync_all()
+    }
+
+    fn write_copy(&self, path: &Path, text: &str) -> io::Result<()> {
+        let metadata = self.file.metadata()?;
+        let mut copy = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?;
+        let ours = copy.metadata()?;
+        // A sandbox may forbid this system call, so the usual case avoids it.
+        if (ours.uid(), ours.gid()) != (metadata.uid(), metadata.gid()) {
+            fchown(&copy, Some(metadata.uid()), Some(metadata.gid()))?;
+        }
+        copy.set_permissions(metadata.permissions())?;
+        copy.write_all(text.as_bytes())?;
+        copy.sync_all()
+    }
+}
