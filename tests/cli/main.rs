@@ -14,6 +14,7 @@ mod dump;
 mod following;
 mod guidance;
 mod import_undo;
+mod invitations;
 mod join;
 mod man;
 mod reference;

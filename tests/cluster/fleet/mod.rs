@@ -5,5 +5,6 @@ mod failover;
 mod leaf_concern;
 mod many_hubs;
 mod metered;
+mod registry;
 mod ship;
 mod uplink;

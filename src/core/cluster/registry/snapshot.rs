@@ -1,6 +1,7 @@
 //! The content of the registry at one moment.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
 };
@@ -139,7 +140,10 @@ impl RegistrySnapshot {
     pub fn conflicts(&self) -> Vec<String> {
         let mut conflicts = Vec::new();
         for (id, entry) in &self.invitations {
-            let names: Vec<&str> = self.joins(*id).map(|(_, key)| key.name.as_str()).collect();
+            // The message has only the first names, and the latest joins are the suspects.
+            let mut joins: Vec<&KeyEntry> = self.joins(*id).map(|(_, key)| key).collect();
+            joins.sort_by_key(|key| Reverse(key.joined_ms));
+            let names: Vec<&str> = joins.iter().map(|key| key.name.as_str()).collect();
             let expected = entry.revocation.unwrap_or(entry.terms.uses);
             if names.len() > expected {
                 conflicts.push(format!(
@@ -207,13 +211,13 @@ impl RegistrySnapshot {
         let has_ended = |id: &InvitationId| {
             invitations.contains(id) || self.state(*id, now_ms) == InvitationState::Revoked
         };
-        let mut garbage = self.foreign.clone();
-        garbage.extend(invitations.iter().map(|id| id.entity_id()));
+        let mut garbage: Vec<EntityId> = invitations.iter().map(|id| id.entity_id()).collect();
         for (key, entry) in &self.keys {
             if !entry.is_valid_leaf() && entry.invitations.iter().all(has_ended) {
                 garbage.push(RegistryEntry::key_id(key.bytes()));
             }
         }
+        garbage.extend_from_slice(&self.foreign);
         garbage
     }
 }
