@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_config::NodeConfig;
+use grapevine_model::LeafId;
 use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
 use grapevine_util::clock::WallClock;
 
@@ -38,6 +39,7 @@ pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
     StoreOptions {
         cache_bytes: config.cache_mib * 1024 * 1024,
         compact_at_start: config.compact_at_start,
+        leaf: config.leaf.as_ref().map(|leaf| LeafId::new(&leaf.name)),
         history: HistoryLimits {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),

@@ -3,6 +3,7 @@
 pub(crate) mod bundles;
 mod failover;
 mod leaf_concern;
+mod leaf_data;
 mod many_hubs;
 mod metered;
 mod registry;

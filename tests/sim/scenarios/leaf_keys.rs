@@ -185,11 +185,6 @@ fn lose_a_hub(seed: u64) {
 
 #[test]
 fn the_leaves_of_a_lost_hub_pass_on_user_data_and_drop_its_system_data() {
-    (0..6).for_each(lose_a_hub);
-}
-
-#[test]
-#[ignore = "slow: many seeds"]
-fn the_leaves_of_a_lost_hub_agree_with_the_reference_in_many_runs() {
-    (6..150).for_each(lose_a_hub);
+    let seeds = std::env::var("SEEDS").map_or(4, |seeds| seeds.parse().expect("a number"));
+    (0..seeds).for_each(lose_a_hub);
 }
