@@ -7,6 +7,7 @@ mod rotation;
 mod sealed_files;
 mod secrets;
 mod stolen_laptop;
+mod stolen_leaf;
 mod unbind;
 mod unmet;
 mod unread;

@@ -1,4 +1,4 @@
-//! Runs the steps of "Lock out a stolen machine" in `docs/operations/lock-out.md`.
+//! Runs the steps of "Lock out a stolen hub" in `docs/operations/lock-out.md`.
 
 use std::{convert::Infallible, fs, sync::Arc};
 
@@ -22,7 +22,7 @@ const AUDIT: &str = r#""target":"audit""#;
 
 /// Runs the commands of the runbook on `node`.
 fn run_commands(operator: &Operator, node: &NodeProcess) {
-    let section = PAGE.split("## Lock out a stolen machine").nth(1);
+    let section = PAGE.split("## Lock out a stolen hub").nth(1);
     let block = section.and_then(|section| section.split("```").nth(1));
     let script = block.and_then(|block| block.strip_prefix("sh\n"));
     let script = script.expect("the section has commands");
@@ -37,7 +37,7 @@ fn run_commands(operator: &Operator, node: &NodeProcess) {
 }
 
 /// Makes `token` an admin token in the directory of a stopped node, as a changed program can.
-async fn forge_admin(operator: &Operator, node: &str, token: &str) {
+pub(super) async fn forge_admin(operator: &Operator, node: &str, token: &str) {
     let bearer = Bearer::parse(token.trim()).expect("a token");
     let grant = Grant::new(&bearer, GrantDraft::admin(""), 0).expect("a grant");
     let options = StoreOptions::new(operator.path(node), schema(BUILT_FEATURES));
@@ -50,26 +50,21 @@ async fn forge_admin(operator: &Operator, node: &str, token: &str) {
     store.close().await;
 }
 
-/// Changes the secret in three steps, and waits for each as the runbook says.
+/// Replaces the secret in one step, and waits as the runbook says.
 async fn change_secret(operator: &Operator, nodes: [&NodeProcess; 2]) {
-    for secrets in [&["old", "new"][..], &["new", "old"], &["new"]] {
-        let expected: Vec<_> = secrets
-            .iter()
-            .map(|secret| operator.fingerprint(secret))
-            .collect();
-        for node in nodes {
-            operator.give_secrets(node.name(), secrets);
-        }
-        until("the fingerprints of both nodes", async || {
-            let members = operator.members(nodes[0], "admin.token");
-            let done = members.iter().filter(|member| {
-                member["secret_fingerprints"] == json!(expected)
-                    && member["version"] == env!("CARGO_PKG_VERSION")
-            });
-            (done.count() == 2).then_some(()).ok_or(members)
-        })
-        .await;
+    let expected = [operator.fingerprint("new")];
+    for node in nodes {
+        operator.give_secrets(node.name(), &["new"]);
     }
+    until("the fingerprints of both nodes", async || {
+        let members = operator.members(nodes[0], "admin.token");
+        let done = members.iter().filter(|member| {
+            member["secret_fingerprints"] == json!(expected)
+                && member["version"] == env!("CARGO_PKG_VERSION")
+        });
+        (done.count() == 2).then_some(()).ok_or(members)
+    })
+    .await;
     until("the end of the laptop's links", async || {
         let members = operator.members(nodes[0], "admin.token");
         let alive = members.iter().filter(|member| member["alive"] == true);
