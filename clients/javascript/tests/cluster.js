@@ -55,6 +55,14 @@ export class Cluster {
     return node;
   }
 
+  /** Adds a node that has only an invitation. @param {string} name @param {string} invitation */
+  async join(name, invitation) {
+    const node = new Node(name, ["--data", join(this.directory, name)]);
+    this.nodes.push(node);
+    await node.start(["--join", invitation]);
+    return node;
+  }
+
   async close() {
     await Promise.all(this.nodes.map((node) => node.kill()));
     await rm(this.directory, { recursive: true, force: true });

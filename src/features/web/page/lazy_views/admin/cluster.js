@@ -5,6 +5,7 @@ import { t } from "../../texts/views.js";
 import { formatAgo, formatDuration, formatNumber, formatSize } from "../../texts.js";
 import { Ago, ask, Failure, html, useAction, useData } from "../../ui.js";
 import { useRef, useState } from "../../vendor/hooks.js";
+import { Invitations, invitationObstacle, texts, useLockOut } from "./invitations.js";
 import { Layout } from "./layout.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").ClusterStatus} ClusterStatus */
@@ -21,6 +22,7 @@ export default function ClusterView() {
   const { data, error, reload } = useData(() => grapevine.cluster.status(), [], { everyMs: REFRESH_MS });
   const { run, error: failure } = useAction();
   const [showsAll, setShowsAll] = useState(false);
+  const { lockOut, lastLockOut } = useLockOut(reload);
   if (!data) return html`<div class="page"><${Failure} error=${error} /></div>`;
   const { node, members, sharding } = data;
   const away = members.filter(({ alive }) => !alive).length;
@@ -37,6 +39,17 @@ export default function ClusterView() {
     const help = sharding ? t.layout.confirmRemoveHelp : t.cluster.confirmRemoveHelp;
     if (await ask(question, { help, yes: t.cluster.remove })) await grapevine.cluster.remove(member.replica).then(reload);
   };
+  const mayLockOut = !invitationObstacle(data);
+  const row = (/** @type {Member} */ member) =>
+    html`<${Row}
+      key=${member.replica}
+      hasLeaves=${leaves > 0}
+      member=${member}
+      dataLabel=${dataLabel}
+      isHere=${member.route === "local"}
+      remove=${() => run(() => remove(member))}
+      lockOut=${mayLockOut && member.leaf ? () => run(() => lockOut(member.name)) : undefined}
+    />`;
   return html`<div class="page">
     <h1>${node.cluster}</h1>
     <p class=${`summary ${trouble ? "waiting" : "online"}`}><span class="dot"></span>${state}</p>
@@ -60,7 +73,7 @@ export default function ClusterView() {
           </tr>
         </thead>
         <tbody>
-          ${visible.map((member) => html`<${Row} key=${member.replica} hasLeaves=${leaves > 0} member=${member} dataLabel=${dataLabel} isHere=${member.route === "local"} remove=${() => run(() => remove(member))} />`)}
+          ${visible.map(row)}
         </tbody>
       </table>
     </div>
@@ -75,6 +88,7 @@ export default function ClusterView() {
     }
     <p class="muted">${t.cluster.version} ${node.version} · ${t.cluster.uptime} ${formatDuration(node.uptime_ms)}</p>
     <p><a href=${`${grapevine.nodes[0]}/docs`}>${t.cluster.api}</a></p>
+    <${Invitations} status=${data} lockOut=${lockOut} lastLockOut=${lastLockOut} />
     <${Garbage} collection=${data.collection} />
     <${Leases} />
   </div>`;
@@ -115,8 +129,11 @@ function diskFault(name, condition) {
   return isSick && t.cluster[condition](name);
 }
 
-/** @param {{ member: Member, dataLabel: string, isHere: boolean, hasLeaves: boolean, remove: () => void }} properties */
-function Row({ member, dataLabel, isHere, hasLeaves, remove }) {
+/**
+ * @param {{ member: Member, dataLabel: string, isHere: boolean, hasLeaves: boolean, remove: () => void,
+ *   lockOut?: () => void }} properties
+ */
+function Row({ member, dataLabel, isHere, hasLeaves, remove, lockOut }) {
   const { name, http, alive, agrees, lag, last_heard_ms, clock_offset_ms } = member;
   const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled, behind_ms } = member;
   const tier = hasLeaves && (member.leaf ? t.cluster.leaf : t.cluster.hub);
@@ -157,6 +174,7 @@ function Row({ member, dataLabel, isHere, hasLeaves, remove }) {
     <td data-label=${t.cluster.heard}>
       ${isHere ? t.common.now : heard}
       ${!alive && mayManage && html`<br /><button type="button" class="link" onClick=${remove}>${t.cluster.remove}</button>`}
+      ${lockOut && html`<br /><button type="button" class="link" onClick=${lockOut}>${texts.lockOut}</button>`}
     </td>
   </tr>`;
 }
