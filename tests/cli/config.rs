@@ -522,6 +522,7 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         | "insecure"
         | "require_token"
         | "new_cluster"
+        | "offline"
         | "websocket_peers"
         | "redis_allow_flush"
         | "redis_allow_set_nx_ttl" => "true",

@@ -1,5 +1,7 @@
 //! `init` and `serve --join`, as an operator types them on machines with their own home directory.
 
+mod stick;
+
 use std::{
     fs::{self, File},
     path::PathBuf,

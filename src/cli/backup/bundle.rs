@@ -32,8 +32,7 @@ const MAX_SHOWN_TOKEN_CHARS: usize = 200;
 /// First, run `bundle token -o FILE` on the node that needs data. Then run `bundle export --since` with
 /// that file on the node that has the data. Carry the bundle to the first node, and run
 /// `bundle import` there. You can import a file twice, and files in any order. A damaged file is
-/// refused. With a cluster secret, bundles are encrypted, and only nodes with that secret import
-/// them.
+/// refused. With a cluster secret, bundles are encrypted, either for the hubs or for one leaf.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bundle {
     /// Write a token that names all data of a node
@@ -74,6 +73,9 @@ pub(crate) struct Export {
     /// everything]
     #[arg(long, value_name = "FILE")]
     since: Option<String>,
+    /// Leaf that will import the file [default: the leaf that has made the token, or else the hubs]
+    #[arg(long = "for", value_name = "NAME")]
+    recipient: Option<String>,
     /// File to write; `-` is standard output
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
@@ -140,9 +142,12 @@ impl Export {
             token => token,
         };
         let since = since.as_deref().map(str::trim);
+        let recipient = self.recipient.as_deref();
         let written = async |file: &mut Sink, bar: &ProgressBar| {
             let progress = |bytes| bar.set_position(bytes);
-            node.bundles().export(since, file, progress).await
+            node.bundles()
+                .export_for(recipient, since, file, progress)
+                .await
         };
         save_verified(&self.output, &self.summary, "exporting", written).await?;
         Ok(())

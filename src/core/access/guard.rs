@@ -25,6 +25,7 @@ use crate::{
     attempts::Attempts,
     grants::{MAX_GRANTS, find},
     limits::refusals::Refusals,
+    provisional::provisional_grant,
     tickets::{TICKET_VALID_FOR_MS, Tickets},
     user_rules::is_blocked,
 };
@@ -128,6 +129,7 @@ pub struct Guard {
     known: RwLock<BTreeMap<GrantId, CachedGrant>>,
     attempts: Mutex<Attempts>,
     tickets: Tickets,
+    keyring: Keyring,
     refusals: Arc<Refusals>,
     issuer: Option<Arc<Issuer>>,
 }
@@ -148,7 +150,8 @@ impl Guard {
             known: RwLock::default(),
             attempts: Mutex::default(),
             refusals: Arc::default(),
-            tickets: Tickets::new(keyring),
+            tickets: Tickets::new(keyring.clone()),
+            keyring,
             issuer: None,
         }
     }
@@ -235,7 +238,8 @@ impl Guard {
         let principal = if let Some(id) = GrantId::parse(holder) {
             let snapshot = self.store.snapshot();
             let grant = find(&snapshot, id).map_err(Refusal::Store)?;
-            grant.map(|grant| Principal::By(self.remember(grant, Stamp::new(&snapshot))))
+            let grant = grant.map(|grant| self.remember(grant, Stamp::new(&snapshot)));
+            grant.or_else(|| self.provisional(id)).map(Principal::By)
         } else {
             self.issuer()
                 .and_then(|issuer| issuer.user_from_ticket(holder))
@@ -270,7 +274,9 @@ impl Guard {
                     cached.is_some_and(|cached| cached.stamp == stamp && cached.grant == *grant)
                 };
                 let stored = || find(&snapshot, grant.id()).ok().flatten();
-                is_known || stored().is_some_and(|stored| stored.has_same_rights(grant))
+                is_known
+                    || stored().is_some_and(|stored| stored.has_same_rights(grant))
+                    || self.provisional(grant.id()).is_some()
             }
         }
     }
@@ -313,9 +319,20 @@ impl Guard {
         }
         let grant = find(&snapshot, bearer.id()).map_err(Refusal::Store)?;
         let Some(grant) = grant.filter(|grant| grant.is_of(bearer)) else {
-            return Err(self.fail(client));
+            let grant = self
+                .provisional(bearer.id())
+                .filter(|grant| grant.is_of(bearer));
+            return grant.ok_or_else(|| self.fail(client));
         };
         Ok(self.remember(grant, stamp))
+    }
+
+    /// Returns the grant of the provisional token. It is never cached, because it ends without a
+    /// change of the store.
+    fn provisional(&self, id: GrantId) -> Option<Arc<Grant>> {
+        self.keyring.pending_join()?;
+        let grant = provisional_grant(self.keyring.leaf()?)?;
+        (grant.id() == id).then(|| Arc::new(grant))
     }
 
     /// Caches a grant that was read at `stamp`.
@@ -335,7 +352,7 @@ impl Guard {
 
     /// Returns true if a token was ever created, as far as this node knows.
     fn is_closed(&self) -> Result<bool, Refusal> {
-        if self.closed.load(Ordering::Acquire) {
+        if self.closed.load(Ordering::Acquire) || self.keyring.pending_join().is_some() {
             return Ok(true);
         }
         let snapshot = self.store.snapshot();

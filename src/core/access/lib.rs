@@ -17,6 +17,7 @@ mod grants;
 mod guard;
 mod jwt;
 mod limits;
+mod provisional;
 mod request;
 mod tickets;
 mod user_rules;
@@ -32,5 +33,6 @@ pub use limits::{
     turns::Turns,
     users::{UserLimits, UserRequests, Users},
 };
+pub use provisional::provisional_token;
 pub use request::{ClientAddress, RequestId, RequestSource};
 pub use user_rules::{is_blocked, user_rules};

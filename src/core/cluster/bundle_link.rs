@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_model::ClusterMark;
+use grapevine_model::{ClusterMark, LeafId};
 use grapevine_store::{
     Store, StoreError,
     bundle::{Admission, BundleError, BundleFile, BundleHeader, ImportStats, Importer},
@@ -91,11 +91,12 @@ impl BundleLink {
 
     /// Imports a bundle. If this node was evicted and may rejoin from the bundle, it is a member
     /// again afterwards. A file that is not trusted brings only data: no access tokens, members or
-    /// reports.
+    /// reports. `leaf` is the name of the leaf whose key has signed the file.
     pub fn import(
         &self,
         importer: &Importer,
         input: BundleFile<impl Read + Seek>,
+        leaf: Option<&str>,
     ) -> Result<ImportStats, BundleError> {
         let is_trusted = input.is_trusted();
         let _importing = self.driver.as_ref().map(Driver::importing);
@@ -103,6 +104,8 @@ impl BundleLink {
         let mut check = EvictionCheck {
             link: self,
             is_trusted,
+            leaf,
+            now_unix_ms: importer.now_unix_ms,
             exporter: None,
             evictions_to_clear: None,
         };
@@ -115,6 +118,7 @@ impl BundleLink {
             Ok(admission)
         })?;
         if is_trusted
+            && leaf.is_none()
             && let Some((store, unix_ms)) = export
             && self.is_other_hub(store)?
         {
@@ -126,7 +130,7 @@ impl BundleLink {
         }
         if is_trusted && let Some(mut exporter) = check.exporter {
             // A standalone node that exchanges bundles is no longer alone, so a cluster begins.
-            if was_standalone || self.joins_standalone_node(&exporter) {
+            if was_standalone || (leaf.is_none() && self.joins_standalone_node(&exporter)) {
                 Handle::current().block_on(mark_founded(&self.store))?;
             }
             if let Some(driver) = &self.driver
@@ -224,6 +228,8 @@ impl BundleLink {
 struct EvictionCheck<'a> {
     link: &'a BundleLink,
     is_trusted: bool,
+    leaf: Option<&'a str>,
+    now_unix_ms: u64,
     /// The reports and evictions in the bundle; `None` until its header is read.
     exporter: Option<BundleMembership>,
     /// The evictions of this node, if it rejoins from the bundle.
@@ -240,10 +246,20 @@ impl EvictionCheck<'_> {
         };
         let our_store = self.link.store.identity().store_id;
         let our_evictions = self.link.member_list().read()?.known_evictions();
+        if let Some(name) = self.leaf {
+            // The store limits the system data of the file by these two fields.
+            let leaf = LeafId::new(name);
+            if header.node != name || !leaf.owns_store(header.store) {
+                return Err(BundleError::Forged);
+            }
+            exporter.restrict_to_leaf(leaf, header.store, &our_evictions, self.now_unix_ms);
+        }
         match our_evictions.relation(our_store, &exporter.evictions, header.store) {
             BundleRelation::Normal if self.is_trusted => Ok(Admission::Merge),
             BundleRelation::ImporterHasReturned if self.is_trusted => Ok(Admission::Returned),
-            BundleRelation::ImporterRejoins(evictions) if self.is_trusted => {
+            BundleRelation::ImporterRejoins(evictions)
+                if self.is_trusted && self.leaf.is_none() =>
+            {
                 self.evictions_to_clear = Some(evictions);
                 Ok(Admission::Rejoin)
             }

@@ -151,7 +151,8 @@ impl Layers {
         let flags = SETTINGS.iter().filter_map(|setting| {
             let given = self.given.get(setting.key)?;
             let is_saved = match setting.key {
-                "join" | "join_file" | "setup_dir" | "new_cluster" | "compact_at_start" => false,
+                "join" | "join_file" | "offline" | "setup_dir" | "new_cluster"
+                | "compact_at_start" => false,
                 "data" => self.path("setup_dir").is_some(),
                 _ => true,
             };

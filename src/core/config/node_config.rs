@@ -77,6 +77,9 @@ settings! {
     /// Default: `invitation` in the setup directory, if it exists
     #[serde(skip)]
     join_file: Option<PathBuf>, "FILE", path("file");
+    /// Join as a leaf without a network: the node starts at once, and its first bundle is the
+    /// request to join
+    offline: bool = false, "BOOL", switch();
     /// Address on which the node serves HTTP
     http: SocketAddr = "127.0.0.1:7801", "ADDR", address();
     /// Address on which the node serves Redis clients, with the access tokens and the certificate

@@ -134,6 +134,8 @@ fn transfer_routes() -> Routes {
         credentials: Credentials::BearerOrTicket,
         ..Policy::READ
     };
+    // On a hub, the service requires an admin.
+    let bundle_import = Policy::WRITE.with_extra_time(MAX_IMPORT_TIME).spooled();
     let long_job = Policy::ADMIN.with_extra_time(MAX_IMPORT_TIME);
     Routes::default()
         .route(stream, routes!(watch::stream))
@@ -141,7 +143,7 @@ fn transfer_routes() -> Routes {
         .route(Policy::READ, routes!(changes::get))
         .route(Policy::ADD, routes!(batch::post))
         .route(Policy::WRITE, routes!(offline::post))
-        .route(long_job.spooled(), routes!(bundle::post))
+        .route(bundle_import, routes!(bundle::post))
         .route(Policy::READ, routes!(bundle::export))
         .route(Policy::READ, routes!(bundle::token))
         .route(Policy::ADMIN, routes!(bundle::backup))

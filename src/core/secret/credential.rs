@@ -4,15 +4,15 @@ use std::{io, path::Path};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Invitation, Key, KeyPair, PublicKey, encoding};
+use crate::{Invitation, InvitationSecret, Key, KeyPair, PublicKey, encoding};
 
 /// The file in the data directory of a leaf that has joined.
 pub const CREDENTIAL_FILE: &str = "leaf.credential";
 
 const PREFIX: &str = "gvleaf1_";
 
-/// All that a leaf needs to connect to its hubs. It does not contain the secret of the invitation,
-/// so a thief cannot use it to join again.
+/// All that a leaf needs to connect to its hubs. After the join, it lacks the secret of the
+/// invitation, so a thief cannot use it to join again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeafCredential {
     /// The name of the cluster.
@@ -32,6 +32,8 @@ pub struct LeafCredential {
     /// True if the cluster had access tokens at the join. The leaf then refuses clients without
     /// one, also before its first sync.
     pub requires_token: bool,
+    /// The proof for a join by bundle, until the first bundle of a hub has arrived.
+    pub pending_invitation: Option<InvitationSecret>,
 }
 
 impl LeafCredential {
@@ -47,6 +49,7 @@ impl LeafCredential {
             key_pair,
             versions,
             requires_token: false,
+            pending_invitation: None,
         }
     }
 

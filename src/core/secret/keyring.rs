@@ -1,12 +1,12 @@
 //! The keys that a running node uses at the moment.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
 use super::{
-    Fingerprint, JoinRequest, Key, KeyPair, LeafCredential, RotationState, Secret, SecretKeys,
-    Secrets, secrets::NONE,
+    Fingerprint, JoinRequest, Key, KeyPair, LeafCredential, Secret, SecretKeys, Secrets,
+    secrets::NONE,
 };
 
 /// The current keys of a node. The first is used to send; `None` stands for messages without a
@@ -14,7 +14,14 @@ use super::{
 #[derive(Clone, Debug)]
 pub struct Keyring {
     state: watch::Receiver<State>,
-    leaf: Option<Arc<LeafCredential>>,
+    leaf: Option<Arc<Leaf>>,
+}
+
+#[derive(Debug)]
+struct Leaf {
+    credential: LeafCredential,
+    /// Replaces the keys when a bundle completes the join.
+    joined_keys: OnceLock<Arc<[Option<SecretKeys>]>>,
 }
 
 #[derive(Debug)]
@@ -66,14 +73,42 @@ impl Keyring {
         });
         Self {
             state,
-            leaf: Some(Arc::new(credential)),
+            leaf: Some(Arc::new(Leaf {
+                credential,
+                joined_keys: OnceLock::new(),
+            })),
         }
     }
 
-    /// Returns the credential, if this node is a leaf with a key.
+    /// Returns the credential with which this node has started, if it is a leaf with a key.
     #[must_use]
     pub fn leaf(&self) -> Option<&LeafCredential> {
-        self.leaf.as_deref()
+        self.leaf.as_ref().map(|leaf| &leaf.credential)
+    }
+
+    /// Returns the request of a leaf that joins by bundle, until it has the response.
+    #[must_use]
+    pub fn pending_join(&self) -> Option<JoinRequest> {
+        let leaf = self
+            .leaf
+            .as_ref()
+            .filter(|leaf| leaf.joined_keys.get().is_none())?;
+        Some(JoinRequest {
+            secret: leaf.credential.pending_invitation.clone()?,
+            name: leaf.credential.name.clone(),
+        })
+    }
+
+    /// Ends the [pending join](Self::pending_join), with the cluster's key of versions.
+    pub fn complete_join(&self, versions: Key) {
+        if let Some(leaf) = &self.leaf {
+            let credential = LeafCredential {
+                versions,
+                ..leaf.credential.clone()
+            };
+            leaf.joined_keys
+                .get_or_init(|| Self::for_leaf(credential).keys());
+        }
     }
 
     /// Returns the current cluster secrets. A leaf has none.
@@ -110,7 +145,10 @@ impl Keyring {
     /// Returns the current keys.
     #[must_use]
     pub fn keys(&self) -> Arc<[Option<SecretKeys>]> {
-        Arc::clone(&self.state.borrow().keys)
+        match self.leaf.as_ref().and_then(|leaf| leaf.joined_keys.get()) {
+            Some(keys) => Arc::clone(keys),
+            None => Arc::clone(&self.state.borrow().keys),
+        }
     }
 
     /// Returns the fingerprints of the current secrets, in order; `none` stands for no secret.

@@ -103,6 +103,8 @@ pub struct ServiceOptions {
     pub quota: QuotaLimits,
     /// The setting `jwt_write`, in the form in which calls carry it.
     pub user_templates: Vec<String>,
+    /// The file in which a join by bundle saves the access token of this leaf.
+    pub token_file: PathBuf,
 }
 
 impl Default for ServiceOptions {
@@ -143,6 +145,7 @@ impl From<&NodeConfig> for ServiceOptions {
             write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
             hints: Hints::default(),
             quota: config.into(),
+            token_file: config.setup().token(),
             user_templates: config.jwt_write.iter().map(ToString::to_string).collect(),
             idempotency: IdempotencyKeys::new(
                 config.idempotency_keys_s,
@@ -162,6 +165,7 @@ pub(crate) struct Settings {
     pub(crate) failover_urls: Vec<String>,
     pub(crate) quota: QuotaLimits,
     pub(crate) user_templates: Vec<String>,
+    pub(crate) token_file: PathBuf,
 }
 
 /// Everything that a client can ask of this node.
@@ -257,6 +261,7 @@ impl Service {
                 failover_urls: options.failover_urls,
                 quota: options.quota,
                 user_templates: options.user_templates,
+                token_file: options.token_file,
             },
             limits: Limits::default(),
             shared_commits: SharedCommits::new(store.clone()),

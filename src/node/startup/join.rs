@@ -3,6 +3,8 @@
 //! Invariants: the key is on disk before a hub sees it, so a retry is no second use of the
 //! invitation. Nothing else changes until a hub has accepted it. The credential of a leaf, or the
 //! secret of a hub, is stored after the other files, so a crash before that repeats the join.
+//!
+//! With `offline`, a leaf stores a provisional credential instead, and a bundle completes the join.
 
 use std::{fs, io, path::Path, time::Duration};
 
@@ -12,9 +14,10 @@ use grapevine_cluster::{
 };
 use grapevine_config::{LinkKind, NodeConfig, SettingValues};
 use grapevine_secret::{
-    Invitation, JoinGrant, JoinRefusal, KeyPair, LeafCredential, NodeKind, Secrets, read_bounded,
-    write_private,
+    Invitation, JoinGrant, JoinRefusal, Key, KeyPair, LeafCredential, NodeKind, Secrets,
+    read_bounded, write_private,
 };
+use grapevine_service::access::provisional_token;
 use tokio::time::timeout;
 
 use super::existing_data::ExistingData;
@@ -46,6 +49,11 @@ pub async fn join(config: &mut NodeConfig, flags: SettingValues) -> Result<(), N
     }
     config.validate()?;
     let Some(invitation) = config.join.take() else {
+        if config.offline && !is_member(config) {
+            return Err(NodeError::Join(
+                "--offline needs an invitation; add --join".to_owned(),
+            ));
+        }
         return Ok(());
     };
     if has_joined(config, &invitation) {
@@ -88,6 +96,14 @@ fn read_invitation_file(config: &mut NodeConfig) -> Result<(), NodeError> {
 /// Earlier invitations count too: one of them could lead back to the key of a stolen hub.
 fn has_joined(config: &NodeConfig, invitation: &Invitation) -> bool {
     let id = invitation.secret.id();
+    let pending = config
+        .leaf
+        .as_ref()
+        .and_then(|leaf| leaf.pending_invitation.as_ref());
+    if pending == Some(&invitation.secret) {
+        // A leaf that has got a network need not wait for its bundle.
+        return config.offline;
+    }
     let keys = config.cluster_secrets.keys(&config.cluster);
     keys.iter()
         .any(|keys| keys.hub.public() == invitation.hub_key)
@@ -115,6 +131,10 @@ async fn use_invitation(
     }
     let name = invitation.name.clone().or(existing.name);
     let name = name.unwrap_or_else(|| config.name.clone());
+    if config.offline {
+        return begin_offline(config, &invitation, name, flags)
+            .map_err(|error| file_error(config, &error));
+    }
 
     let limit = config
         .leaf
@@ -134,6 +154,31 @@ async fn use_invitation(
     Ok(())
 }
 
+/// The leaf cannot ask whether the key of its credential is still valid, so it makes a new one.
+fn begin_offline(
+    config: &mut NodeConfig,
+    invitation: &Invitation,
+    name: String,
+    flags: SettingValues,
+) -> io::Result<()> {
+    // A hub may have accepted the key of an interrupted join over the network.
+    let key_pair = KeyPair::read(&config.data)?.unwrap_or_else(KeyPair::random);
+    let earlier = config.leaf.as_ref();
+    let grant = JoinGrant::Leaf {
+        token: Some(provisional_token(&name, &key_pair).to_text()),
+        name,
+        versions: earlier.map_or_else(Key::random, |leaf| leaf.versions.clone()),
+        requires_token: false,
+    };
+    save(config, invitation, key_pair, grant, flags)?;
+    tracing::info!(
+        name = config.name,
+        token_file = %config.setup().token().display(),
+        "to join, run `grapevine bundle export -o FILE`, and import that file on a hub"
+    );
+    Ok(())
+}
+
 /// Finds the mistakes that would otherwise show only after the invitation is used up.
 fn check_settings(config: &NodeConfig, kind: NodeKind) -> Result<(), NodeError> {
     if !config.cluster_secrets.is_empty() {
@@ -145,6 +190,10 @@ fn check_settings(config: &NodeConfig, kind: NodeKind) -> Result<(), NodeError> 
             "this hub has the secret of another cluster, or an earlier one; start it without the \
              invitation, or move {source} away"
         )));
+    }
+    if kind == NodeKind::Hub && config.offline {
+        let reason = "only a leaf can join with --offline; give a hub the cluster secret in a file";
+        return Err(NodeError::Join(reason.to_owned()));
     }
     if kind == NodeKind::Hub && config.link == LinkKind::Metered {
         let reason = "the invitation is for a hub, but this node is a leaf; create one with --leaf";
@@ -244,6 +293,7 @@ fn save(
             setup.save_settings(settings)?;
             let mut credential = LeafCredential::new(invitation, key_pair, name, versions);
             credential.requires_token = requires_token;
+            credential.pending_invitation = config.offline.then(|| invitation.secret.clone());
             credential.write(&config.data)?;
             config.leaf = Some(credential);
         }

@@ -49,6 +49,15 @@ impl SeedCheck {
     /// See [`ClusterView::unmet`](grapevine_cluster::ClusterView::unmet).
     pub(crate) fn unmet(&self) -> Option<String> {
         (!self.node.has_met_cluster()).then(|| {
+            if let Some(leaf) = &self.node.config.leaf
+                && leaf.pending_invitation.is_some()
+            {
+                return format!(
+                    "this node has not met its cluster: import its bundle on a hub, and bring \
+                     back one from `grapevine bundle export --for {}`",
+                    leaf.name
+                );
+            }
             let refused = self.node.driver.refused();
             let seeds = &self.node.config.seeds;
             let cause = match refused.iter().find(|peer| seeds.contains(&peer.address)) {

@@ -53,7 +53,7 @@ async fn export(node: &TestNode, since: Option<&str>) -> Vec<u8> {
 }
 
 /// Returns the result, or the detail of the refusal.
-async fn import(node: &TestNode, bundle: &[u8]) -> Result<Value, String> {
+pub(super) async fn import(node: &TestNode, bundle: &[u8]) -> Result<Value, String> {
     let body = ("application/octet-stream", bundle.to_vec());
     let client = client(node);
     let response = client.send(Method::POST, "/v1/bundle", Some(body)).await;
@@ -83,7 +83,7 @@ async fn swap(nodes: [&TestNode; 2], tokens: &mut [Option<String>; 2]) {
     }
 }
 
-async fn names(node: &TestNode) -> Vec<String> {
+pub(super) async fn names(node: &TestNode) -> Vec<String> {
     let members = node.cluster().members().await.into_iter();
     members.map(|member| member.name).collect()
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bundles;
 mod failover;
+mod forged_bundles;
 mod leaf_concern;
 mod leaf_data;
 mod many_hubs;

@@ -15,6 +15,10 @@ pub const FILE_KEY_HEADER: &str = "grapevine-file-key";
 pub struct ExportBody {
     /// A bundle token: export only the changes that it does not cover.
     pub since: Option<String>,
+    /// The name of the leaf that will import the bundle. The default is the leaf that has made the
+    /// token, or else the hubs.
+    #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
+    pub recipient: Option<String>,
 }
 
 /// A bundle token: a text that names everything that a node holds.

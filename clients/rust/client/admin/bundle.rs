@@ -57,12 +57,31 @@ impl Bundles<'_> {
         &self,
         since: Option<&str>,
         file: &mut (impl AsyncWrite + Unpin + Send),
+        progress: impl FnMut(u64) + Send,
+    ) -> Result<()> {
+        self.export_for(None, since, file, progress).await
+    }
+
+    /// Like [`Self::export`], for the leaf with the name `recipient`. The token of a leaf names it
+    /// too.
+    ///
+    /// If cancelled, a part of the data may have been written.
+    ///
+    /// # Errors
+    /// [`Conflict`](crate::ProblemKind::Conflict) if the leaf is unknown or locked out.
+    /// Also those of [`Self::export`], and the [common errors](crate::ClientError#common-errors).
+    pub async fn export_for(
+        &self,
+        recipient: Option<&str>,
+        since: Option<&str>,
+        file: &mut (impl AsyncWrite + Unpin + Send),
         mut progress: impl FnMut(u64) + Send,
     ) -> Result<()> {
+        let recipient = recipient.map(str::to_owned);
         let since = since.map(str::to_owned);
         let call = Call::post("/v1/bundle/export")
             .repeatable()
-            .json(&ExportBody { since })?;
+            .json(&ExportBody { since, recipient })?;
         self.0.download(&call, file, &mut progress).await
     }
 

@@ -5,9 +5,7 @@
 
 use std::slice;
 
-use grapevine_model::{
-    Bearer, Grant, GrantDraft, LeafBinding, RegistryEntry, Scope, closed_id, is_closed,
-};
+use grapevine_model::{Bearer, Grant, LeafBinding, RegistryEntry, closed_id, is_closed};
 use grapevine_secret::{
     JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys, Secrets,
 };
@@ -17,11 +15,10 @@ use super::{
     admin::RegistryError,
     entry::{InvitationEntry, InvitationId, KeyEntry},
     handle::Registry,
+    node_token::TokenSeed,
     snapshot::{InvitationState, RegistrySnapshot},
     writes::{put, reserve_entry, revoke_keys, write},
 };
-
-const TOKEN_CONTEXT: &[u8] = b"grapevine 2026 tokens of invited nodes v1";
 
 /// A new hub can repeat its request for this long, unless it has become a member.
 const HUB_RETRY_PERIOD_MS: u64 = 86_400_000;
@@ -42,6 +39,8 @@ struct Join {
     /// The keys under which the invitation was created. The new entry must end with them too.
     secret_keys: SecretKeys,
     now_ms: u64,
+    /// False for a join by bundle, because that node already runs under its name.
+    may_rename: bool,
 }
 
 struct Decision {
@@ -53,7 +52,28 @@ impl Registry {
     /// Responds to `request`, whose sender has proved that it owns `key`. A retry with the same key
     /// gets the same response, and is no second use. The caller logs refusals.
     pub async fn join(&self, key: PublicKey, request: &JoinRequest, now_ms: u64) -> JoinResponse {
-        let join = self.authenticate(key, request, now_ms)?;
+        self.respond(self.authenticate(key, request, now_ms)?).await
+    }
+
+    /// Like [`Self::join`], for the request in the bundle of a leaf.
+    pub async fn join_by_bundle(
+        &self,
+        key: PublicKey,
+        request: &JoinRequest,
+        now_ms: u64,
+    ) -> JoinResponse {
+        let mut join = self.authenticate(key, request, now_ms)?;
+        if join.invitation.terms.kind != NodeKind::Leaf {
+            return Err(JoinRefusal::Invalid(
+                "the invitation is for a hub".to_owned(),
+            ));
+        }
+        join.may_rename = false;
+        self.respond(join).await
+    }
+
+    async fn respond(&self, join: Join) -> JoinResponse {
+        let key = join.key;
         if join.invitation.terms.kind == NodeKind::Hub {
             self.secrets_for_hub()?;
         }
@@ -130,6 +150,7 @@ impl Registry {
                 )?,
                 secret_keys,
                 now_ms: self.time_ms(now_ms),
+                may_rename: true,
             })
         });
         join.filter(|join| join.invitation.secret_hash == request.secret.hash())
@@ -240,8 +261,8 @@ impl Join {
         }
         let stem = &name[..name.len().min(MAX_NAME_CHARS - SUFFIX_DIGITS - 1)];
         let distinct = format!("{stem}-{}", &self.key.to_string()[..SUFFIX_DIGITS]);
-        [name.clone(), distinct]
-            .into_iter()
+        std::iter::once(name.clone())
+            .chain(self.may_rename.then_some(distinct))
             .find(|name| is_free(name) && !registry.is_invited(name, self.now_ms))
             .ok_or_else(|| JoinRefusal::NameTaken(name.clone()))
     }
@@ -289,23 +310,11 @@ impl Join {
         })
     }
 
-    /// Returns the node's own access token. It is derived, because hubs store only its hash.
+    /// Returns the node's own access token.
     fn token(&self, name: &str) -> Option<(Grant, Bearer)> {
         let terms = &self.invitation.terms;
-        let draft = GrantDraft {
-            name: format!("{} {name}", terms.kind),
-            role: terms.role?,
-            scope: Scope::All,
-            expires_ms: None,
-        };
-        // The secret of the invitation is part of it, so a stolen hub reveals no token.
-        let request = JoinRequest {
-            secret: self.request.secret.clone(),
-            name: self.key.to_string(),
-        };
-        let key = self.secret_keys.hub.private().derive(TOKEN_CONTEXT);
-        let secret = key.derive(&request.to_bytes());
-        let bearer = draft.bearer(*secret.bytes());
+        let seed = TokenSeed::new(&self.secret_keys.hub, &self.key, terms)?;
+        let (draft, bearer) = seed.token(&self.request.secret, name);
         let leaf = (terms.kind == NodeKind::Leaf).then(|| LeafBinding {
             name: name.to_owned(),
             key: Some(*self.key.bytes()),

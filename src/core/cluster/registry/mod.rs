@@ -11,14 +11,17 @@
 //! This module must not know how a request has arrived.
 
 mod admin;
+mod bundle_grant;
 mod entry;
 mod handle;
 mod join;
 mod joining_hubs;
+mod node_token;
 mod snapshot;
 mod writes;
 
 pub use admin::{LockOut, RegistryError};
+pub use bundle_grant::BundleGrant;
 pub use entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry, describe_entry};
 pub use handle::{KeyState, Registry};
 pub use snapshot::{InvitationState, RegistrySnapshot};

@@ -37,23 +37,25 @@ struct FileKeyHeader {
 
 /// Export a bundle
 ///
-/// With a cluster secret, the file is encrypted and authenticated.
+/// With a cluster secret, the file is encrypted and authenticated. It is either for the hubs or
+/// for one leaf.
 #[utoipa::path(
     post, path = "/v1/bundle/export", tag = "admin: backups", operation_id = "exportBundle",
     params(SkipDamagedHeader),
     request_body(content = Option<ExportBody>, example = json!({"since": null})),
     responses(
-        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle")))
+        (status = 200, description = "The bundle", content(("application/vnd.grapevine.bundle"))),
+        (status = 409, description = "The recipient is unknown or locked out")
     )
 )]
 pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     // The token of an old cluster can be larger than any other body.
     request.caller.check_sees_cluster()?;
     let bytes = request.bytes(MAX_CUT_BYTES * 3 / 2).await?;
-    let ExportBody { since } = parse(request.headers(), &bytes)?.unwrap_or_default();
+    let ExportBody { since, recipient } = parse(request.headers(), &bytes)?.unwrap_or_default();
     let bundle = request
         .state
-        .export_bundle(&request.caller, since.as_deref())
+        .export_bundle(&request.caller, since.as_deref(), recipient.as_deref())
         .await?;
     respond(&request.caller, bundle).await
 }
@@ -73,6 +75,9 @@ pub(crate) async fn token(request: ApiRequest) -> ApiResult {
 ///
 /// The file is checked to its end before any of it is applied. A second import of the same file
 /// changes nothing. A node that was evicted rejoins from a bundle that was exported without a token.
+///
+/// A hub needs the role `admin`, and a leaf that has joined by invitation the role `write` for all
+/// data. The bundle of a new leaf is also its request to join.
 #[utoipa::path(
     post, path = "/v1/bundle", tag = "admin: backups", operation_id = "importBundle",
     params(FileKeyHeader),
@@ -88,8 +93,8 @@ pub(crate) async fn token(request: ApiRequest) -> ApiResult {
         ),
         (
             status = 409,
-            description = "The bundle is not sealed with a secret of this node, belongs to \
-                another cluster, has times far in the future, \
+            description = "The bundle is not sealed for this node, is from a leaf without a \
+                valid key, belongs to another cluster, has times far in the future, \
                 needs data that this node does not hold, or one of the two nodes was evicted and \
                 cannot rejoin from it"
         )
@@ -108,14 +113,14 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
 ///
 /// The backup has everything that this node holds at this moment. Writes go on meanwhile. A node
 /// makes one backup at a time. With a cluster secret, the file is encrypted, and a restore needs
-/// that secret.
+/// that secret. A leaf lacks it, and makes no backup.
 #[utoipa::path(
     get, path = "/v1/backup", tag = "admin: backups", operation_id = "backUp",
     params(SkipDamagedHeader),
     responses((
         status = 200, description = "The backup; `grapevine restore` reads it",
         content(("application/vnd.grapevine.bundle"))
-    ))
+    ), (status = 409, description = "This node is a leaf"))
 )]
 pub(crate) async fn backup(request: ApiRequest) -> ApiResult {
     respond(

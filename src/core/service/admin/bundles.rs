@@ -5,14 +5,18 @@ use std::{fs::File, io::BufReader};
 use grapevine_api::{BundleImported, BundleToken};
 use grapevine_cluster::BundleLink;
 use grapevine_model::{Cut, PartitionId, PartitionSet, Role};
-use grapevine_secret::Key;
+use grapevine_secret::{Key, PublicKey};
 use grapevine_store::{
-    bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer},
+    bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer, Seal},
     run_blocking,
 };
 use tokio::sync::SemaphorePermit;
 
+use super::leaf_bundles::SignedImport;
 use crate::{Caller, Service, ServiceError, access::Principal, audit::AuditEntry};
+
+/// In the bundle token of a leaf, its public key follows this character.
+const KEY_SEPARATOR: char = '~';
 
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {
@@ -23,21 +27,23 @@ pub struct BundleImport<'a> {
 }
 
 impl Service {
-    /// Exports a bundle of all changes that the bundle token `since` does not cover.
+    /// Exports a bundle of all changes that the bundle token `since` does not cover. It is for the
+    /// node `recipient`, or for the leaf that has made the token, or else for the hubs.
     pub async fn export_bundle(
         &self,
         caller: &Caller,
         since: Option<&str>,
+        recipient: Option<&str>,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Read)?;
         caller.check_sees_cluster()?;
-        let since = since.map(Cut::from_text).transpose();
-        let since = since.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
+        let (since, token_key) = since.map(parse_token).transpose()?.unwrap_or_default();
+        let recipient = self.bundle_recipient(recipient, token_key).await?;
         let header = self.bundle_header(self.bundle_link()).await?;
-        let since = self.bundle_base(since.unwrap_or_default()).await;
+        let since = self.bundle_base(since).await;
         let pieces = Export::new(self.store.clone(), header, since)?;
         Ok(self
-            .seal(pieces.skip_damaged(caller.skips_damaged))?
+            .seal(pieces.skip_damaged(caller.skips_damaged), recipient)?
             .map(|piece| Ok(piece?)))
     }
 
@@ -47,6 +53,11 @@ impl Service {
         caller: &Caller,
     ) -> Result<impl Iterator<Item = Result<Vec<u8>, ServiceError>> + use<>, ServiceError> {
         caller.require(Role::Admin)?;
+        if self.keyring.leaf().is_some() {
+            let detail = "a leaf makes no backup, because it lacks the cluster secret; back up a \
+                hub. `grapevine bundle export` saves the writes of this leaf for the hubs";
+            return Err(ServiceError::conflict(None, detail.to_owned()));
+        }
         let Ok(permit) = self.limits.backups.clone().try_acquire_owned() else {
             let detail = "another backup is being made; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
@@ -61,6 +72,7 @@ impl Service {
         let pieces = header.and_then(|header| {
             self.seal(
                 Export::backup(self.store.snapshot(), header)?.skip_damaged(caller.skips_damaged),
+                None,
             )
         });
         Ok(audited.record(pieces)?.map(move |piece| {
@@ -87,7 +99,11 @@ impl Service {
     ) -> Result<BundleImport<'_>, ServiceError> {
         // A bundle is a way to meet the cluster. It needs the cluster secret, as a peer does.
         let is_open = matches!(caller.principal, Principal::Open);
-        if !is_open || file_key.is_some() || self.cluster.unmet().is_none() {
+        if self.keyring.leaf().is_some() && file_key.is_none() {
+            // A leaf takes only files that a hub has signed, so a shop needs no admin token.
+            caller.require(Role::Write)?;
+            caller.require_everything()?;
+        } else if !is_open || file_key.is_some() || self.cluster.unmet().is_none() {
             caller.require(Role::Admin)?;
         }
         let file_key = file_key.map(|text| {
@@ -111,7 +127,11 @@ impl Service {
     /// Returns the token of everything that this node holds.
     async fn current_token(&self) -> String {
         let cut = self.store.snapshot().state().cut();
-        self.bundle_base(cut).await.to_text()
+        let token = self.bundle_base(cut).await.to_text();
+        match self.keyring.leaf() {
+            Some(leaf) => format!("{token}{KEY_SEPARATOR}{}", leaf.key_pair.public()),
+            None => token,
+        }
     }
 
     /// Returns `cut` without the partitions that need a repair, so that a bundle has them whole.
@@ -122,17 +142,11 @@ impl Service {
         repairs.map_or_else(|_| Cut::default(), |repairs| repairs.base(cut))
     }
 
-    /// Seals a file with the secret that this node sends with.
-    fn seal(&self, export: Export) -> Result<Export, ServiceError> {
-        let keys = self.keyring.keys();
-        Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
-    }
-
     /// Returns the keys for files. A file needs the same secrets as a peer.
     pub(crate) fn file_keys(&self) -> FileKeys {
         let keys = self.keyring.keys();
         FileKeys {
-            secrets: keys.iter().flatten().cloned().collect(),
+            secrets: self.keyring.secrets().keys(""),
             file_key: None,
             needs_seal: keys.iter().all(Option::is_some),
         }
@@ -160,12 +174,23 @@ impl Service {
     }
 }
 
+/// Returns the cut of a bundle token, and the key if a leaf has made it.
+fn parse_token(token: &str) -> Result<(Cut, Option<PublicKey>), ServiceError> {
+    let (cut, key) = token
+        .split_once(KEY_SEPARATOR)
+        .and_then(|(cut, key)| Some((cut, PublicKey::from_hex(key)?)))
+        .unzip();
+    let cut = Cut::from_text(cut.unwrap_or(token));
+    let cut = cut.map_err(|error| ServiceError::malformed("since", error.to_string()))?;
+    Ok((cut, key))
+}
+
 impl BundleImport<'_> {
     /// Imports the bundle in `file`. It is checked to its end before any of it is applied.
     pub async fn run(self, file: File) -> Result<BundleImported, ServiceError> {
         let service = self.service;
         let _writing = service.begin_writing()?;
-        let import = Importer {
+        let importer = Importer {
             store: service.store.clone(),
             cluster: service.cluster.node().cluster,
             now_unix_ms: service.clock.unix_ms(),
@@ -175,11 +200,25 @@ impl BundleImport<'_> {
             file_key: self.file_key,
             ..service.file_keys()
         };
-        let importing =
-            move || link.import(&import, BundleFile::open(BufReader::new(file), &keys)?);
+        let import = SignedImport {
+            link,
+            importer,
+            keyring: service.keyring.clone(),
+            token_file: service.settings.token_file.clone(),
+            clock_fault: service.cluster.clock_fault(),
+        };
+        let importing = move || -> Result<_, ServiceError> {
+            let mut input = BufReader::new(file);
+            let needs_signature = import.keyring.leaf().is_some() && keys.file_key.is_none();
+            if needs_signature || matches!(Seal::read(&mut input)?, Some(Seal::Envelope(_))) {
+                return import.run(input);
+            }
+            let file = BundleFile::open(input, &keys)?;
+            Ok(import.link.import(&import.importer, file, None)?)
+        };
         let imported = run_blocking(importing).await;
         let imported = imported.map_err(ServiceError::internal)?;
-        let imported = self.audited.record(imported.map_err(ServiceError::from))?;
+        let imported = self.audited.record(imported)?;
         Ok(BundleImported {
             from: imported.from,
             partitions: imported.partitions,

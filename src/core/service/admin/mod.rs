@@ -4,6 +4,7 @@ pub(crate) mod bundles;
 pub(crate) mod cluster;
 mod invitation_terms;
 mod invitations;
+mod leaf_bundles;
 pub(crate) mod metadata;
 pub(crate) mod purge;
 pub(crate) mod recovery;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{Dot, ReplicaId, VersionVector};
-use grapevine_model::Cut;
+use grapevine_model::{Cut, LeafId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -15,8 +15,8 @@ use super::evictions::{Evictions, Relation};
 use crate::{
     Report, ReportKind,
     engine::{
-        BundleDigests, BundleLiveness, EvictedStores, EvictionId, Snapshot, View,
-        cluster_state::ClusterState,
+        BundleDigests, BundleLiveness, EvictedStores, EvictionId, MAX_CLOCK_AHEAD_MS, Snapshot,
+        View, cluster_state::ClusterState,
     },
 };
 
@@ -37,6 +37,37 @@ pub struct BundleMembership {
 }
 
 impl BundleMembership {
+    /// Keeps only the statements of a leaf about itself (invariant 42). For the evictions of other
+    /// stores, it takes `ours`, those that the importer knows.
+    pub fn restrict_to_leaf(
+        &mut self,
+        leaf: LeafId,
+        store: Uuid,
+        ours: &KnownEvictions,
+        now_unix_ms: u64,
+    ) {
+        self.reports.retain(|report| {
+            report.kind == ReportKind::Exported
+                && leaf.owns(report.origin)
+                && report.store == store
+                && report.serial <= now_unix_ms.saturating_add(MAX_CLOCK_AHEAD_MS)
+        });
+        self.reports.truncate(1);
+        for report in &mut self.reports {
+            // A link would say that its other end is alive.
+            report.links.clear();
+            report.shards = None;
+        }
+        self.digests.take_if(|digests| !leaf.owns(digests.exporter));
+        let records = &mut self.evictions.records;
+        records.retain(|(evicted, _), _| *evicted == store);
+        records.extend(
+            ours.records
+                .iter()
+                .filter(|((evicted, _), _)| *evicted != store),
+        );
+    }
+
     /// Encodes the reports so that a node with the cut `ours` can decode them. That node may know
     /// incarnations that the reporting nodes do not. The reports name all `members`.
     #[must_use]

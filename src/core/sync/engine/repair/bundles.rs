@@ -41,7 +41,7 @@ impl ShortSummary {
 /// The digests of the exporter of a bundle, also of the partitions that the bundle leaves out.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BundleDigests {
-    exporter: ReplicaId,
+    pub(crate) exporter: ReplicaId,
     summaries: BTreeMap<PartitionId, ShortSummary>,
 }
 
