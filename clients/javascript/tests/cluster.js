@@ -134,7 +134,7 @@ export async function unusedAddress() {
 }
 
 /** A node as a process. */
-class Node {
+export class Node {
   http = "";
   peer = "";
   /** @type {import("node:child_process").ChildProcess | undefined} */

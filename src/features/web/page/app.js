@@ -42,12 +42,12 @@ export function App() {
 
 function Frame() {
   const [first, ...rest] = useRoute();
+  const { data: status, error } = useData(readStatus, [], { everyMs: 5_000 });
   const parts = Object.entries(PARTS).flatMap(([part, views]) => {
-    const allowed = views.filter(mayOpen);
+    const allowed = views.filter((view) => mayOpen(view, status));
     return allowed.length ? [{ part: /** @type {keyof typeof PARTS} */ (part), views: allowed }] : [];
   });
   const name = /** @type {keyof typeof VIEWS} */ (first in VIEWS ? first : (parts[0]?.views[0] ?? "offline"));
-  const { data: status, error } = useData(readStatus, [], { everyMs: 5_000 });
   useShortcuts();
   useLateResults();
   useEffect(() => {

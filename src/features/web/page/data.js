@@ -141,8 +141,16 @@ export function viewOf(collection) {
   return collection === "kv" ? "keys" : collection;
 }
 
-/** Whether the access token allows a view. @param {string} view */
-export function mayOpen(view) {
+/** @import { ClusterStatus } from "../../../../clients/javascript/src/client.js" */
+
+/** Returns true on a leaf that has joined by invitation. Only its ids are UUIDs of version 8. @param {ClusterStatus} [status] */
+export function isInvitedLeaf(status) {
+  return status?.node.replica?.[14] === "8";
+}
+
+/** Whether the access token allows a view. @param {string} view @param {ClusterStatus} [status] */
+export function mayOpen(view, status) {
+  if (view === "transfer" && rights.role === "write") return !rights.collection && !userName && isInvitedLeaf(status);
   const { collection, key } = rights;
   const hasData = !collection || (viewOf(collection) === view && !key);
   if (view === "cluster") return !userName;

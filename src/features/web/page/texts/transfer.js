@@ -7,6 +7,9 @@ export const REFUSAL_PHRASES = {
   damaged: ["the bundle is damaged", "has impossible content"],
   version: ["by an older version", "by a newer version"],
   otherSecret: ["is sealed with the cluster secret", "no current cluster secret"],
+  otherRecipient: ["was made for another node"],
+  forged: ["the file is forged"],
+  notInvited: ["is locked out", "does not know the key", "the leaf cannot join"],
   unsealed: ["is not sealed"],
   otherCluster: ["comes from the cluster"],
   clock: ["ahead of this node's clock"],
@@ -30,6 +33,9 @@ const en = {
   exchangeHelp:
     "For sites without a connection, such as a ship and its office. After the stick has gone there and back, both have the same data.",
   backups: "Backup",
+  leafBackup: "Your main site makes the backups. To protect your latest changes, keep a new transfer file in a safe place.",
+  recipient: "Who will read the file?",
+  hubs: "Another main site (hub)",
   import: {
     title: "When a stick arrives",
     help: "The changes of the other site are merged with yours. It does no harm to read a file twice, or an old one.",
@@ -76,6 +82,9 @@ const en = {
     version: "The file is from another version of Grapevine. Ask your administrator to update both sites. Nothing was changed.",
     otherSecret:
       "The file is encrypted with a secret that this site does not have. It is from another organization, or the secret was replaced. Ask your administrator. Nothing was changed.",
+    otherRecipient: "The file was saved for another site. Ask for a file that is for this one. Nothing was changed.",
+    forged: "The file is not from the site that it names. Tell your administrator. Nothing was changed.",
+    notInvited: "The other site is locked out, or needs a new invitation. Ask your administrator. Nothing was changed.",
     unsealed:
       "The file is not encrypted, so anybody could have made it. This site reads only encrypted files. Ask your administrator. Nothing was changed.",
     otherCluster:
@@ -98,6 +107,9 @@ const vi = {
   exchange: "Trao đổi thay đổi bằng USB",
   exchangeHelp: "Dành cho các nơi không có kết nối, như tàu và văn phòng. Sau khi USB đi và về, hai nơi có cùng dữ liệu.",
   backups: "Sao lưu",
+  leafBackup: "Cơ sở chính lo việc sao lưu. Để bảo vệ các thay đổi mới nhất, hãy cất một tệp trao đổi mới ở nơi an toàn.",
+  recipient: "Nơi nào sẽ đọc tệp?",
+  hubs: "Một cơ sở chính khác (hub)",
   import: {
     title: "Khi nhận được USB",
     help: "Thay đổi của nơi kia được gộp với thay đổi của bạn. Đọc một tệp hai lần, hoặc đọc tệp cũ, đều không gây hại.",
@@ -142,6 +154,9 @@ const vi = {
     version: "Tệp thuộc phiên bản Grapevine khác. Hãy nhờ quản trị viên cập nhật cả hai nơi. Chưa có gì thay đổi.",
     otherSecret:
       "Tệp được mã hóa bằng khóa mà nơi này không có. Tệp thuộc tổ chức khác, hoặc khóa đã được thay. Hãy hỏi quản trị viên. Chưa có gì thay đổi.",
+    otherRecipient: "Tệp được lưu cho một nơi khác. Hãy xin tệp dành cho nơi này. Chưa có gì thay đổi.",
+    forged: "Tệp không đến từ nơi ghi trong tệp. Hãy báo quản trị viên. Chưa có gì thay đổi.",
+    notInvited: "Nơi kia đã bị chặn, hoặc cần lời mời mới. Hãy hỏi quản trị viên. Chưa có gì thay đổi.",
     unsealed:
       "Tệp không được mã hóa, nên ai cũng có thể tạo ra nó. Nơi này chỉ đọc tệp đã mã hóa. Hãy hỏi quản trị viên. Chưa có gì thay đổi.",
     otherCluster: "Tệp đến từ một nơi không thuộc cụm máy của bạn. Hãy kiểm tra xem có đúng USB không. Chưa có gì thay đổi.",

@@ -6,7 +6,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
-import { Cluster, Link, program } from "../../../../../clients/javascript/tests/cluster.js";
+import { Cluster, Link, Node, program } from "../../../../../clients/javascript/tests/cluster.js";
 import { REFUSAL_PHRASES } from "../../page/texts/transfer.js";
 import { barriers, startBrowser, visit } from "../browser.js";
 
@@ -89,6 +89,34 @@ test("two sites without a link get the same data, and see their conflicts", asyn
   }
 });
 
+test("a leaf joins by stick, without an admin token", async (t) => {
+  const { api, node, context } = await startSite("port", 1300);
+  await context.close();
+  api.token = (await api.tokens.createFirst()).token;
+  const { invitation } = await api.cluster.invite({ kind: "leaf", name: "yacht" });
+  const data = join(company.directory, "yacht");
+  const leaf = new Node("yacht", ["--data", data]);
+  t.after(() => leaf.kill());
+  await leaf.start(["--join", invitation, "--offline"]);
+  const readToken = async () => (await readFile(join(data, "setup/token"), "utf8")).trim();
+  const provisional = await readToken();
+  const port = await visit(browser, `${node.url}/#/transfer`, { token: api.token });
+  const yacht = await visit(browser, `${leaf.url}/#/transfer`, { token: provisional, width: 360 });
+  t.after(() => Promise.all([port.context.close(), yacht.context.close()]));
+  await yacht.page.getByText("Your main site makes the backups").waitFor();
+
+  await read(port.page, await save(yacht.page), "You now have the changes from yacht");
+  await port.page.getByLabel("Who will read the file?").waitFor();
+  assert.deepEqual(await barriers(port.page), []);
+  await api.contacts.put("ada", { name: "Ada Byron" });
+  const reply = await save(port.page);
+  assert.match(reply.name, /^port-for-yacht-/);
+  // The import ends the provisional token.
+  await read(yacht.page, reply, "This cluster needs an access token");
+  const aboard = new Grapevine({ nodes: leaf.url, token: await readToken() });
+  assert.equal((await aboard.contacts.get("ada")).name, "Ada Byron");
+});
+
 test("a refused file says what to do, and changes nothing", async (t) => {
   const { page, api, context } = await startSite("tanker", 360);
   const ferry = await startSite("ferry", 1300, "--cluster", "ferries");
@@ -114,7 +142,12 @@ test("a refused file says what to do, and changes nothing", async (t) => {
 });
 
 test("the page knows the refusals by the words that a node uses", async () => {
-  const files = ["store/bundle/format.rs", "service/admin/bundles.rs", "service/request/caller.rs"];
+  const files = [
+    "store/bundle/format.rs",
+    "service/admin/bundles.rs",
+    "service/admin/leaf_bundles.rs",
+    "service/request/caller.rs",
+  ];
   const sources = await Promise.all(files.map((name) => readFile(new URL(`../../../../core/${name}`, import.meta.url), "utf8")));
   const code = sources.join("").replace(/\/\/.*/g, "");
   for (const phrase of Object.values(REFUSAL_PHRASES).flat()) assert(code.includes(phrase), phrase);

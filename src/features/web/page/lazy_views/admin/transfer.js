@@ -1,11 +1,11 @@
 // Bundles for a USB stick, and backups. A bundle from here has all data, so nobody handles tokens or keeps files in order.
 import { ConflictCount, useConflictCounts } from "../../counts.js";
-import { mayOpen } from "../../data.js";
+import { grapevine, isInvitedLeaf, mayManage, mayOpen } from "../../data.js";
 import { refusalOf, TEXTS } from "../../texts/transfer.js";
 import { t } from "../../texts/views.js";
 import { formatSize, language } from "../../texts.js";
-import { Failure, html, Icon, link, useLatest } from "../../ui.js";
-import { useEffect, useRef } from "../../vendor/hooks.js";
+import { Failure, html, Icon, link, useData, useLatest } from "../../ui.js";
+import { useEffect, useRef, useState } from "../../vendor/hooks.js";
 import { cancel, download, jobEvents, jobs, upload } from "./transfer_job.js";
 
 /** @import { BundleImported, Job, JobKind } from "./transfer_job.js" */
@@ -17,18 +17,28 @@ export default function Transfer({ status }) {
   const current = useLatest(jobEvents, "change", () => jobs);
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useDroppedFile();
-  if (!mayOpen("transfer")) return html`<div class="page"><${Failure} error=${t.errors.forbidden} /></div>`;
+  const isLeaf = isInvitedLeaf(status);
+  const { leaves, recipient, setRecipient } = useRecipient(status, current.import?.imported);
+  if (!mayOpen("transfer", status)) return html`<div class="page"><${Failure} error=${t.errors.forbidden} /></div>`;
   const isBusy = Object.values(current).some((job) => job?.isRunning);
   const nodeName = status?.node.name ?? "grapevine";
   const choose = (/** @type {{ target: HTMLInputElement }} */ { target }) => {
     if (target.files?.[0]) upload(target.files[0]);
     target.value = "";
   };
+  const recipients = html`<p><label>
+    ${texts.recipient}
+    <select value=${recipient} onChange=${(/** @type {any} */ event) => setRecipient(event.target.value)}>
+      <option value="">${texts.hubs}</option>
+      ${leaves.map((name) => html`<option value=${name}>${name}</option>`)}
+    </select>
+  </label></p>`;
   const card = (/** @type {JobKind} */ kind) =>
     html`<section class="card" aria-label=${texts[kind].title}>
       <h3>${texts[kind].title}</h3>
       <p class="muted">${texts[kind].help}</p>
-      <button type="button" disabled=${isBusy} onClick=${() => (kind === "import" ? input.current?.click() : download(kind, nodeName))}>
+      ${kind === "bundle" && leaves.length > 0 && recipients}
+      <button type="button" disabled=${isBusy} onClick=${() => (kind === "import" ? input.current?.click() : download(kind, nodeName, kind === "bundle" ? recipient : ""))}>
         <${Icon} name=${kind === "import" ? "upload" : "download"} />${texts[kind].button}
       </button>
       ${current[kind] && html`<${JobState} kind=${kind} job=${current[kind]} />`}
@@ -40,9 +50,36 @@ export default function Transfer({ status }) {
     <p class="muted">${texts.exchangeHelp}</p>
     ${card("import")} ${card("bundle")}
     <h2>${texts.backups}</h2>
-    ${card("backup")}
+    ${isLeaf ? html`<p class="muted">${texts.leafBackup}</p>` : card("backup")}
     <input ref=${input} type="file" hidden onChange=${choose} />
   </div>`;
+}
+
+/**
+ * The leaves for which this hub can save a file. The default is the sender of the last file, or else the only leaf.
+ * @param {import("../../../../../../clients/javascript/src/client.js").ClusterStatus} [status]
+ * @param {BundleImported} [imported]
+ */
+function useRecipient(status, imported) {
+  const isHub = Boolean(status) && !isInvitedLeaf(status) && mayManage;
+  const lastImport = jobs.import?.isRunning ? undefined : jobs.import;
+  const { data: leaves = [] } = useData(async () => (isHub ? readLeaves() : []), [isHub, lastImport], { isLive: false });
+  const [choice, setChoice] = useState(/** @type {{ name: string, imported?: BundleImported } | undefined} */ (undefined));
+  const usual = imported?.from ?? (leaves.length === 1 ? leaves[0] : "");
+  const name = choice && choice.imported === imported ? choice.name : usual;
+  const setRecipient = (/** @type {string} */ name) => setChoice({ name, imported });
+  return { leaves, recipient: leaves.includes(name) ? name : "", setRecipient };
+}
+
+/** An evicted leaf is no member, but needs a file to rejoin. So the names come from the invitations. */
+async function readLeaves() {
+  /** @type {Set<string>} */
+  const names = new Set();
+  /** @type {AsyncGenerator<{ kind: string, joined: { name: string, revoked: boolean }[] }, void, void>} */
+  const invitations = grapevine.pages("/v1/cluster/invitations");
+  for await (const { kind, joined } of invitations)
+    for (const { name, revoked } of joined) if (kind === "leaf" && !revoked) names.add(name);
+  return [...names].sort();
 }
 
 function useDroppedFile() {

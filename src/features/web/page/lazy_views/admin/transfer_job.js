@@ -17,8 +17,8 @@ import { changes, grapevine, saveFile } from "../../data.js";
 
 /** The wait for the first byte of a file. */
 const START_TIMEOUT_MS = 60_000;
-/** An encrypted file begins with this text. */
-const SEALED_MAGIC = "GVSEALED";
+/** An encrypted file begins with one of these texts. */
+const SEALED_MAGICS = ["GVSEALED", "GVSIGNED"];
 
 /** The last job of each kind. @type {Partial<Record<JobKind, Job>>} */
 export let jobs = {};
@@ -53,15 +53,20 @@ async function run(kind, job, work) {
   publish(kind, signal.aborted ? undefined : { ...job, ...result });
 }
 
-/** Saves all data of a node as a file, once it has arrived completely. @param {"bundle" | "backup"} kind @param {string} nodeName */
-export function download(kind, nodeName) {
+/**
+ * Saves all data of a node as a file, once it has arrived completely.
+ * @param {"bundle" | "backup"} kind
+ * @param {string} nodeName
+ * @param {string} leaf The leaf that will read the file; empty for the hubs.
+ */
+export function download(kind, nodeName, leaf) {
   // Swedish dates have the order of ISO 8601, so the newest file sorts last.
   const time = new Date().toLocaleString("sv").slice(0, 16).replace(":", "");
-  const name = `${nodeName}-${time}.${kind}`.replace(/[^\p{L}\p{N}.-]+/gu, "-");
+  const name = `${nodeName}${leaf && `-for-${leaf}`}-${time}.${kind}`.replace(/[^\p{L}\p{N}.-]+/gu, "-");
   const [method, path] = kind === "backup" ? ["GET", "/v1/backup"] : ["POST", "/v1/bundle/export"];
   return run(kind, { name, bytes: 0 }, async (onProgress, signal) => {
     // Another node may have other data, so there is no failover.
-    const call = { node: grapevine.nodes[0], signal, timeoutMs: START_TIMEOUT_MS };
+    const call = { node: grapevine.nodes[0], signal, timeoutMs: START_TIMEOUT_MS, json: leaf ? { for: leaf } : undefined };
     const { body } = await grapevine.open(method, path, call);
     let bytes = 0;
     const counter = new TransformStream({
@@ -75,7 +80,7 @@ export function download(kind, nodeName) {
     const headers = { "Content-Type": "application/octet-stream" };
     const file = await new Response(body?.pipeThrough(counter), { headers }).blob();
     saveFile(file, name);
-    return { bytes, isSealed: (await file.slice(0, SEALED_MAGIC.length).text()) === SEALED_MAGIC };
+    return { bytes, isSealed: SEALED_MAGICS.includes(await file.slice(0, SEALED_MAGICS[0].length).text()) };
   });
 }
 

@@ -66,7 +66,7 @@ export function Browser({ name, route: [kind = "", id = ""], read, idOf, detail,
 /** The kinds of data to choose from. @param {{ chosen: string }} properties */
 export function Kinds({ chosen }) {
   return html`<nav class="tasks" aria-label=${t.nav.data}>
-    ${DATA.filter(mayOpen).map(
+    ${DATA.filter((view) => mayOpen(view)).map(
       (kind) =>
         html`<a href=${link(kind)} aria-current=${kind === chosen ? "page" : undefined}>${t.nav[kind]}${kind === "maps" && kind !== chosen && html`<${ConflictCount} collection="maps" />`}</a>`,
     )}
