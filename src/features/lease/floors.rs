@@ -12,7 +12,7 @@ use std::{convert::Infallible, error::Error, ops::ControlFlow};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_lease_consensus::{Fences, FencingToken};
-use grapevine_model::{ClusterMark, Collection, EntityId, PartitionId, register_cell};
+use grapevine_model::{ClusterMark, Collection, EntityId, LeafId, PartitionId, register_cell};
 use grapevine_store::{Edit, Listing, Store, WriteError};
 
 /// No lease has a name with this prefix, because it has a control character.
@@ -38,7 +38,7 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
     // A backup has no floor if it is older than the first voters.
     // Tokens may have been given out all the same. If the first writer of the data is older than
     // the stores of all members, the data counts as restored. It then gets the floor 0, dated at
-    // the start of that writer.
+    // the start of that writer. A leaf does not count, because it could forge the time in its id.
     let members = MemberList::new(store.clone()).members()?;
     let writers = &snapshot
         .state()
@@ -46,7 +46,7 @@ pub(crate) fn read(store: &Store) -> Result<Fences, Box<dyn Error + Send + Sync>
         .vector;
     if let Some(first_ms) = writers
         .iter()
-        .filter(|(replica, _)| *replica != ClusterMark::REPLICA)
+        .filter(|(replica, _)| *replica != ClusterMark::REPLICA && !LeafId::is_leaf(*replica))
         .map(|(replica, _)| created_ms(replica.as_bytes()))
         .min()
         && members
