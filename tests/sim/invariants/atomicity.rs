@@ -17,7 +17,7 @@ pub(crate) fn check(world: &World, observed: &Observation<'_>) -> Result<(), Str
         contents.check_state(state).map_err(at)?;
         if let Observation::Published { before, commit, .. } = observed {
             let vector = &before.state.partition(partition).vector;
-            let mut claimed = claim(partition, vector.clone(), commit);
+            let mut claimed = claim(partition, vector.clone(), commit, &state.vector);
             // The dots of a rejoin depend on the held cells.
             for replica in issuers(commit) {
                 claimed.advance(replica, state.vector.get(replica));
@@ -44,8 +44,14 @@ fn issuers(commit: &WalEntry) -> impl Iterator<Item = ReplicaId> {
     })
 }
 
-/// Returns the vector after a commit, from the claims of the commit alone.
-fn claim(partition: PartitionId, mut vector: VersionVector, commit: &WalEntry) -> VersionVector {
+/// Returns the vector after a commit, from the claims of the commit alone. Only a reset needs the
+/// real vector `after`, because it may stay below its claim.
+fn claim(
+    partition: PartitionId,
+    mut vector: VersionVector,
+    commit: &WalEntry,
+    after: &VersionVector,
+) -> VersionVector {
     for op in commit.ops.iter().filter(|op| op.partition == partition) {
         match &op.claim {
             Claim::Advance { replica, upto, .. } => vector.advance(*replica, *upto),
@@ -55,7 +61,17 @@ fn claim(partition: PartitionId, mut vector: VersionVector, commit: &WalEntry) -
             | Claim::Transition(Transition::Complete {
                 vector: claimed, ..
             }) => vector.join(claimed),
-            Claim::Rejoin(rejoin) => vector.join(&rejoin.vector),
+            Claim::Rejoin(rejoin) => match rejoin.reset {
+                None => vector.join(&rejoin.vector),
+                Some(leaf) => {
+                    let is_own = |replica| leaf.may_be_ahead(partition, replica);
+                    vector = vector
+                        .iter()
+                        .filter(|(replica, _)| is_own(*replica))
+                        .collect();
+                    vector.join(&rejoin.vector.meet(after));
+                }
+            },
             Claim::Transition(Transition::Release(_)) => vector = VersionVector::default(),
             Claim::Nothing
             | Claim::Repair

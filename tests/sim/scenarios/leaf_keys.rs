@@ -30,7 +30,11 @@ fn fleet(seed: u64, fault: Option<Fault>) -> World {
     };
     let mut world = World::new(seed, Some(settings), fault);
     // The other checks expect that no node ever gives up a write.
-    world.checked = vec![Invariant::Together, Invariant::ExactDelta];
+    world.checked = vec![
+        Invariant::Together,
+        Invariant::ExactDelta,
+        Invariant::Digests,
+    ];
     world.gather();
     world
 }
@@ -127,6 +131,7 @@ fn a_leaf_keeps_a_revocation_while_its_new_hub_is_behind() {
 /// data that has reached the remaining hub.
 fn lose_a_hub(seed: u64) {
     let mut world = fleet(seed, None);
+    world.checked.push(Invariant::Incorporation);
     let mut reference = BTreeMap::new();
     for round in 0..40 {
         let is_apart = round >= 15;
@@ -154,6 +159,8 @@ fn lose_a_hub(seed: u64) {
     }
     if seed % 2 == 1 {
         // Like a restored hub, the remaining one is behind the GC frontier of the leaves.
+        // They lower that frontier, so it no longer tells the check what they have collected.
+        world.checked.pop();
         world.evict_for_long(OLD_HUB, &[HUB]);
         for node in [OLD_HUB, OLD_HUB, LEAF, OTHER_LEAF] {
             world.collect_at(node);
