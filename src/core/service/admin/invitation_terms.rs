@@ -105,10 +105,16 @@ pub(super) fn default_seeds(own: String, members: &[MemberStatus]) -> Vec<String
             seeds.push(hub.peer.clone());
         }
     }
+    // A hub without a network has no address.
+    seeds.retain(|seed| !seed.is_empty());
     seeds
 }
 
 pub(super) fn loopback_warning(seeds: &[String]) -> Option<String> {
+    if seeds.is_empty() {
+        let warning = "no hub has a network address yet; invite or join with `--seed HOST:PORT`";
+        return Some(warning.to_owned());
+    }
     let is_loopback = |seed: &&str| {
         seed.starts_with("localhost:")
             || seed
