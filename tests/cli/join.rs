@@ -269,6 +269,31 @@ async fn a_leaf_keeps_its_writes_with_a_new_invitation_and_its_key_with_a_bad_on
     assert_eq!(shop.retry("kv get state").await, "open");
 }
 
+#[tokio::test]
+async fn a_leaf_from_before_the_secret_keeps_its_writes_and_leaves_no_second_member() {
+    let mut hub = Machine::new();
+    let flags = format!("--name hub1 {}", hub.ports);
+    hub.serve(&flags).await;
+    let (_, seed) = flags.rsplit_once(' ').expect("the peer address is last");
+    let mut shop = Machine::new();
+    shop.serve(&format!(
+        "--name shop7 --link metered --seed {seed} {}",
+        shop.ports
+    ))
+    .await;
+    hub.retry(&format!("cluster wait --members 2 --node {}", hub.http))
+        .await;
+    hub.kill();
+    shop.stdout(&format!("kv put state open --node {}", shop.http));
+    shop.kill();
+
+    hub.stdout(&format!("init {flags}"));
+    hub.serve("").await;
+    shop.join(&hub.stdout("cluster invite --leaf shop7")).await;
+    assert_eq!(hub.retry("kv get state").await, "open");
+    hub.retry("cluster wait --members 2").await;
+}
+
 #[test]
 fn no_message_repeats_a_misplaced_invitation() {
     let machine = Machine::new();

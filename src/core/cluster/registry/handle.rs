@@ -1,5 +1,6 @@
 //! The registry in the store of a node.
 
+use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::RegistryEntry;
 use grapevine_secret::{Keyring, PublicKey, SecretKeys};
 use grapevine_store::{Store, StoreError, run_blocking};
@@ -90,11 +91,22 @@ impl Registry {
 
     /// Evicts the leaves with this name, and returns their number.
     pub async fn evict_leaves(&self, name: &str) -> Result<usize, MemberListError> {
+        self.evict_leaves_if(name, |_| true).await
+    }
+
+    /// Evicts the leaves with this name whose replica id is selected.
+    pub(super) async fn evict_leaves_if(
+        &self,
+        name: &str,
+        is_selected: impl Fn(ReplicaId) -> bool,
+    ) -> Result<usize, MemberListError> {
         let member_list = self.member_list();
         let reader = member_list.clone();
         let members = run_blocking(move || reader.members()).await;
         let mut members = members.unwrap_or(Err(StoreError::Closed))?;
-        members.retain(|(_, member)| member.metered && member.name == name);
+        members.retain(|(replica, member)| {
+            member.metered && member.name == name && is_selected(*replica)
+        });
         for (replica, _) in &members {
             member_list.evict(*replica).await?;
         }

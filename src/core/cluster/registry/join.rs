@@ -5,7 +5,7 @@
 
 use std::slice;
 
-use grapevine_model::{Bearer, Grant, LeafBinding, RegistryEntry, closed_id, is_closed};
+use grapevine_model::{Bearer, Grant, LeafBinding, LeafId, RegistryEntry, closed_id, is_closed};
 use grapevine_secret::{
     JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys, Secrets,
 };
@@ -87,9 +87,12 @@ impl Registry {
         if !is_retry {
             let invitation = join.id;
             tracing::info!(name, %kind, %invitation, %key, "a node has used an invitation");
-            if join.replaced_keys().next().is_some() {
-                self.evict_leaves(&name).await.map_err(unavailable)?;
-            }
+            // A leaf gets new ids with its first key, and cannot remove its earlier entry itself.
+            let replaces_key = join.replaced_keys().next().is_some();
+            let has_ended = move |replica| replaces_key || !LeafId::is_leaf(replica);
+            self.evict_leaves_if(&name, has_ended)
+                .await
+                .map_err(unavailable)?;
         }
         let token = join.token(&name).map(|(_, bearer)| bearer.to_text());
         let mark = self
