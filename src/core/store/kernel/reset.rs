@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, Seq, Value, VersionVector};
+use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, Value, VersionVector};
 use grapevine_model::{
     CellName, CellRewrite, EntityCells, EntityId, LeafId, PartitionId, PartitionState, Rejoin,
     RewriteKind, register_cell,
@@ -33,14 +33,15 @@ impl HubEntity<'_> {
         self.names.contains(&CellName::new(field, cell))
     }
 
-    /// Returns the dots of the hub's cells for which `entity` has no replacement either. The system
-    /// has only registers, so a field has one cell.
-    fn missing_from(&self, entity: &Entity) -> Vec<Dot> {
+    /// Returns true if `entity` has each cell of the hub, or a replacement. The system has only
+    /// registers, so a field has one cell.
+    fn is_included_in(&self, entity: &Entity) -> bool {
         let stored = CellName::all(entity);
-        let is_missing =
-            |name: &&CellName| (stored.iter()).all(|other| other.field_hash() != name.field_hash());
-        let missing = self.names.iter().filter(is_missing);
-        missing.map(|name| name.dot).collect()
+        self.names.iter().all(|name| {
+            stored
+                .iter()
+                .any(|other| other.field_hash() == name.field_hash())
+        })
     }
 }
 
@@ -87,21 +88,24 @@ impl WriteBatch<'_> {
             allocator: DotAllocator::new(rewrite.replica, vector.get(rewrite.replica)),
         };
         let mut dots = Vec::new();
+        let mut is_complete = true;
         for (id, theirs) in &all {
             let stored = self.load(partition, id)?;
             let entity = reset.entity(id, &stored.entity, theirs)?;
-            // A dropped cell had replaced these. The next transfer brings them again.
-            for dot in theirs.missing_from(&entity) {
-                if vector.covers(dot) && !leaf.owns(dot.replica) {
-                    let previous = Seq::new(dot.seq.get().saturating_sub(1));
-                    vector = vector.with([(dot.replica, previous)]);
-                }
-            }
+            is_complete &= theirs.is_included_in(&entity);
             dots.extend(entity.dots());
             if entity != stored.entity {
                 let old = PreviousRows::new(id, &stored, self);
                 self.replace(partition, state, id, &old, &entity)?;
             }
+        }
+        if !is_complete {
+            // A dropped cell had replaced one of the hub, which may have replaced any other. So we
+            // claim only our own writes, and the next transfer brings the whole partition.
+            vector = vector
+                .iter()
+                .filter(|(replica, _)| leaf.may_be_ahead(partition, *replica))
+                .collect();
         }
         set_vector(state, &vector, reset.allocator.last, dots);
         raise_frontier(state, &rejoin.frontier);
