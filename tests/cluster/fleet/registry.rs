@@ -13,7 +13,11 @@ use grapevine_secret::{
 };
 use grapevine_service::access::Grants;
 
-use crate::support::nodes::{Kind, TestCluster, TestNode, pull};
+use crate::support::{
+    invitations::registry,
+    nodes::{Kind, TestCluster, TestNode, close, pull},
+    wait::eventually,
+};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -235,6 +239,43 @@ async fn hubs_that_were_apart_report_extra_joins_and_a_lock_out_wins_the_merge()
         assert!(!hub.grants.is_active(token.id()).expect("the store reads"));
         assert!(hub.conflicts().await[0].contains("thief"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_after_a_lock_out_ends_when_its_hub_hears_of_it_and_an_earlier_join_stays() {
+    let site = TestCluster::new();
+    let nodes = vec![
+        site.start("ann", &[]).secret().await,
+        site.start("bob", &[]).secret().await,
+    ];
+    let [ann, mut bob] = [0, 1].map(|index| Hub {
+        registry: registry(&nodes[index]),
+        ..Hub::new(&nodes[index])
+    });
+    let is_registry = |partition| partition == PartitionId::tokens();
+    let stolen = ann.invite(image(9)).await;
+    ann.join(&stolen, 1, "till").await.expect("a use");
+    nodes[1].pull_partitions(&nodes[0], is_registry).await;
+    let honest = bob.join(&stolen, 2, "honest").await.expect("a use");
+    ann.lock_out("till").await;
+    bob.now_ms = nodes[0].store().clock().unix_ms() + 60_000;
+    let thief = bob
+        .join(&stolen, 3, "thief")
+        .await
+        .expect("bob has not heard");
+    // The repeated command knows the thief's key, and must not make it valid.
+    bob.lock_out("till").await;
+    nodes[1].pull_partitions(&nodes[0], is_registry).await;
+    eventually("the end of the key", async || {
+        (!bob.accepts(3)).then_some(())
+    })
+    .await;
+    nodes[0].pull_partitions(&nodes[1], is_registry).await;
+    for hub in [ann, bob] {
+        assert!(!hub.accepts(3) && !hub.accepts_token(&thief));
+        assert!(hub.accepts(2) && hub.accepts_token(&honest));
+    }
+    close(nodes).await;
 }
 
 #[tokio::test]

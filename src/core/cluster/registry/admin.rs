@@ -10,7 +10,7 @@ use super::{
     entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry},
     handle::Registry,
     snapshot::RegistrySnapshot,
-    writes::{MAX_ENTRIES, put, reserve_entry, revoke, revoke_keys},
+    writes::{MAX_ENTRIES, put, reserve_entry, revoke_invitation, revoke_keys},
 };
 
 /// The reason why the registry refuses a change. No state changed, unless the store says otherwise.
@@ -104,6 +104,7 @@ impl Registry {
                 epoch: registry.epoch,
                 secret_hash,
                 revocation: None,
+                cutoff_ms: None,
             };
             put(writer, keys, &id, entry.clone())?;
             Ok((entry, keys.hub.public()))
@@ -117,7 +118,7 @@ impl Registry {
             if !registry.invitations.contains_key(&id) {
                 return Err(RegistryError::UnknownInvitation);
             }
-            Ok(revoke(writer, &id.entity_id(), registry.joins(id).count())?)
+            Ok(revoke_invitation(writer, registry, id)?)
         })
         .await
     }
@@ -201,7 +202,7 @@ fn lock_out(
         has_namesake,
     };
     for id in invitations {
-        revoke(writer, &id.entity_id(), registry.joins(id).count())?;
+        revoke_invitation(writer, registry, id)?;
         let entry = registry.invitations.get(&id);
         result.invitations += usize::from(entry.is_some_and(|entry| entry.revocation.is_none()));
         let others = registry.joins(id).filter(is_other);

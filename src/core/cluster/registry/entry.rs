@@ -2,13 +2,17 @@
 
 use std::fmt;
 
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, FieldKey};
 use grapevine_model::{AccessTokenEpoch, EntityId, GrantId, RegistryEntry, Role, shorten};
 use grapevine_secret::{InvitationSecret, NodeKind, PublicKey, SecretKeys};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const MAC_CONTEXT: &[u8] = b"grapevine 2026 registry entries v1";
+
+/// Prefix of the registers whose names end with the time of an invitation's revocation. With only
+/// one register, the latest of concurrent revocations would win, and not the earliest.
+const CUTOFF_PREFIX: &str = "cutoff/";
 
 /// The public name of an invitation: the first bytes of the hash of its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -46,6 +50,9 @@ pub struct InvitationEntry {
     /// See [`RegistryEntry::revocation`].
     #[serde(skip)]
     pub(super) revocation: Option<usize>,
+    /// The time of its first revocation, in milliseconds since 1970.
+    #[serde(skip)]
+    pub(super) cutoff_ms: Option<u64>,
 }
 
 /// A node that has joined.
@@ -102,6 +109,7 @@ impl InvitationEntry {
     pub(super) fn read(keys: &[SecretKeys], id: &EntityId, entity: &Entity) -> Option<Self> {
         let mut entry: Self = Authenticated::read(keys, id, entity)?;
         entry.revocation = RegistryEntry::revocation(entity);
+        entry.cutoff_ms = cutoffs(entity).min();
         Some(entry)
     }
 
@@ -144,6 +152,21 @@ impl<T: Serialize + DeserializeOwned> Authenticated<T> {
         let bytes = codec::encode(&(id.key(), value)).expect("an entry is far below the limit");
         shorten(&blake3::keyed_hash(key.bytes(), &bytes))
     }
+}
+
+pub(super) fn cutoff_field(unix_ms: u64) -> FieldKey {
+    FieldKey::Register(format!("{CUTOFF_PREFIX}{unix_ms}"))
+}
+
+/// Returns the times at which hubs have revoked the invitation in `entity`.
+pub(super) fn cutoffs(entity: &Entity) -> impl Iterator<Item = u64> {
+    entity.cells().filter_map(|(field, cell)| {
+        let FieldKey::Register(name) = field else {
+            return None;
+        };
+        cell.bytes()?;
+        name.strip_prefix(CUTOFF_PREFIX)?.parse().ok()
+    })
 }
 
 /// Describes an entry for the audit log, authentic or not. Returns `None` if it has ended.

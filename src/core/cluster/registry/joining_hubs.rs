@@ -40,7 +40,7 @@ impl Registry {
             .map(|(key, _)| RegistryEntry::key_id(key.bytes()))
             .collect();
         for id in ids {
-            let write = move |writer: &mut BatchWriter<'_, '_>| revoke(writer, &id, 0);
+            let write = move |writer: &mut BatchWriter<'_, '_>| revoke(writer, &id);
             self.store.write_batch(write).await??;
         }
         Ok(())

@@ -16,6 +16,7 @@ mod entry;
 mod handle;
 mod join;
 mod joining_hubs;
+mod late_joins;
 mod node_token;
 mod snapshot;
 mod writes;

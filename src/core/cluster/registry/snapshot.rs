@@ -107,6 +107,13 @@ impl RegistrySnapshot {
         keys.filter(move |(_, entry)| entry.name == name && !entry.is_revoked)
     }
 
+    /// Returns true if `key` has used its invitation after a hub had revoked it.
+    pub(super) fn is_late(&self, key: &KeyEntry) -> bool {
+        let invitation = key.invitations.last();
+        let cutoff_ms = invitation.and_then(|id| self.invitations.get(id)?.cutoff_ms);
+        cutoff_ms.is_some_and(|cutoff_ms| key.joined_ms > cutoff_ms)
+    }
+
     /// Returns true if an open invitation has this name.
     #[must_use]
     pub fn is_invited(&self, name: &str, now_ms: u64) -> bool {
@@ -149,8 +156,8 @@ impl RegistrySnapshot {
                 conflicts.push(format!(
                     "the invitation {id} was used more often than allowed ({} of {expected}), \
                      because hubs were apart: by {}; lock out a stranger with `grapevine cluster \
-                     forget NAME --revoke`, or accept all with `grapevine cluster invitations \
-                     revoke {id}`",
+                     forget NAME --revoke`, or keep the valid keys with `grapevine cluster \
+                     invitations revoke {id}`",
                     names.len(),
                     name_list(&names),
                 ));

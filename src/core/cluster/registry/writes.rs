@@ -2,13 +2,16 @@
 
 use std::{convert::Infallible, ops::ControlFlow};
 
-use grapevine_crdt::raw::FieldCell;
-use grapevine_model::{Collection, EntityId, Grant, GrantId, RegistryEntry};
+use grapevine_crdt::raw::{FieldCell, Value};
+use grapevine_model::{Collection, EntityId, Grant, GrantId, RegistryEntry, register_cell};
 use grapevine_secret::{PublicKey, SecretKeys};
 use grapevine_store::{BatchWriter, Edit, Listing, StoreError, WriteError, list_entities};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{entry::Authenticated, snapshot::RegistrySnapshot};
+use super::{
+    entry::{Authenticated, InvitationId, cutoff_field, cutoffs},
+    snapshot::RegistrySnapshot,
+};
 
 /// Maximum number of invitations and keys together. Hubs that are apart may exceed it.
 pub(super) const MAX_ENTRIES: usize = 5_000;
@@ -36,13 +39,32 @@ pub(super) fn put<T: Serialize + DeserializeOwned>(
     })
 }
 
-pub(super) fn revoke(
-    writer: &mut BatchWriter<'_, '_>,
-    id: &EntityId,
-    joins: usize,
-) -> Result<(), StoreError> {
+pub(super) fn revoke(writer: &mut BatchWriter<'_, '_>, id: &EntityId) -> Result<(), StoreError> {
     write(writer, id, |edit| {
-        vec![RegistryEntry::revoke(joins, edit.dot, edit.time)]
+        vec![RegistryEntry::revoke(0, edit.dot, edit.time)]
+    })
+}
+
+pub(super) fn revoke_invitation(
+    writer: &mut BatchWriter<'_, '_>,
+    registry: &RegistrySnapshot,
+    id: InvitationId,
+) -> Result<(), StoreError> {
+    write(writer, &id.entity_id(), |edit| {
+        let joins = registry.joins(id).count();
+        let mut cells = vec![RegistryEntry::revoke(joins, edit.dot, edit.time)];
+        if cutoffs(edit.entity).next().is_none() {
+            // A wrong clock must not make a known join late.
+            let times = registry.joins(id).map(|(_, key)| key.joined_ms);
+            let field = cutoff_field(times.fold(edit.time.unix_ms(), u64::max));
+            cells.push(register_cell(
+                field,
+                Value::Bytes(Vec::new()),
+                edit.dot,
+                edit.time,
+            ));
+        }
+        cells
     })
 }
 
@@ -54,7 +76,7 @@ pub(super) fn revoke_keys(
     name: Option<&str>,
 ) -> Result<usize, StoreError> {
     for key in keys {
-        revoke(writer, &RegistryEntry::key_id(key.bytes()), 0)?;
+        revoke(writer, &RegistryEntry::key_id(key.bytes()))?;
     }
     let mut tokens = Vec::new();
     let listing = Listing::new(Collection::Tokens, "", None);
@@ -88,7 +110,11 @@ pub(super) fn reserve_entry(
     let garbage = registry.garbage(now_ms);
     for id in garbage.iter().take(MAX_DELETED_ENTRIES) {
         write(writer, id, |edit| {
-            RegistryEntry::remove(edit.entity, edit.dot, edit.time)
+            let mut cells = RegistryEntry::remove(edit.entity, edit.dot, edit.time);
+            for field in cutoffs(edit.entity).map(cutoff_field) {
+                cells.push(register_cell(field, Value::Tombstone, edit.dot, edit.time));
+            }
+            cells
         })?;
     }
     Ok(!garbage.is_empty())

@@ -9,9 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_cluster::{Eviction, MAX_EVICTIONS, Member, MemberListError};
+use grapevine_cluster::{Eviction, MAX_EVICTIONS, Member, MemberListError, registry::Registry};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::LeafId;
+use grapevine_model::{LeafId, PartitionId};
 use grapevine_sync::engine::{AbsenceTracker, LocalProgress, PeerStatus, Quorum};
 use uuid::Uuid;
 
@@ -54,6 +54,8 @@ pub(crate) struct Evictor {
     majority_time: Duration,
     /// How long it has waited for a member from which it can rejoin.
     waiting_time: Duration,
+    /// The version of the registry at the last search for late joins.
+    registry_version: Option<u64>,
 }
 
 impl Evictor {
@@ -68,6 +70,7 @@ impl Evictor {
             next_status_read: Instant::now(),
             majority_time: Duration::ZERO,
             waiting_time: Duration::ZERO,
+            registry_version: None,
         }
     }
 
@@ -105,7 +108,24 @@ impl Evictor {
             self.node.member_list.evict(replica).await?;
         }
         self.evict_replaced(members).await?;
-        self.clear_evictions(members).await
+        self.clear_evictions(members).await?;
+        self.revoke_late_joins().await
+    }
+
+    /// This needs no majority, because it completes the command of an admin.
+    async fn revoke_late_joins(&mut self) -> Result<(), MemberListError> {
+        let store = &self.node.store;
+        let version = store
+            .snapshot()
+            .state()
+            .partition(PartitionId::tokens())
+            .steps;
+        if self.registry_version != Some(version) {
+            let registry = Registry::new(store.clone(), self.node.keyring.clone());
+            registry.revoke_late_joins().await?;
+            self.registry_version = Some(version);
+        }
+        Ok(())
     }
 
     /// The time that members get to connect, for example after a start or a network partition. A
