@@ -138,8 +138,13 @@ impl Handler<DepositCall> for IdKeeper {
     /// An invented permit of another node could let two processes write under its id.
     async fn admit_leaf(&self, leaf: &PeerInfo, call: DepositCall) -> Option<DepositCall> {
         let replica = call.depositor?;
-        let is_own = call.permits.iter().all(|permit| permit.replica == replica)
-            && LeafId::new(&leaf.name).owns(replica);
+        let leaf = LeafId::new(&leaf.name);
+        let is_own =
+            call.permits.iter().all(|permit| permit.replica == replica) && leaf.owns(replica);
+        if is_own {
+            // A leaf can invent any number of its own ids, so only its latest permit stays.
+            lock(&self.entries).retain(|id, _| !leaf.owns(*id));
+        }
         is_own.then_some(call)
     }
 
@@ -160,5 +165,59 @@ impl Handler<ClaimCall> for IdKeeper {
             self.entries().retain(|id, _| list.members.contains_key(id));
         }
         Ok(self.take(call.replica, call.fingerprint))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use grapevine_crdt::raw::Timestamp;
+    use grapevine_model::Schema;
+    use grapevine_store::{Store, StoreOptions};
+    use grapevine_util::clock::SystemClock;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Deposits the permit of a new id of the leaf `name`, and returns that id.
+    async fn deposit(keeper: &IdKeeper, name: &str) -> ReplicaId {
+        let store = LeafId::new(name).mint(Uuid::now_v7());
+        let replica = ReplicaId::from_bytes(store.into_bytes());
+        let leaf = PeerInfo {
+            version: 1,
+            cluster: String::new(),
+            name: name.to_owned(),
+            replica,
+            store,
+            http: String::new(),
+            peer: String::new(),
+            metered: true,
+            ephemeral: false,
+            unix_ms: 0,
+            clock: Timestamp::ZERO,
+        };
+        let call = DepositCall {
+            depositor: Some(replica),
+            permits: vec![IdPermit {
+                replica,
+                fingerprint: 0,
+            }],
+        };
+        let call = keeper.admit_leaf(&leaf, call).await.expect("its own id");
+        keeper.handle(call).await.expect("a deposit never fails");
+        replica
+    }
+
+    #[tokio::test]
+    async fn a_hub_stores_only_the_latest_permit_of_each_leaf() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = StoreOptions::new(directory.path(), Schema::CORE);
+        let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
+        let keeper = IdKeeper::new(Arc::new(SystemClock), MemberList::new(store.clone()));
+        let honest = deposit(&keeper, "honest").await;
+        deposit(&keeper, "stolen").await;
+        let mut expected = [honest, deposit(&keeper, "stolen").await];
+        expected.sort();
+        assert!(lock(&keeper.entries).keys().eq(&expected));
+        store.close().await;
     }
 }
