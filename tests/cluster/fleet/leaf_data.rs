@@ -5,8 +5,10 @@ use std::{convert::Infallible, fs, io::Cursor, sync::Arc};
 use grapevine_cluster::{Member, MemberList};
 use grapevine_config::NodeConfig;
 use grapevine_contacts::SCHEMA;
-use grapevine_crdt::raw::{FieldKey, ReplicaId, Value};
-use grapevine_model::{Collection, Cut, EntityId, LeafId, PartitionSet, register_cell};
+use grapevine_crdt::raw::{Dot, FieldKey, ReplicaId, Seq, Value};
+use grapevine_model::{
+    Claim, Collection, Cut, EntityCells, EntityId, LeafId, Op, PartitionSet, register_cell,
+};
 use grapevine_store::{
     Edit, Store, StoreOptions,
     bundle::{Admission, BundleHeader, Export, FileKeys, Importer, restore},
@@ -19,7 +21,7 @@ use uuid::Uuid;
 
 use crate::support::{
     client::NodeClient,
-    invitations::invite,
+    invitations::{invite, registry},
     nodes::{TestCluster, TestNode, all_equal, close, get, put, secrets, sees_alive, url},
     wait::{eventually, until},
 };
@@ -215,6 +217,73 @@ async fn a_leaf_gets_neither_another_role_nor_many_places_in_the_member_list() {
     }
     assert!(members().is_empty());
     store.close().await;
+}
+
+/// Stores the first page of a transfer that the leaf `thief` never completes.
+async fn store_unclaimed_removal(store: &Store) {
+    let thief = ReplicaId::from_bytes(LeafId::new("thief").mint(Uuid::now_v7()).into_bytes());
+    let id = EntityId::new(Collection::Members, thief.to_string()).expect("a short key");
+    let time = store.clock();
+    let field = FieldKey::Register("member".to_owned());
+    let cells = vec![register_cell(
+        field,
+        Value::Tombstone,
+        Dot::new(thief, Seq::new(1)),
+        time,
+    )];
+    let op = Op {
+        partition: id.partition(),
+        entities: vec![EntityCells {
+            id,
+            fence: None,
+            cells,
+        }],
+        claim: Claim::Nothing,
+    };
+    let queued = store.enqueue(op, time).await.expect("the store is open");
+    queued.await.expect("the writer runs").expect("it is valid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_transfer_of_a_thief_blocks_no_other_leaf_and_ends_with_the_lock_out() {
+    let site = TestCluster::new();
+    let hub = site.start("hub", &[]).secret().founder().await;
+    let shop = join(&site, "shop", &hub).await;
+    store_unclaimed_removal(hub.store()).await;
+    eventually("the unclaimed cell on the leaf", async || {
+        member_list(&shop).read().ok()?.unreadable.pop_first()
+    })
+    .await;
+    let own = replica(&shop);
+    let entry = || member_list(&hub).read().ok()?.members.remove(&own);
+    let mut member = eventually("the entry of the leaf", async || entry()).await;
+    shop.shutdown().await;
+
+    let store = open(&site, "shop");
+    let list = MemberList::new(store.clone());
+    "by bundle".clone_into(&mut member.zone);
+    list.restore(own, &member).await.expect("it is durable");
+    import(hub.store(), export(&store, "shop")).await;
+    assert_eq!(entry().as_ref(), Some(&member));
+
+    // No push has this write, so the hub must pull it.
+    "by link".clone_into(&mut member.zone);
+    list.restore(own, &member).await.expect("it is durable");
+    let written = list.read().expect("it is intact").vector;
+    store.close().await;
+    drop((list, store));
+    let shop = site.start("shop", &[&hub]).await;
+    eventually("the write of the leaf", async || {
+        member_list(&hub)
+            .read()
+            .ok()
+            .filter(|list| list.vector.includes(&written))
+    })
+    .await;
+
+    let evicted = registry(&hub).evict_leaves("thief").await;
+    assert_eq!(evicted.expect("it is durable"), 1);
+    close(vec![shop, hub]).await;
 }
 
 /// Opens a store. The one with the name `shop` belongs to a leaf.

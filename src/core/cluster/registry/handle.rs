@@ -1,7 +1,7 @@
 //! The registry in the store of a node.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::RegistryEntry;
+use grapevine_model::{LeafId, RegistryEntry};
 use grapevine_secret::{Keyring, PublicKey, SecretKeys};
 use grapevine_store::{Store, StoreError, run_blocking};
 
@@ -102,12 +102,16 @@ impl Registry {
     ) -> Result<usize, MemberListError> {
         let member_list = self.member_list();
         let reader = member_list.clone();
-        let members = run_blocking(move || reader.members()).await;
-        let mut members = members.unwrap_or(Err(StoreError::Closed))?;
-        members.retain(|(replica, member)| {
-            member.metered && member.name == name && is_selected(*replica)
-        });
-        for (replica, _) in &members {
+        let list = run_blocking(move || reader.read()).await;
+        let mut list = list.unwrap_or(Err(StoreError::Closed))?;
+        list.members
+            .retain(|_, member| member.metered && member.name == name);
+        // An entry whose removal is incomplete has no name, but still counts as a member.
+        let leaf = LeafId::new(name);
+        list.unreadable.retain(|replica| leaf.owns(*replica));
+        let mut members = list.incarnations();
+        members.retain(|replica| is_selected(*replica));
+        for replica in &members {
             member_list.evict(*replica).await?;
         }
         Ok(members.len())

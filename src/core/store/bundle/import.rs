@@ -129,7 +129,7 @@ impl Importer {
         let header = BundleReader::begin(&mut input)?.1;
         input.rewind()?;
         let mut index = BundleIndex {
-            leaf_check: LeafCheck::new(&header, self.store.snapshot().state()),
+            leaf_check: LeafCheck::new(&header, &self.store),
             ..BundleIndex::default()
         };
         let (header, mut imported) = walk(&mut input, &mut |piece| index.add(piece))?;

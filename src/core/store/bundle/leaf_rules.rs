@@ -10,7 +10,7 @@ use super::{
     format::{BundleError, BundleHeader, PartitionHead},
     head::{Admission, Plan},
 };
-use crate::{DeltaBudget, Snapshot, State, StoreError};
+use crate::{DeltaBudget, Snapshot, State, Store, StoreError};
 
 const PAGE: DeltaBudget = DeltaBudget {
     entities: 1_000,
@@ -20,6 +20,7 @@ const PAGE: DeltaBudget = DeltaBudget {
 /// The check of a leaf's bundle, during its first reading.
 pub(super) struct LeafCheck {
     leaf: LeafId,
+    store: Store,
     ours: State,
     refused: PartitionSet,
 }
@@ -27,18 +28,35 @@ pub(super) struct LeafCheck {
 impl LeafCheck {
     /// Returns `None` unless a leaf with a key has written the bundle. The caller of the import
     /// compares the header with the signature.
-    pub(super) fn new(header: &BundleHeader, ours: &State) -> Option<Self> {
+    pub(super) fn new(header: &BundleHeader, store: &Store) -> Option<Self> {
         LeafId::is_leaf_store(header.store).then(|| Self {
             leaf: LeafId::new(&header.node),
-            ours: ours.clone(),
+            store: store.clone(),
+            ours: store.snapshot().state().clone(),
             refused: PartitionSet::EMPTY,
         })
     }
 
     pub(super) fn check_page(&mut self, head: &PartitionHead, entities: &[EntityCells]) {
-        if !self.allows(head, entities) {
+        if !self.allows(head, entities) && !self.allows(head, &self.without_stored(entities)) {
             self.refused.insert(head.partition);
         }
+    }
+
+    /// Leaves out the cells that this hub stores, because a leaf sends unclaimed ones back.
+    fn without_stored(&self, entities: &[EntityCells]) -> Vec<EntityCells> {
+        let snapshot = self.store.snapshot();
+        let mut entities = entities.to_vec();
+        for entity in entities.iter_mut().filter(|entity| entity.fence.is_none()) {
+            if let Ok(Some(stored)) = snapshot.entity(&entity.id) {
+                entity.cells.retain(|change| {
+                    !stored
+                        .cells_of(&change.field)
+                        .any(|cell| *cell == change.cell)
+                });
+            }
+        }
+        entities
     }
 
     /// Returns the plan for a partition of the system. It is never a rejoin or a repair.

@@ -37,6 +37,10 @@ pub(super) fn admit_page(
         return true;
     };
     let ours = step.view.partition(partition);
+    // With equal vectors, only unclaimed cells differ, and this hub may lack some of the leaf's.
+    if ours.is_open() && drop_foreign_unclaimed(leaf, page) && page.vector == ours.vector {
+        refuse(step, cluster, sender, partition, VersionVector::default());
+    }
     let frontier = page.frontier.as_mut().map(std::mem::take);
     let is_admitted = frontier.is_none_or(|frontier| ours.vector.includes(&frontier.vector))
         && leaf.may_send(partition, &ours.vector, &page.vector, &page.entities);
@@ -48,6 +52,21 @@ pub(super) fn admit_page(
         refuse(step, cluster, sender, partition, missing.collect());
     }
     is_admitted
+}
+
+/// Removes the unclaimed cells of other writers, and returns true if there were any. Each leaf
+/// sends those of its hub back, and they can stay for ever, so they must not block its own entries.
+fn drop_foreign_unclaimed(leaf: LeafId, page: &mut DeltaPage) -> bool {
+    let mut has_dropped = false;
+    for entity in &mut page.entities {
+        let count = entity.cells.len();
+        entity.cells.retain(|change| {
+            page.vector.covers(change.cell.dot) || leaf.owns(change.cell.dot.replica)
+        });
+        has_dropped |= entity.cells.len() < count;
+    }
+    page.entities.retain(|entity| !entity.cells.is_empty());
+    has_dropped
 }
 
 /// Begins the wait before a reset, unless it has begun.
