@@ -140,13 +140,20 @@ impl Machine {
         }
     }
 
-    async fn assert_closed(&self) {
+    async fn write_status(&self, token: Option<&str>) -> u16 {
         let client = reqwest::Client::builder()
             .no_proxy()
             .build()
             .expect("a client");
-        let request = client.put(format!("http://{}/v1/kv/open", self.http));
-        let status = request.send().await.expect("a response").status().as_u16();
+        let mut request = client.put(format!("http://{}/v1/kv/open", self.http));
+        if let Some(token) = token {
+            request = request.bearer_auth(token);
+        }
+        request.send().await.expect("a response").status().as_u16()
+    }
+
+    async fn assert_closed(&self) {
+        let status = self.write_status(None).await;
         assert!(matches!(status, 401 | 503), "{status}");
     }
 }
@@ -233,6 +240,8 @@ async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
         .expect("it can be written");
     unsynced.join(&invitation).await;
     unsynced.assert_closed().await;
+    let token = fs::read_to_string(shop.setup("token")).expect("the token exists");
+    assert_eq!(unsynced.write_status(Some(token.trim())).await, 503);
 }
 
 #[tokio::test]

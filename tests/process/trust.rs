@@ -108,7 +108,8 @@ impl Operator {
         stdout_of(&self.run_on(node, token, line))
     }
 
-    /// Returns true if `node` accepts the token in a file, and false if it responds with 401.
+    /// Returns true if `node` accepts the token in a file, and false if it refuses it, or has
+    /// no tokens yet.
     async fn is_accepted(&self, node: &NodeProcess, token: &str) -> bool {
         let client = reqwest::Client::builder().no_proxy().build();
         let request = client
@@ -117,7 +118,7 @@ impl Operator {
         let response = request.bearer_auth(self.read(token).trim()).send().await;
         let status = response.expect("the node responds").status().as_u16();
         // After many bad tokens, a node responds to further bad ones with 429.
-        assert!([200, 401, 429].contains(&status), "{status}");
+        assert!([200, 401, 429, 503].contains(&status), "{status}");
         status == 200
     }
 

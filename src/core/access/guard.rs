@@ -84,6 +84,8 @@ pub enum Refusal {
     BadJwt(InvalidJwt),
     /// The node has not loaded the keys of the issuer yet, so it cannot check a JWT.
     NoKeys,
+    /// The node has not received the access tokens of its cluster yet, so it cannot check one.
+    NotSynced,
     /// The token has expired.
     Expired,
     /// Too many attempts from this address have failed.
@@ -192,6 +194,9 @@ impl Guard {
             return Err(Refusal::NoToken { has_tokens });
         };
         let principal = match (Bearer::parse(token), &self.issuer) {
+            (Some(_), _) if !self.is_closed()? && !self.knows_tokens() => {
+                return Err(Refusal::NotSynced);
+            }
             (Some(bearer), _) => Principal::By(self.recognize(&bearer, client)?),
             (None, Some(issuer)) => match issuer.verify(token, now_ms) {
                 Ok(user) => Principal::User(user),

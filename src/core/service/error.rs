@@ -241,6 +241,14 @@ impl ServiceError {
         Self::Unavailable("this node has not loaded `jwt_keys` yet; its log says why".to_owned())
     }
 
+    /// The error for an access token that arrives before the first sync of a new node.
+    #[must_use]
+    pub fn tokens_not_synced() -> Self {
+        let detail = "this node has not met its cluster, so it cannot check access tokens yet; \
+            /readyz says what the node waits for";
+        Self::Unavailable(detail.to_owned())
+    }
+
     /// A part of the request that cannot be read.
     pub fn malformed(field: &str, detail: impl Into<String>) -> Self {
         Self::Malformed {

@@ -61,7 +61,7 @@ def start(cluster):
 
 def converge(cluster):
     def agrees(node):
-        members = node.request("GET", "/v1/cluster", allowed=[401]).value.get("members", [])
+        members = node.request("GET", "/v1/cluster", allowed=[401, 503]).value.get("members", [])
         return len(members) == 5 and all(member["alive"] and member["agrees"] for member in members)
 
     for node in cluster.nodes:

@@ -292,6 +292,7 @@ fn refused(refusal: Refusal) -> Problem {
         Refusal::BadToken => unauthorized("this token is not valid, or was revoked", INVALID_TOKEN),
         Refusal::BadJwt(error) => unauthorized(&error.to_string(), INVALID_TOKEN),
         Refusal::NoKeys => ServiceError::no_issuer_keys().into(),
+        Refusal::NotSynced => ServiceError::tokens_not_synced().into(),
         Refusal::Expired => unauthorized("this token has expired", INVALID_TOKEN),
         Refusal::TooMany { wait } => {
             let seconds = wait.as_secs() + 1;

@@ -299,6 +299,7 @@ fn refused(refusal: Refusal) -> RedisError {
         Refusal::BadToken => WRONG_PASSWORD,
         Refusal::BadJwt(error) => format!("WRONGPASS {error}").into(),
         Refusal::NoKeys => ServiceError::no_issuer_keys().into(),
+        Refusal::NotSynced => ServiceError::tokens_not_synced().into(),
         Refusal::Expired => RedisError::new("WRONGPASS this access token has expired"),
         Refusal::TooMany { wait } => {
             let seconds = wait.as_secs() + 1;
