@@ -238,7 +238,14 @@ async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
     credential
         .write(&unsynced.data())
         .expect("it can be written");
+    credential
+        .key_pair
+        .write(&unsynced.data())
+        .expect("it can be written");
+    fs::create_dir_all(unsynced.setup("")).expect("it can be created");
+    fs::write(unsynced.setup("invitation"), &invitation).expect("it can be written");
     unsynced.join(&invitation).await;
+    assert!(!unsynced.setup("invitation").exists() && !unsynced.data().join(KEY_FILE).exists());
     unsynced.assert_closed().await;
     let token = fs::read_to_string(shop.setup("token")).expect("the token exists");
     assert_eq!(unsynced.write_status(Some(token.trim())).await, 503);

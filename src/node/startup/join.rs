@@ -57,6 +57,12 @@ pub async fn join(config: &mut NodeConfig, flags: SettingValues) -> Result<(), N
         return Ok(());
     };
     if has_joined(config, &invitation) {
+        // A crash may have interrupted the last step.
+        if !used_invitations(config).contains(&invitation.secret.id())
+            && let Err(error) = finish(config, &invitation)
+        {
+            tracing::warn!(%error, "cannot remove the files of the join");
+        }
         return Ok(());
     }
     let is_leaf = config.leaf.is_some();
@@ -306,11 +312,17 @@ fn save(
             config.require_token = true;
         }
     }
-    let used = format!("{}{}\n", used_invitations(config), invitation.secret.id());
-    write_private(&setup.used_invitations(), used.as_bytes())?;
+    finish(config, invitation)
+}
+
+/// Removes the files that only the join needs, and then records the invitation as used.
+fn finish(config: &NodeConfig, invitation: &Invitation) -> io::Result<()> {
+    let setup = config.setup();
+    KeyPair::remove(&config.data)?;
     // The invitation of a disk image would let a thief of this machine join again.
     let _missing = fs::remove_file(setup.invitation());
-    KeyPair::remove(&config.data)
+    let used = format!("{}{}\n", used_invitations(config), invitation.secret.id());
+    write_private(&setup.used_invitations(), used.as_bytes())
 }
 
 fn file_error(config: &NodeConfig, error: &io::Error) -> NodeError {
