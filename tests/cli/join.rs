@@ -192,6 +192,9 @@ async fn hubs_need_no_flag_after_their_setup_and_stay_closed_without_their_data(
         hub.assert_closed().await;
         hub.kill();
     }
+    let flags = format!("--data {} {}", first.data().display(), first.ports);
+    first.serve(&flags).await;
+    first.assert_closed().await;
 }
 
 #[tokio::test]

@@ -108,9 +108,12 @@ impl Layers {
         if self.path("data").is_none() && self.path("setup_dir").is_none() {
             if let Some(file) = machine::system_settings() {
                 self.add_defaults_from(&file)?;
-            } else if let Some(path) = machine::user_directory("XDG_CONFIG_HOME", ".config") {
+            } else if let Some(path) = machine::user_setup() {
                 self.add_default("setup_dir", path);
             }
+        }
+        if let Some(path) = self.path("data").and_then(machine::setup_of_default_data) {
+            self.add_default("setup_dir", path);
         }
         let setup_dir = self.path("setup_dir");
         let data = self.path("data").or(setup_dir);
@@ -138,7 +141,7 @@ impl Layers {
                 }
             }
         }
-        if let Some(path) = machine::user_directory("XDG_DATA_HOME", ".local/share") {
+        if let Some(path) = machine::user_data() {
             self.add_default("data", path);
         }
         self.add_default("name", machine::host_name());

@@ -1,6 +1,9 @@
 //! The defaults that depend on the machine: the name of the node, and its directories.
 
-use std::{env, fs, path::PathBuf};
+use std::{
+    env, fs,
+    path::{self, Path, PathBuf},
+};
 
 use crate::{SetupDir, allowed::MAX_NAME_CHARS};
 
@@ -10,9 +13,30 @@ pub(super) fn system_settings() -> Option<PathBuf> {
     is_accessible.then(|| "/etc/grapevine/grapevine.toml".into())
 }
 
+pub(super) fn user_setup() -> Option<PathBuf> {
+    user_directory("XDG_CONFIG_HOME", ".config")
+}
+
+pub(super) fn user_data() -> Option<PathBuf> {
+    user_directory("XDG_DATA_HOME", ".local/share")
+}
+
+/// Returns the setup directory that belongs to `data`, if that is a default directory. A hub must
+/// not lose its secret and its need for tokens because somebody spells out the default.
+pub(super) fn setup_of_default_data(data: &Path) -> Option<PathBuf> {
+    let data = path::absolute(data).ok()?;
+    if data == Path::new("/var/lib/grapevine") {
+        system_settings().map(|_| SetupDir::SYSTEM.into())
+    } else if Some(data) == user_data() {
+        user_setup()
+    } else {
+        None
+    }
+}
+
 /// Returns our directory by the XDG Base Directory Specification: below the one in `variable`, or
 /// else below `in_home`.
-pub(super) fn user_directory(variable: &str, in_home: &str) -> Option<PathBuf> {
+fn user_directory(variable: &str, in_home: &str) -> Option<PathBuf> {
     let read = |name| Some(PathBuf::from(env::var_os(name)?)).filter(|path| path.is_absolute());
     let base = read(variable).or_else(|| Some(read("HOME")?.join(in_home)))?;
     Some(base.join("grapevine"))
