@@ -6,7 +6,12 @@
 //!
 //! With `offline`, a leaf stores a provisional credential instead, and a bundle completes the join.
 
-use std::{fs, io, path::Path, time::Duration};
+use std::{
+    fs, io,
+    path::Path,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
 use grapevine_cluster::{
     JOIN_PATIENCE, JoinError,
@@ -18,6 +23,7 @@ use grapevine_secret::{
     read_bounded, write_private,
 };
 use grapevine_service::access::provisional_token;
+use grapevine_util::network::is_url;
 use tokio::time::timeout;
 
 use super::existing_data::ExistingData;
@@ -230,6 +236,7 @@ async fn request(
         let key_pair = stored.take().unwrap_or_else(KeyPair::random);
         let connector = JoinConnector {
             peers: PeerConnector::default(),
+            attempts: AtomicU32::new(0),
             new_key: is_new.then(|| key_pair.clone()),
             data: config.data.as_path().into(),
         };
@@ -246,6 +253,7 @@ async fn request(
 /// thus has no key that its copies would share.
 struct JoinConnector {
     peers: PeerConnector,
+    attempts: AtomicU32,
     new_key: Option<KeyPair>,
     data: Box<Path>,
 }
@@ -253,7 +261,15 @@ struct JoinConnector {
 #[async_trait::async_trait]
 impl Connector for JoinConnector {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
-        let connection = self.peers.connect(address).await?;
+        // A load balancer chooses the hub by this number. Copies of a disk image that boot at once
+        // then ask the same hub, so only one gets their name, and a retry can reach another hub.
+        let attempt = self.attempts.fetch_add(1, Ordering::Relaxed);
+        let address = if is_url(address) {
+            format!("{address}?join={attempt}")
+        } else {
+            address.to_owned()
+        };
+        let connection = self.peers.connect(&address).await?;
         if let Some(key_pair) = &self.new_key {
             key_pair.write(&self.data).map_err(|error| {
                 let data = self.data.display();

@@ -66,7 +66,8 @@ fn check(node: &NodeContext, request: &Request) -> Result<(), Problem> {
         return Err(Problem::new(ProblemKind::Forbidden, detail));
     }
     let ours = format!("store={}", node.store.identity().store_id);
-    if request.uri().query().is_some_and(|query| query != ours) {
+    let query = request.uri().query();
+    if query.is_some_and(|query| query != ours && !query.starts_with("join=")) {
         return Err(Problem::not_found("the request is for another node"));
     }
     Ok(())
