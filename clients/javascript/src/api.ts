@@ -71,6 +71,23 @@ export type ImportReport = ImportCounts & {
  */
 export type LayoutBlock = "removed" | "down" | "evicted" | "old_layout" | "cannot_write";
 /**
+ * A new invitation. Only this response has its secret.
+ */
+export type NewInvitation = InvitationInfo & {
+  /**
+   * The secret string for `grapevine serve --join`.
+   */
+  invitation: string;
+  /**
+   * The addresses that the new node dials.
+   */
+  seeds: string[];
+  /**
+   * Possible mistakes, such as seeds that other machines cannot reach.
+   */
+  warnings: string[];
+};
+/**
  * A new access token. This is the only time that its secret is shown.
  */
 export type NewToken = TokenInfo & {
@@ -180,6 +197,9 @@ export interface Schemas {
   ImportUndoReport: ImportUndoReport;
   IndexStatus: IndexStatus;
   InvalidRecord: InvalidRecord;
+  InvitationDraft: InvitationDraft;
+  InvitationInfo: InvitationInfo;
+  InvitedNode: InvitedNode;
   KeptContact: KeptContact;
   KeyEntry: KeyEntry;
   KeyLocation: KeyLocation;
@@ -188,6 +208,7 @@ export interface Schemas {
   Lease: Lease;
   LeaveResult: LeaveResult;
   ListedContact: ListedContact;
+  LockOutReport: LockOutReport;
   LogLevel: LogLevel;
   MapEntry: MapEntry;
   MapPage: MapPage;
@@ -203,6 +224,7 @@ export interface Schemas {
   MetadataItem: MetadataItem;
   NameParts: NameParts;
   Namesakes: Namesakes;
+  NewInvitation: NewInvitation;
   NewToken: NewToken;
   NodeStatus: NodeStatus;
   Nothing: Nothing;
@@ -215,6 +237,7 @@ export interface Schemas {
   Page_Hint: Page_Hint;
   Page_ImportInfo: Page_ImportInfo;
   Page_InvalidRecord: Page_InvalidRecord;
+  Page_InvitationInfo: Page_InvitationInfo;
   Page_KeyEntry: Page_KeyEntry;
   Page_Lease: Page_Lease;
   Page_Message: Page_Message;
@@ -251,6 +274,9 @@ export interface Schemas {
   RestoreResult: RestoreResult;
   RetentionBody: RetentionBody;
   RevokeAllBody: RevokeAllBody;
+  RotationBlocker: RotationBlocker;
+  RotationBody: RotationBody;
+  RotationProgress: RotationProgress;
   Route: Route;
   SchemaEntry: SchemaEntry;
   SchemaError: SchemaError;
@@ -1312,6 +1338,11 @@ export interface EntityClock {
  */
 export interface ExportBody {
   /**
+   * The name of the leaf that will import the bundle. The default is the leaf that has made the
+   * token, or else the hubs.
+   */
+  for?: string | null;
+  /**
    * A bundle token: export only the changes that it does not cover.
    */
   since?: string | null;
@@ -1679,6 +1710,99 @@ export interface InvalidRecord {
   key: string;
 }
 /**
+ * The properties of a new invitation.
+ */
+export interface InvitationDraft {
+  expires_in?: Duration | null;
+  /**
+   * A `leaf` gets a key of its own. A `hub` gets the cluster secret.
+   */
+  kind: string;
+  /**
+   * The name of the new node. Without it, each node proposes its own.
+   */
+  name?: string | null;
+  /**
+   * The role of each node's own access token, or `none`. In a cluster with tokens, the default
+   * is `write` for a leaf, and `admin` for a hub. A leaf cannot have `admin`.
+   */
+  role?: string | null;
+  /**
+   * The peer addresses of hubs, or their URLs for a leaf; by default the advertised addresses.
+   */
+  seeds?: string[];
+  /**
+   * The number of machines that can join; 1 by default. With a name, it must be 1.
+   */
+  uses?: number | null;
+}
+/**
+ * An invitation, without its secret.
+ */
+export interface InvitationInfo {
+  /**
+   * The time of its creation (RFC 3339).
+   */
+  created_at: string;
+  /**
+   * The id of the access token that has created it; null if the request needed none.
+   */
+  created_by: string | null;
+  /**
+   * The time of its expiry (RFC 3339).
+   */
+  expires_at: string;
+  /**
+   * The public id.
+   */
+  id: string;
+  /**
+   * The machines that have used it, the earliest first.
+   */
+  joined: InvitedNode[];
+  /**
+   * `leaf` or `hub`.
+   */
+  kind: string;
+  /**
+   * The name of the new node; null if each node proposes its own.
+   */
+  name: string | null;
+  /**
+   * The role of each node's own access token; null for no token.
+   */
+  role: string | null;
+  /**
+   * `open`, `used`, `expired` or `revoked`.
+   */
+  state: string;
+  /**
+   * The number of machines that it allows.
+   */
+  uses: number;
+}
+/**
+ * A machine that has used an invitation.
+ */
+export interface InvitedNode {
+  /**
+   * The time of its latest join (RFC 3339).
+   */
+  joined_at: string;
+  /**
+   * Its public key, in hexadecimal digits.
+   */
+  key: string;
+  /**
+   * Its name in the cluster.
+   */
+  name: string;
+  /**
+   * True if it was locked out or replaced.
+   */
+  revoked: boolean;
+}
+/**
  * A contact that stays, although the import that created it was undone.
  */
 export interface KeptContact {
@@ -1891,6 +2015,35 @@ export interface ListedContact {
    * The version of the contact that was read. An offline edit sends it back.
    */
   version?: string;
+}
+/**
+ * The result of locking out a leaf. A repeated request counts nothing again.
+ */
+export interface LockOutReport {
+  /**
+   * The number of revoked invitations.
+   */
+  invitations: number;
+  /**
+   * The number of revoked keys.
+   */
+  keys: number;
+  /**
+   * The number of removed entries of the member list.
+   */
+  members: number;
+  /**
+   * The name of the leaf.
+   */
+  name: string;
+  /**
+   * The names of the other leaves that have used the same invitation. They keep their keys.
+   */
+  others: string[];
+  /**
+   * The number of revoked access tokens.
+   */
+  tokens: number;
 }
 /**
  * The log level.
@@ -2504,6 +2657,19 @@ export interface Page_InvalidRecord {
    * The items of this page. An empty page may have a next page.
    */
   items: InvalidRecord[];
+  /**
+   * The `cursor` of the next page; null on the last page.
+   */
+  next: string | null;
+}
+/**
+ * A page of a list.
+ */
+export interface Page_InvitationInfo {
+  /**
+   * The items of this page. An empty page may have a next page.
+   */
+  items: InvitationInfo[];
   /**
    * The `cursor` of the next page; null on the last page.
    */
@@ -3135,6 +3301,55 @@ export interface RevokeAllBody {
   keep?: string[];
 }
 /**
+ * A hub for which a change of the cluster secret waits.
+ */
+export interface RotationBlocker {
+  /**
+   * The name of the hub.
+   */
+  name: string;
+  /**
+   * The problem, and how to solve it.
+   */
+  reason: string;
+}
+/**
+ * A request for the next round of a change of the cluster secret.
+ */
+export interface RotationBody {
+  /**
+   * The `old` of an earlier response. If no hub accepts that secret any more, the request
+   * reports success, and begins no further change.
+   */
+  old?: string | null;
+}
+/**
+ * The progress of a change of the cluster secret.
+ */
+export interface RotationProgress {
+  /**
+   * The hubs for which the next round waits.
+   */
+  blocked_by: RotationBlocker[];
+  /**
+   * The rounds that all hubs are known to have completed. After 1, they accept the new secret.
+   * After 2, they send with it. After 3, they refuse the old one, and the change is complete.
+   */
+  completed_rounds: number;
+  /**
+   * The names of all hubs.
+   */
+  hubs: string[];
+  /**
+   * The fingerprint of the new secret; null if the change could not begin yet.
+   */
+  new?: string | null;
+  /**
+   * The fingerprint of the old secret; null if the change could not begin yet.
+   */
+  old?: string | null;
+}
+/**
  * The schema of the maps under a prefix.
  */
 export interface SchemaEntry {
@@ -3305,6 +3520,10 @@ export interface TokenDraft {
    */
   key?: string | null;
   /**
+   * The name of a leaf. The token ends when that leaf is locked out, and cannot be `admin`.
+   */
+  leaf?: string | null;
+  /**
    * A name for people.
    */
   name?: string;
@@ -3350,6 +3569,10 @@ export interface TokenInfo {
    * The token allows only this key.
    */
   key: string | null;
+  /**
+   * The name of the leaf with which the token ends, if there is one.
+   */
+  leaf?: string | null;
   /**
    * The name. For a JWT, it is the claim `sub`.
    */

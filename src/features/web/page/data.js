@@ -148,7 +148,7 @@ export function isInvitedLeaf(status) {
   return status?.node.replica?.[14] === "8";
 }
 
-/** Whether the access token allows a view. @param {string} view @param {ClusterStatus} [status] */
+/** Returns true if the access token allows a view. @param {string} view @param {ClusterStatus} [status] */
 export function mayOpen(view, status) {
   if (view === "transfer" && rights.role === "write") return !rights.collection && !userName && isInvitedLeaf(status);
   const { collection, key } = rights;
