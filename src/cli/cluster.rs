@@ -47,7 +47,7 @@ pub(super) enum Action {
     /// disk or was locked out, invite its name again.
     #[command(after_help = "Examples:\n  grapevine cluster invite --leaf shop7\n  \
             grapevine cluster invite --hub\n  \
-            grapevine cluster invite --leaf --uses 50 --expires 90d --seed https://office.example/")]
+            grapevine cluster invite --leaf --uses 50 --seed https://office.example/")]
     Invite(invitations::Invite),
     /// List the invitations and the machines that have used them, or revoke one
     #[command(after_help = "Example:\n  grapevine cluster invitations")]

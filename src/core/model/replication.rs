@@ -6,6 +6,7 @@ pub(crate) mod compact_vector;
 pub(crate) mod frontier;
 pub(crate) mod hash;
 pub(crate) mod leaf_id;
+pub(crate) mod leaf_rules;
 pub(crate) mod pages;
 pub(crate) mod rejoin;
 pub(crate) mod rejoin_builder;

@@ -70,7 +70,7 @@ pub fn read_bounded(path: &Path, max_bytes: u64) -> io::Result<Zeroizing<String>
 }
 
 /// Creates or replaces a file that only its owner can read. After a crash, the file has either its
-/// old or its new content. The directory must exist.
+/// old or its new content. It creates a missing directory.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut directories = fs::DirBuilder::new();
     #[cfg(unix)]

@@ -1,7 +1,7 @@
 //! The cells of invitations, and of the keys that have joined with them.
 //!
-//! Both are in the collection of the access tokens. So only hubs write them, and they are in backups
-//! but not in dumps. A revocation has its own register, so that no concurrent write undoes it.
+//! Both are in the collection of the access tokens. So only hubs write them, and they are in
+//! backups but not in dumps. A revocation has its own register, so no concurrent write undoes it.
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
