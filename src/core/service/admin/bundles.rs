@@ -207,7 +207,7 @@ impl BundleImport<'_> {
             token_file: service.settings.token_file.clone(),
             clock_fault: service.cluster.clock_fault(),
         };
-        let importing = move || -> Result<_, ServiceError> {
+        let run = move || -> Result<_, ServiceError> {
             let mut input = BufReader::new(file);
             let needs_signature = import.keyring.leaf().is_some() && keys.file_key.is_none();
             if needs_signature || matches!(Seal::read(&mut input)?, Some(Seal::Envelope(_))) {
@@ -216,18 +216,18 @@ impl BundleImport<'_> {
             let file = BundleFile::open(input, &keys)?;
             Ok(import.link.import(&import.importer, file, None)?)
         };
-        let imported = run_blocking(importing).await;
-        let imported = imported.map_err(ServiceError::internal)?;
-        let imported = self.audited.record(imported)?;
+        let stats = run_blocking(run).await;
+        let stats = stats.map_err(ServiceError::internal)?;
+        let stats = self.audited.record(stats)?;
         Ok(BundleImported {
-            from: imported.from,
-            partitions: imported.partitions,
-            entities: imported.entities,
-            changes: imported.changes,
-            deferred: imported.deferred,
-            differing: imported.differing,
-            omitted: imported.omitted,
-            skipped: imported.skipped.into_iter().map(PartitionId::get).collect(),
+            from: stats.from,
+            partitions: stats.partitions,
+            entities: stats.entities,
+            changes: stats.changes,
+            deferred: stats.deferred,
+            differing: stats.differing,
+            omitted: stats.omitted,
+            skipped: stats.skipped.into_iter().map(PartitionId::get).collect(),
             token: service.current_token().await,
         })
     }
