@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 use super::{
-    Fingerprint, JoinRequest, Key, KeyPair, LeafCredential, Secret, SecretKeys, Secrets,
-    secrets::NONE,
+    Fingerprint, JoinRequest, Key, KeyPair, LeafCredential, RotationState, Secret, SecretKeys,
+    Secrets, secrets::NONE,
 };
 
 /// The current keys of a node. The first is used to send; `None` stands for messages without a
