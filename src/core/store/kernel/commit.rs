@@ -20,7 +20,8 @@ pub struct WalEntry {
 /// The changes of a commit.
 #[derive(Debug)]
 pub struct Changes {
-    /// The changed rows, each key once, in the order of the keys.
+    /// The changed rows, each key once, in the order of the keys. Only rows of the search index may
+    /// be unsorted or repeated. Then the last change of a key counts.
     pub rows: Vec<RowChange>,
     /// The state after the commit.
     pub state: State,

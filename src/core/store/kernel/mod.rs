@@ -15,6 +15,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod changed_rows;
 mod commit;
 mod counts;
 mod frontier;

@@ -1,6 +1,6 @@
 //! A write batch: operations that are applied one after another on top of the stored rows.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
@@ -11,6 +11,7 @@ use grapevine_model::{
 
 use super::{
     Changes, GcStats, HistoryLimits, WalEntry,
+    changed_rows::{ChangedRows, RowUndo},
     frontier::{raise_frontier, without_known_entries},
     origin::CellOrigin,
     rewrite::tick_after,
@@ -25,8 +26,7 @@ use crate::{
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
-    /// The changed rows of each table; `None` for a deleted row.
-    pub(super) dirty: [BTreeMap<Vec<u8>, Option<RowValue>>; Table::ALL.len()],
+    pub(super) dirty: ChangedRows,
     /// The undo log of the current operation or transaction. One that fails leaves no trace.
     undo: Vec<Undo>,
     savepoint: Option<Savepoint>,
@@ -65,10 +65,8 @@ enum Undo {
     State(PartitionId, Arc<PartitionState>),
     /// `usage` did not have its last change.
     Usage,
-    /// `dirty` did not have the row.
-    Remove(Table, Vec<u8>),
-    /// `dirty` had this value.
-    Restore(Table, Vec<u8>, Option<RowValue>),
+    /// `dirty` did not have its last change.
+    Row(RowUndo),
 }
 
 impl<'a> WriteBatch<'a> {
@@ -78,7 +76,7 @@ impl<'a> WriteBatch<'a> {
         Self {
             rows,
             schema,
-            dirty: [const { BTreeMap::new() }; Table::ALL.len()],
+            dirty: ChangedRows::default(),
             undo: Vec::new(),
             savepoint: None,
             bytes: 0,
@@ -236,10 +234,7 @@ impl<'a> WriteBatch<'a> {
             clock: self.state.clock(),
             ops: self.ops,
         };
-        let mut rows = Vec::with_capacity(self.dirty.iter().map(BTreeMap::len).sum());
-        for (table, dirty) in Table::ALL.into_iter().zip(self.dirty) {
-            rows.extend(dirty.into_iter().map(|(key, value)| ((table, key), value)));
-        }
+        let rows = self.dirty.into_rows();
         let state = self.state;
         (commit, Changes { rows, state })
     }
@@ -354,12 +349,7 @@ impl<'a> WriteBatch<'a> {
                         usage.list.pop();
                     }
                 }
-                Undo::Remove(table, key) => {
-                    self.dirty[table.index()].remove(&key);
-                }
-                Undo::Restore(table, key, value) => {
-                    self.dirty[table.index()].insert(key, value);
-                }
+                Undo::Row(undo) => self.dirty.undo(undo),
             }
         }
     }
@@ -401,11 +391,7 @@ impl<'a> WriteBatch<'a> {
             Some(RowValue::Large(large)) => large.work_bytes,
             None => 0,
         };
-        let before = self.dirty[table.index()].insert(key.clone(), value);
-        self.undo.push(match before {
-            None => Undo::Remove(table, key),
-            Some(value) => Undo::Restore(table, key, value),
-        });
+        self.undo.push(Undo::Row(self.dirty.put(table, key, value)));
     }
 
     /// Raises the clock's high-water mark.
