@@ -33,6 +33,9 @@ pub struct Hooks {
     /// The index by which entities are found without their keys; `None` for a collection without
     /// one.
     pub index: Option<IndexRules>,
+    /// Returns true if two states of an entity certainly have the same rows in `index`. It is for
+    /// collections whose rows cost much more than this comparison.
+    pub has_same_rows: Option<fn(&Entity, &Entity) -> bool>,
     /// Computes an entry of an entity's history; `None` for a collection without history.
     pub history: Option<EncodeReplaced>,
     /// Reads what clients can do offline.
@@ -43,6 +46,7 @@ impl Hooks {
     /// No index, no history and no offline edits.
     pub const NONE: Self = Self {
         index: None,
+        has_same_rows: None,
         history: None,
         offline: |_op, _edit, _id| Ok(None),
     };
@@ -120,6 +124,14 @@ impl Schema {
             rows.extend(expiry_index::duplicates_row(id, entity));
             rows
         })
+    }
+
+    /// Returns true if a change from `old` to `new` certainly keeps [`Self::index_rows`].
+    #[must_use]
+    pub fn keeps_index_rows(&self, id: &EntityId, old: &Entity, new: &Entity) -> bool {
+        let hook = self.hooks(id.collection()).has_same_rows;
+        hook.is_some_and(|has_same_rows| has_same_rows(old, new))
+            && expiry_index::duplicates_row(id, old) == expiry_index::duplicates_row(id, new)
     }
 
     /// Returns the entity that a row belongs to, or `None` if the key is not an index row.

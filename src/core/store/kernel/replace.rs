@@ -35,13 +35,28 @@ pub(super) struct PreviousRows {
     pub(super) deleted: Option<GarbageKind>,
     pub(super) has_conflicts: bool,
     /// The rows of the entity in the search index.
-    pub(super) found_by: BTreeSet<Bytes>,
+    pub(super) found_by: PreviousIndexRows,
     /// The generations under which the entity counts in the size of its family.
     pub(super) generations: Generations,
     pub(super) copied_bytes: usize,
     pub(super) usage: Usage,
     /// The only fields of a large entity that change, if they are known.
     pub(super) change: Option<FieldChange>,
+}
+
+/// The index rows of an entity before it changes.
+#[derive(Debug)]
+pub(super) enum PreviousIndexRows {
+    Computed(BTreeSet<Bytes>),
+    /// The rows of this entity, which are computed only if the change can affect them. The change
+    /// must then copy the entity, so this pays only for expensive rows.
+    Deferred(Entity),
+}
+
+impl Default for PreviousIndexRows {
+    fn default() -> Self {
+        Self::Computed(BTreeSet::new())
+    }
 }
 
 impl PreviousRows {
@@ -67,7 +82,11 @@ impl PreviousRows {
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts,
-            found_by: batch.index_rows(id, &stored.entity),
+            found_by: if batch.schema.hooks(id.collection()).has_same_rows.is_some() {
+                PreviousIndexRows::Deferred(stored.entity.clone())
+            } else {
+                PreviousIndexRows::Computed(batch.index_rows(id, &stored.entity))
+            },
             generations: layout::counted_generations(id, stored.hash, &stored.entity),
         }
     }
@@ -136,13 +155,7 @@ impl WriteBatch<'_> {
             let row = conflicts.then(layout::index_value);
             self.put(Table::Conflicts, key.clone(), row);
         }
-        let found_by = self.index_rows(id, entity);
-        for row in old.found_by.difference(&found_by) {
-            self.put_index_row(row, None);
-        }
-        for row in found_by.difference(&old.found_by) {
-            self.put_index_row(row, Some(layout::index_value()));
-        }
+        self.update_index(id, &old.found_by, entity);
         let (hash, row_bytes, row) = if entity.is_large() {
             let large = LargeEntity::new(id, entity, old.copied_bytes, old.change.as_ref())?;
             (
@@ -176,6 +189,25 @@ impl WriteBatch<'_> {
         }
         self.put_value(Table::Entities, key, Some(row));
         Ok(row_bytes)
+    }
+
+    /// Replaces the index rows in `old` by those of `entity`.
+    fn update_index(&mut self, id: &EntityId, old: &PreviousIndexRows, entity: &Entity) {
+        let old_rows = match old {
+            PreviousIndexRows::Computed(rows) => rows,
+            PreviousIndexRows::Deferred(old) if self.schema.keeps_index_rows(id, old, entity) => {
+                debug_assert_eq!(self.index_rows(id, old), self.index_rows(id, entity));
+                return;
+            }
+            PreviousIndexRows::Deferred(old) => &self.index_rows(id, old),
+        };
+        let found_by = self.index_rows(id, entity);
+        for row in old_rows.difference(&found_by) {
+            self.put_index_row(row, None);
+        }
+        for row in found_by.difference(old_rows) {
+            self.put_index_row(row, Some(layout::index_value()));
+        }
     }
 
     /// Returns the rows of an entity in [`Table::Search`].

@@ -8,7 +8,7 @@ use crate::{
     editing::offline::read_operation,
     search::{
         fold,
-        index::{IndexRow, contact_rows},
+        index::{IndexRow, contact_rows, has_same_rows},
         order::OrderRow,
     },
     undo::history::ContactVersion,
@@ -22,6 +22,7 @@ pub const SCHEMA: &Schema = &Schema {
             rows: contact_rows,
             key: indexed_contact,
         }),
+        has_same_rows: Some(has_same_rows),
         history: Some(replaced),
         offline: read_operation,
     },

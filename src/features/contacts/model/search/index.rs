@@ -11,7 +11,7 @@
 use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, LwwMapView};
+use grapevine_crdt::raw::{Entity, Field, FieldKey, LwwMapView, TRACE_PREFIX};
 
 use super::{
     fold::{cut, fold, inner_words, words},
@@ -21,7 +21,7 @@ use crate::{
     cards::{awaited_members, former_names, group_of_card},
     fields::{
         address_parts::AddressParts,
-        attributes::{MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, is_contact},
+        attributes::{AUTHORS, MERGED_PREFIX, NAME, NICKNAME, ORGANIZATION, TOUCHED, is_contact},
         element::{Element, Kind},
         entries::combined,
         membership::Membership,
@@ -49,6 +49,9 @@ const MAX_PART_BYTES: usize = 512;
 
 /// Further fields whose words are in the index. They come last, if the limit leaves room.
 const SEARCHED: [&str; 3] = ["title", "department", "address"];
+
+/// Attributes on which no row of a visible contact depends.
+const UNINDEXED: [&str; 4] = ["note", "birthday", AUTHORS, TOUCHED];
 
 /// The lists of the index. The value is the first byte of their rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -416,6 +419,18 @@ pub(crate) fn contact_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     rows.into_iter().collect()
 }
 
+/// Returns true if two states of a contact differ only in fields that [`contact_rows`] ignores.
+pub(crate) fn has_same_rows(old: &Entity, new: &Entity) -> bool {
+    is_contact(old) && is_contact(new) && indexed_fields(old).eq(indexed_fields(new))
+}
+
+fn indexed_fields(entity: &Entity) -> impl Iterator<Item = (&FieldKey, &Field)> {
+    entity.fields().filter(|(key, _)| {
+        let name = key.attribute().unwrap_or_default();
+        !UNINDEXED.contains(&name) && !name.starts_with(TRACE_PREFIX)
+    })
+}
+
 /// Returns the index rows of the card `id` of a group; none if it is not one.
 fn group_rows(id: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let name = group_of_card(entity);
@@ -508,6 +523,19 @@ mod tests {
         );
         let other = EntityId::new(Collection::Kv, "x").expect("the id is valid");
         assert!(SCHEMA.index_rows(&other, &entity).is_empty());
+    }
+
+    #[test]
+    fn only_an_edit_of_unindexed_fields_skips_the_index() {
+        let old = entity(&json!({"name": "Ann", "note": "away"}));
+        let dot = Dot::new(ReplicaId::from_bytes([1; 16]), Seq::new(2));
+        for name in UNINDEXED.into_iter().chain(SEARCHED).chain([NAME]) {
+            let cells = LwwMapView::new(&old).set(name, b"new", dot, Timestamp::from_unix_ms(2));
+            let mut new = old.clone();
+            new.merge_under(None, cells);
+            let is_same = contact_rows("x", &old) == contact_rows("x", &new);
+            assert_eq!(has_same_rows(&old, &new), is_same, "{name}");
+        }
     }
 
     #[test]
