@@ -87,6 +87,12 @@ pub trait Rows {
         true
     }
 
+    /// Returns false if no key of [`Table::Entities`] begins with `prefix`. Hidden entities count
+    /// too. It is usually much faster than a scan.
+    fn may_have_prefix(&self, _prefix: &[u8]) -> bool {
+        true
+    }
+
     /// Returns the entity in a row of [`Table::Entities`].
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
         let row = self.get(Table::Entities, key)?;

@@ -315,6 +315,15 @@ impl Rows for Snapshot {
         self.state.may_have_keys(partition, collection)
     }
 
+    fn may_have_prefix(&self, prefix: &[u8]) -> bool {
+        let frozen = self.frozen.iter().map(|frozen| &frozen.rows);
+        let mut memtables = frozen.chain([&self.active]);
+        self.check_access().is_err()
+            || !self.state.damaged().is_empty()
+            || self.data.folders.may_have(&self.data, prefix)
+            || memtables.any(|memtable| memtable.has_prefix_sorted(Table::Entities, prefix))
+    }
+
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
         self.check_access()?;
         match self.lookup(Table::Entities, key) {

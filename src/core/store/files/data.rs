@@ -7,6 +7,7 @@ mod blocks;
 pub(crate) mod checked_table;
 pub(crate) mod disk_reads;
 mod entity_cache;
+mod folder_filter;
 pub(crate) mod log_deletions;
 mod log_writer;
 pub(crate) mod long_values;
@@ -31,6 +32,7 @@ use super::{
     data::{
         checked_table::Definition,
         entity_cache::EntityCache,
+        folder_filter::FolderFilter,
         log_deletions::LOG_DELETIONS,
         log_writer::LogWriter,
         long_values::{LONG_VALUES, LongValues},
@@ -60,6 +62,7 @@ pub(crate) struct Data {
     pub(crate) database: Database,
     pub(super) alarm: Arc<FileAlarm>,
     schema: &'static Schema,
+    folders: Arc<FolderFilter>,
 }
 
 impl Data {
@@ -71,10 +74,11 @@ impl Data {
         alarm: Arc<Alarm>,
         schema: &'static Schema,
     ) -> Result<Self, StoreError> {
-        let data = Self {
+        let mut data = Self {
             database,
             alarm: Arc::new(FileAlarm::new(alarm)),
             schema,
+            folders: Arc::new(FolderFilter::new(false)),
         };
         let transaction = data.begin()?;
         let tables = Table::ALL.map(definition);
@@ -89,6 +93,7 @@ impl Data {
         }
         let is_new = transaction.list_tables()?.next().is_none();
         if is_new {
+            data.folders = Arc::new(FolderFilter::new(true));
             for table in tables {
                 transaction.open_table(table)?;
             }
@@ -255,7 +260,12 @@ impl Data {
         for table in Table::ALL {
             put_rows(&transaction, table, |packs| {
                 if table != Table::Log {
-                    return rows.newest(table, |key, value| Ok(packs.put(key, value)?));
+                    return rows.newest(table, |key, value| {
+                        if table == Table::Entities {
+                            self.folders.insert(key);
+                        }
+                        Ok(packs.put(key, value)?)
+                    });
                 }
                 let chunks = transaction.open_table(LOG_DELETIONS)?;
                 let mut log = LogWriter::new(packs, chunks, &view);
@@ -286,6 +296,7 @@ impl Data {
                 .map(open_table)
                 .collect::<Result<_, _>>()?,
             entity_cache: EntityCache::default(),
+            folders: Arc::clone(&self.folders),
             has_entities: PartitionId::all().map(|_| Default::default()).collect(),
         }))
     }

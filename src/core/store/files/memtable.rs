@@ -123,6 +123,14 @@ impl Memtable {
         rows.keys().any(|key| key.starts_with(prefix))
     }
 
+    /// Like [`Self::has_prefix`], for frequent calls: it sorts the shard, and then searches it.
+    pub(crate) fn has_prefix_sorted(&self, table: Table, prefix: &[u8]) -> bool {
+        let rows = sorted(self.shard(table, shard_of(prefix)));
+        let bounds = (Bound::Included(prefix), Bound::Unbounded);
+        let first = rows.range(bounds, u64::MAX).next();
+        first.is_some_and(|(key, _)| key.starts_with(prefix))
+    }
+
     /// Adds the rows of `commit`, which must be newer than all commits before.
     pub(crate) fn put(&self, rows: Vec<RowChange>, commit: u64) {
         self.versions.fetch_add(rows.len(), Ordering::Relaxed);

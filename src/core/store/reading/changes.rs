@@ -56,6 +56,7 @@ pub struct ChangesPage {
 ///
 /// Cost: in each changed partition, proportional to the writes after `since` or to the entities in
 /// `ranges`, whichever is less. With many hundreds of such entities, it is always the writes.
+/// A partition without the folders of `ranges` usually needs no read.
 pub fn read_changes(
     rows: &dyn Rows,
     state: &State,
@@ -90,6 +91,10 @@ pub fn read_changes(
             ranges,
         };
         log.require_intact()?;
+        if !log.may_have_entities() {
+            after = None;
+            continue;
+        }
         let cursor_at = |after| ChangesCursor {
             partition,
             after,

@@ -25,6 +25,8 @@ const LONG_ENTITY_COST: usize = 256;
 /// Maximum cost of one batch, without seeks. Each page scans the keys of its partition again, so
 /// without this limit the pages of a large set would take quadratic time.
 const MAX_BATCH_COST: usize = 4_096;
+/// With more ranges, a look-up of each can cost more than a scan of the log.
+const MAX_FILTERED_RANGES: usize = 64;
 
 /// Some writes that follow each other in a [`SelectedLog`].
 #[derive(Debug, Default)]
@@ -50,6 +52,16 @@ impl SelectedLog<'_> {
     /// Returns [`StoreError::Damaged`] if a disk has lost some of the writes.
     pub(crate) fn require_intact(&self) -> Result<(), StoreError> {
         self.log().require_intact(self.rows, &|id| self.selects(id))
+    }
+
+    /// Returns false if the partition has no entity in the ranges, not even a deleted one.
+    pub(crate) fn may_have_entities(&self) -> bool {
+        let ranges = self.ranges.as_slice();
+        ranges.len() > MAX_FILTERED_RANGES
+            || ranges.iter().any(|range| {
+                let key = layout::collection_key(self.partition, range.collection, &range.prefix);
+                self.rows.may_have_prefix(&key)
+            })
     }
 
     /// Returns the highest cost at which a scan of the keys is the better way, if it can be.

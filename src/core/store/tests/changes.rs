@@ -1,6 +1,7 @@
 //! A client reads changes page by page from nodes that continue to write. In the end it has the
 //! same entities as they.
 
+mod folders;
 mod ranges;
 
 use std::{collections::BTreeMap, convert::Infallible};

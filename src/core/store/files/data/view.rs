@@ -12,6 +12,7 @@ use redb::{ReadableTable, StorageError};
 use super::{
     checked_table::{CheckedEntry, CheckedTable, Cursor, ReadOnlyTable},
     entity_cache::EntityCache,
+    folder_filter::FolderFilter,
     log_deletions::MarkReader,
     long_values,
     packs::{self, PackIndex, Value, has_collection},
@@ -31,6 +32,8 @@ pub(crate) struct DataView {
     pub(crate) state_copies: Vec<ReadOnlyTable>,
     pub(crate) alarm: Arc<FileAlarm>,
     pub(crate) entity_cache: EntityCache,
+    /// All views of the open file share it.
+    pub(crate) folders: Arc<FolderFilter>,
     /// For each partition and each of the first collections: whether it has entities. So a
     /// look-up skips the empty ones.
     pub(crate) has_entities: Vec<[OnceLock<bool>; 8]>,
