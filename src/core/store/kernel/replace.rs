@@ -273,7 +273,12 @@ impl WriteBatch<'_> {
         partition: PartitionId,
         id: &EntityId,
     ) -> Result<StoredEntity, StoreError> {
-        let stored = self.stored_entity(&layout::entity_key(partition, id))?;
+        let key = layout::entity_key(partition, id);
+        let stored = match (self.dirty.get(Table::Entities, &key), self.last_read.take()) {
+            (Some(row), _) => row.as_ref().map(RowValue::to_entity).transpose()?,
+            (None, Some((last_key, stored))) if last_key == key => stored,
+            (None, _) => self.rows.stored_entity(&key)?,
+        };
         Ok(stored.unwrap_or_default())
     }
 

@@ -22,10 +22,12 @@ impl Rows for WriteBatch<'_> {
     }
 
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
-        match self.dirty.get(Table::Entities, key) {
-            Some(row) => row.as_ref().map(RowValue::to_entity).transpose(),
-            None => self.rows.stored_entity(key),
+        if let Some(row) = self.dirty.get(Table::Entities, key) {
+            return row.as_ref().map(RowValue::to_entity).transpose();
         }
+        let stored = self.rows.stored_entity(key)?;
+        self.last_read.set(Some((key.to_vec(), stored.clone())));
+        Ok(stored)
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

@@ -1,6 +1,6 @@
 //! A write batch: operations that are applied one after another on top of the stored rows.
 
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
@@ -27,6 +27,9 @@ pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
     pub(super) dirty: ChangedRows,
+    /// The entity of `rows` that a command has read last, with its key. A write to it often
+    /// follows, and need not find and decode the row again.
+    pub(super) last_read: Cell<Option<(Vec<u8>, Option<StoredEntity>)>>,
     /// The undo log of the current operation or transaction. One that fails leaves no trace.
     undo: Vec<Undo>,
     savepoint: Option<Savepoint>,
@@ -43,8 +46,9 @@ pub struct WriteBatch<'a> {
     pub(super) history: HistoryLimits,
     /// The clock before the first operation, or confirmed time if that is earlier.
     pub(super) start_time: Timestamp,
-    /// The last row of the history that this batch has deleted because of its age.
-    pub(super) history_cursor: Vec<u8>,
+    /// The last row of the history that this batch has deleted because of its age; `None` if no
+    /// such row is left.
+    pub(super) history_cursor: Option<Vec<u8>>,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
     pub(crate) has_space: bool,
     /// The differences in usage; `None` if no prefix has a meter.
@@ -77,6 +81,7 @@ impl<'a> WriteBatch<'a> {
             rows,
             schema,
             dirty: ChangedRows::default(),
+            last_read: Cell::new(None),
             undo: Vec::new(),
             savepoint: None,
             bytes: 0,
@@ -90,7 +95,7 @@ impl<'a> WriteBatch<'a> {
                 age_ms: 0,
             },
             start_time: Timestamp::ZERO,
-            history_cursor: Vec::new(),
+            history_cursor: Some(Vec::new()),
             has_space: true,
             usage: None,
         }
