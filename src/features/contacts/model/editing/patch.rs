@@ -20,7 +20,7 @@ use crate::{
     fields::{
         attributes::{Attributes, GROUP_PREFIX, NAME, SCALARS, TOUCHED},
         element::{Element, Kind},
-        entries::{Entry, StaleRead, complete_write, editable},
+        entries::{Entry, StaleRead, complete_write, editable, is_entry},
         membership::Membership,
         name_parts::{NameParts, NamePartsExt as _},
         raw_property::RAW_PREFIX,
@@ -155,7 +155,13 @@ impl ContactPatch {
         (dot, region): (Dot, Option<Region>),
     ) -> (Vec<FieldCell>, EditOutcome) {
         let entity = offline.entity;
-        let entries = Entry::read_seen(entity, offline.seen);
+        // The view differs only in its entries. A contact that comes back writes all of them.
+        let needs_view = !entity.is_visible() || self.0.iter().any(|(name, _)| is_entry(name));
+        let entries = if needs_view {
+            Entry::read_seen(entity, offline.seen)
+        } else {
+            Vec::new()
+        };
         let view = OfflineWrite {
             entity: &editable(entity, &entries),
             ..*offline
