@@ -309,3 +309,29 @@ async fn a_batch_that_reads_too_much_is_stopped() {
     assert_eq!(statuses[0], 412);
     assert_eq!(statuses[49], 413, "{results:?}");
 }
+
+#[tokio::test]
+async fn a_large_batch_of_new_contacts_sees_its_own_writes_and_is_found_at_once() {
+    let server = TestNode::start_api().await;
+    let put = |key: &str, name: &str| json!({"collection": "contacts", "op": "put", "key": key, "contact": {"name": name}});
+    let mut writes = vec![
+        put("ada", "Refused"),
+        put("ada", "Byron"),
+        put("ada", "Lovelace"),
+    ];
+    writes[0]["if_match"] = json!("*");
+    writes.extend((0..130).map(|index| put(&format!("c{index}"), "Clerk")));
+    writes.push(put("grace", "Hopper"));
+    let results = batch(&server, &json!(writes)).await;
+    assert_eq!(statuses(&results[..3]), [412, 201, 200]);
+    let grace = expect(server.get("/v1/contacts/grace").await, 200).await;
+    assert_eq!(grace, results[133]["value"]);
+    for (word, count) in [("refused", 0), ("byron", 0), ("lovelace", 1), ("hopper", 1)] {
+        let page = expect(server.get(&format!("/v1/contacts?q={word}")).await, 200).await;
+        assert_eq!(
+            page["items"].as_array().expect("items").len(),
+            count,
+            "{word}"
+        );
+    }
+}

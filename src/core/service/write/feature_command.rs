@@ -6,7 +6,7 @@ use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{EntityId, FeatureName, PartitionId, Role};
 use grapevine_store::Rows;
 
-use super::{CommandWriter, FeatureReply, HintedChange, Reply};
+use super::{CommandWriter, FeatureReply, HintedChange, Reply, RequestContext};
 use crate::{Caller, Preconditions, Reader, ServiceError};
 
 /// A command of a feature. `id` is always the entity of its [`Write`](super::Write).
@@ -42,6 +42,22 @@ pub trait FeatureCommand: Any + Debug + Send + Sync + erased_serde::Serialize {
     /// Refuses entities that the access token does not allow.
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
         caller.check_for(self.role(), id)
+    }
+
+    /// Returns true if [`Self::prepare`] may succeed.
+    fn can_prepare(&self) -> bool {
+        false
+    }
+
+    /// Returns a command with the same effect that needs less time on the writer thread. `rows` may
+    /// be outdated by then. The result counts as authorized, and is never sent to another node.
+    fn prepare(
+        self: Arc<Self>,
+        _id: &EntityId,
+        _rows: &dyn Rows,
+        _context: &RequestContext,
+    ) -> Option<Arc<dyn FeatureCommand>> {
+        None
     }
 
     /// Returns true if the command changes only its own key, and [`Self::share`] may succeed.

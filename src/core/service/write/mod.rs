@@ -24,6 +24,7 @@ mod feature_command;
 mod hint;
 pub(crate) mod idempotency;
 pub(crate) mod map_fields;
+mod prepare;
 mod reads;
 pub(crate) mod receipt;
 mod reply;

@@ -33,7 +33,10 @@ impl Service {
         let mut pending = self.begin_writes(caller, &session, writes).await?;
         pending.replica_commits = Commits::One;
         let hints = match pending.destination {
-            Destination::Local => Vec::new(),
+            Destination::Local => {
+                pending.writes = self.prepare_commands(caller, pending.take_rest()).await?;
+                Vec::new()
+            }
             Destination::Forward(_) => self.prepare_hints(caller, &pending.writes),
         };
         let mut result = pending.commit().await?;

@@ -201,7 +201,7 @@ impl WriteBatch<'_> {
             }
             PreviousIndexRows::Deferred(old) => &self.index_rows(id, old),
         };
-        let found_by = self.index_rows(id, entity);
+        let found_by = self.take_index_rows(id, entity);
         for row in old_rows.difference(&found_by) {
             self.put_index_row(row, None);
         }
@@ -215,6 +215,15 @@ impl WriteBatch<'_> {
         let mut rows = self.schema.index_rows(id, entity);
         let indexes = self.state.indexes().covering(id);
         add_entries(&indexes, id.key(), entity, &mut rows);
+        rows
+    }
+
+    /// Like [`Self::index_rows`] after a write, whose caller may have prepared the rows.
+    fn take_index_rows(&mut self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
+        let Some((_, rows)) = self.prepared_index.take_if(|(owner, _)| owner == id) else {
+            return self.index_rows(id, entity);
+        };
+        debug_assert_eq!(rows, self.index_rows(id, entity));
         rows
     }
 

@@ -1,11 +1,11 @@
 //! A write batch: operations that are applied one after another on top of the stored rows.
 
-use std::{cell::Cell, sync::Arc};
+use std::{cell::Cell, collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    CellRewrite, Claim, Collection, Op, Outcome, PartitionId, PartitionState, PrefixRow,
+    CellRewrite, Claim, Collection, EntityId, Op, Outcome, PartitionId, PartitionState, PrefixRow,
     RewriteKind, Schema, Usage,
 };
 
@@ -53,6 +53,8 @@ pub struct WriteBatch<'a> {
     pub(crate) has_space: bool,
     /// The differences in usage; `None` if no prefix has a meter.
     pub(crate) usage: Option<UsageChanges>,
+    /// The index rows that an entity has after its next write, if the caller has computed them.
+    pub(crate) prepared_index: Option<(EntityId, BTreeSet<Bytes>)>,
 }
 
 /// The size of the batch at the beginning of a transaction.
@@ -98,6 +100,7 @@ impl<'a> WriteBatch<'a> {
             history_cursor: Some(Vec::new()),
             has_space: true,
             usage: None,
+            prepared_index: None,
         }
     }
 

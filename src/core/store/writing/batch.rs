@@ -3,8 +3,12 @@
 //!
 //! A write that is rejected changes nothing, and the other writes of the batch still happen.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    collections::BTreeSet,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
+use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, Timestamp};
 use grapevine_model::{EntityId, Usage};
 use grapevine_telemetry::traces::WriteSpans;
@@ -136,6 +140,12 @@ impl<'w> BatchWriter<'_, 'w> {
     pub fn roll_back(&mut self) {
         self.write_batch.roll_back_to_savepoint();
         self.write_batch.set_savepoint();
+    }
+
+    /// Supplies all index rows that `id` has after its next write, so the store need not compute
+    /// them. Set `None` after that write, because it may have failed before it took them.
+    pub fn set_index_rows(&mut self, id: &EntityId, rows: Option<BTreeSet<Bytes>>) {
+        self.write_batch.prepared_index = rows.map(|rows| (id.clone(), rows));
     }
 
     /// Makes one write, like [`Store::write`](crate::Store::write). It is durable when the whole

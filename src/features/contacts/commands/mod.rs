@@ -8,6 +8,7 @@ mod common;
 mod groups;
 mod imports;
 mod merges;
+mod prepared;
 mod run;
 mod steps;
 mod trash;

@@ -11,7 +11,7 @@ use grapevine_crdt::raw::{Entity, FieldCell};
 use grapevine_model::{Collection, EntityId, FeatureName, PartitionId, merged};
 use grapevine_service::{
     Caller, CommandWriter, FeatureCommand, HintedChange, IDEMPOTENCY_KEY, Preconditions, Reply,
-    ServiceError, Tag,
+    RequestContext, ServiceError, Tag,
 };
 use grapevine_store::{Edit, Rows};
 
@@ -21,7 +21,9 @@ use super::{
     hide_deleted_groups,
     imports::undo_import,
     merges::{OtherContact, run_merge, run_unmerge, undo_merge},
-    no_contact, region, stamp,
+    no_contact,
+    prepared::PreparedCreation,
+    region, stamp,
 };
 use crate::search::has_rows;
 
@@ -46,6 +48,19 @@ impl FeatureCommand for ContactCommand {
     ) -> Result<Reply, ServiceError> {
         let command = Arc::unwrap_or_clone(self);
         ContactWriter::scope(writer, |writer| command.write(id, preconditions, writer))
+    }
+
+    fn can_prepare(&self) -> bool {
+        matches!(self, Self::Create { .. } | Self::Put(_))
+    }
+
+    fn prepare(
+        self: Arc<Self>,
+        id: &EntityId,
+        rows: &dyn Rows,
+        context: &RequestContext,
+    ) -> Option<Arc<dyn FeatureCommand>> {
+        Some(Arc::new(PreparedCreation::new(self, id, rows, context)?))
     }
 
     fn authorize(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {

@@ -16,6 +16,7 @@ mod decode;
 mod editing;
 mod fields;
 pub mod identity;
+mod new_contact;
 mod phone;
 mod search;
 mod undo;
@@ -41,6 +42,7 @@ pub use fields::photo::{InvalidPhoto, MAX_PHOTO_BYTES, NewPhoto, Photo, PhotoCon
 pub use fields::raw_property::{MAX_RAW_PROPERTY_BYTES, RawProperty};
 pub use fields::rules::contact_key;
 pub use identity::{CardIdentity, ImportedCards};
+pub use new_contact::NewContact;
 pub use phone::region::Region;
 pub use search::duplicates::duplicate_groups;
 pub use search::fold;
