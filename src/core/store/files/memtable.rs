@@ -196,8 +196,14 @@ impl Memtable {
 
     /// Returns how full the memtable is.
     pub(crate) fn percent(&self, limits: &BatchLimits) -> usize {
-        let percent_of = |used: usize, limit: usize| used.saturating_mul(100) / limit;
-        percent_of(self.len(), limits.rows).max(percent_of(self.bytes(), limits.bytes))
+        self.fill_level(limits, 100) as usize
+    }
+
+    /// Like [`Self::percent`], on a scale on which a full memtable has the level `full`.
+    pub(crate) fn fill_level(&self, limits: &BatchLimits, full: u32) -> u32 {
+        let scale = |used: usize, limit: usize| used as u64 * u64::from(full) / limit as u64;
+        let level = scale(self.len(), limits.rows).max(scale(self.bytes(), limits.bytes));
+        u32::try_from(level).unwrap_or(u32::MAX)
     }
 
     /// Returns the size by which an idle store decides on a flush. Large entities count less,

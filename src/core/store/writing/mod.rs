@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 mod disk_failure;
 pub(crate) mod handover;
+mod pacing;
 pub(crate) mod publication;
 pub(crate) mod queued_write;
 pub(crate) mod writer;

@@ -7,7 +7,6 @@
 
 use std::{
     sync::{Arc, Condvar, Mutex, MutexGuard},
-    thread,
     time::{Duration, Instant},
 };
 
@@ -17,6 +16,7 @@ use grapevine_model::{CommitRecord, EntityId, PartitionId, Usage};
 use grapevine_util::mutex::lock;
 use tokio::sync::{mpsc, watch};
 
+use super::pacing::{FULL, Pacer};
 use crate::{
     Changes, Snapshot, State,
     error::Fault,
@@ -50,6 +50,9 @@ pub(crate) struct LiveData {
     /// The last commit that is durable in `data.redb`.
     applied: u64,
     committed_at: Instant,
+    /// The start of the latest flush.
+    frozen_at: Instant,
+    pacer: Pacer,
     /// If the disk is nearly full, even a small batch is written while it still fits.
     has_space: bool,
     task: Task,
@@ -99,6 +102,8 @@ impl LiveData {
             mark,
             changed: mark.number,
             committed_at: Instant::now(),
+            frozen_at: Instant::now(),
+            pacer: Pacer::default(),
             has_space: true,
             task: Task::Work,
             flusher_failed: None,
@@ -254,9 +259,7 @@ impl Publication {
             self.stats().waits_for_space += 1;
         }
         if !pause.is_zero() {
-            drop(live);
-            thread::sleep(pause);
-            live = self.live();
+            live = self.space.wait_timeout(live, pause).expect(NOT_POISONED).0;
         }
         while live.is_full(&self.limits) && live.flusher_failed.is_none() {
             self.work.notify_one();
@@ -272,10 +275,11 @@ impl Publication {
     }
 
     fn pause(&self, live: &LiveData) -> Duration {
-        match live.frozen {
-            Some(_) => pause_at(live.active.percent(&self.limits)),
-            None => Duration::ZERO,
+        if live.frozen.is_none() {
+            return Duration::ZERO;
         }
+        let level = live.active.fill_level(&self.limits, FULL);
+        live.pacer.pause(level, live.frozen_at.elapsed())
     }
 
     /// Returns the failure that ended the flusher, if there is one.
@@ -326,6 +330,7 @@ impl Publication {
                     mark: live.mark,
                 });
                 live.frozen = Some(frozen.clone());
+                live.frozen_at = Instant::now();
                 self.space.notify_one();
                 return Work::Apply(frozen);
             }
@@ -352,6 +357,9 @@ impl Publication {
             self.stats().applied_batches += 1;
             self.stats().applied_rows += frozen.rows.len() as u64;
             live.applied = frozen.mark.number;
+            let duration = live.frozen_at.elapsed();
+            live.pacer.record_flush(duration);
+            self.space.notify_one();
         }
         live.view = view;
         self.snapshot.store(live.snapshot());
@@ -460,16 +468,6 @@ impl Publication {
         self.live.lock().expect(NOT_POISONED)
     }
 }
-
-/// Returns the pause before a commit while the active memtable is filled to `percent` and the
-/// frozen one is still being written. It grows slowly from a half on, and steeply near the end.
-fn pause_at(percent: usize) -> Duration {
-    let above_half = u32::try_from(percent.clamp(50, 100) - 50).unwrap_or(0);
-    let near_end = above_half.saturating_sub(25);
-    PAUSE_STEP * (above_half + near_end * near_end)
-}
-
-const PAUSE_STEP: Duration = Duration::from_micros(100);
 
 /// The overhead of a commit besides its rows: about the size of a record without cells.
 const COMMIT_BYTES: u64 = 128;
