@@ -18,6 +18,7 @@ use super::{
     ConfigError, LogConfig, NodeConfig, Origin, Setting, SettingValues, SetupDir,
     error::{REDACTED, SECRET_VARIABLE, redact},
     machine,
+    memory::default_cache_mib,
     setting::text_of,
 };
 
@@ -145,6 +146,7 @@ impl Layers {
             self.add_default("data", path);
         }
         self.add_default("name", machine::host_name());
+        self.add_default("cache_mib", default_cache_mib(Path::new("/")).to_string());
         Ok(self)
     }
 

@@ -28,6 +28,8 @@ mod log_config;
 pub mod logging;
 #[cfg(feature = "clap")]
 mod machine;
+#[cfg(feature = "clap")]
+mod memory;
 mod node_config;
 mod setting;
 mod setup;

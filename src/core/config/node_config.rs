@@ -159,6 +159,9 @@ settings! {
     /// check off
     scrub_pause_ms: u64 = 60_000, "MS", number(0..=86_400_000, "milliseconds");
     /// Memory for the storage cache
+    ///
+    /// Default: a sixteenth of the memory of the machine or its cgroup, from 64 to 4096; 64 for
+    /// `dev`, for an embedded node, and on systems other than Linux
     cache_mib: usize = 64, "MIB", number(8..=65_536, "MiB");
 
     ["Clients"]

@@ -91,6 +91,7 @@ impl Node {
             redis = redis_addr.map(display),
             peer = %core.peer_addr(),
             replica = core.store().replica().map(display),
+            cache_mib = config.cache_mib,
             "the node is running"
         );
         Ok(Self {
