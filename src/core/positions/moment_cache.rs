@@ -9,7 +9,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::{ReplicaId, Seq};
-use grapevine_model::{Cut, PartitionId, PartitionSet};
+use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionSet};
 use grapevine_store::State;
 
 /// Maximum number of moments beside the newest.
@@ -47,18 +47,21 @@ impl MomentCache {
     /// Returns the vectors of `partitions` at `commit`. The other vectors are empty.
     pub(super) fn cut(&self, mut commit: u64, partitions: PartitionSet) -> Option<Cut> {
         let (newest, state) = self.newest()?;
-        let mut earlier: BTreeMap<PartitionId, BTreeMap<ReplicaId, Seq>> = BTreeMap::new();
+        // An old moment needs thousands of look-ups here, so this is a table of sorted lists.
+        let mut earlier = vec![Vec::<(ReplicaId, Seq)>::new(); PARTITIONS];
         while commit != newest {
             let Difference { base, entries } = self.older.get(&commit)?;
             for (id, replica, seq) in entries.iter().filter(|(id, ..)| partitions.contains(*id)) {
-                let vector = earlier.entry(*id).or_default();
-                vector.entry(*replica).or_insert(*seq);
+                let vector = &mut earlier[id.index()];
+                if let Err(index) = vector.binary_search_by(|(other, _)| other.cmp(replica)) {
+                    vector.insert(index, (*replica, *seq));
+                }
             }
             commit = *base;
         }
         let mut cut = Cut::default();
         for id in partitions.iter() {
-            let entries = earlier.remove(&id).unwrap_or_default();
+            let entries = earlier[id.index()].iter().copied();
             cut.set(id, state.partition(id).vector.with(entries));
         }
         Some(cut)
@@ -104,7 +107,7 @@ fn differing_entries(state: &State, base: &State) -> Box<[(PartitionId, ReplicaI
 
 #[cfg(test)]
 mod tests {
-    use grapevine_model::{PARTITIONS, PartitionState};
+    use grapevine_model::PartitionState;
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
