@@ -41,6 +41,8 @@ pub struct ChangesRead {
     pub entities: Vec<(EntityId, Entity)>,
     /// The position of the next page.
     pub since: Since,
+    /// The writes that the client had before the first page; `None` in a first reading.
+    pub base: Option<Cut>,
 }
 
 impl ChangesRead {
@@ -64,8 +66,8 @@ pub fn read_since(
     cut: &dyn Fn(Moment) -> Result<Cut, PositionError>,
 ) -> Result<ChangesRead, PositionError> {
     let reading = begin_page(reader, rows, (state, position), start)?;
-    let base = reading.since.map(cut).transpose()?;
-    let base = base.as_ref();
+    let base_cut = reading.since.map(cut).transpose()?;
+    let base = base_cut.as_ref();
     let replicas = state.partition(reading.partition).vector.iter();
     let replicas = replicas.map(|(replica, _)| replica);
     // An entity with several writes is skipped if an earlier page has sent it. That is safe only on
@@ -89,7 +91,11 @@ pub fn read_since(
             ..reading
         }),
     };
-    Ok(ChangesRead { entities, since })
+    Ok(ChangesRead {
+        entities,
+        since,
+        base: base_cut,
+    })
 }
 
 /// Returns the cursor of the page after `start`. Its `upto` is a moment whose writes `state` has.

@@ -305,15 +305,9 @@ impl Listener {
         let features = self.service.features.clone();
         let signer = self.service.signer.clone();
         let service = Arc::clone(&self.service);
-        let read_view = view.clone();
         let render = move |page: ChangesRead| {
             let ours = service.store.replica();
-            let positions = service.checkpoints.positions();
-            let base = since
-                .base()
-                .filter(|_| !page.entities.is_empty())
-                .and_then(|moment| positions.cut(&read_view, moment).ok())
-                .unwrap_or_default();
+            let base = page.base.unwrap_or_default();
             let items = page.entities.into_iter().filter_map(|(id, entity)| {
                 let is_local = is_changed_by(ours, &entity, base.vector(id.partition()));
                 let json = render_change(&features, &signer, &id, &entity, is_local, now_ms)?;

@@ -246,6 +246,7 @@ impl Coordinator<'_> {
             Ok(ChangesRead {
                 entities: page.entities,
                 since: next.map_or_else(|| last_position(&reading), Since::Page),
+                base,
             })
         })
     }
