@@ -26,6 +26,7 @@ mod large_entity;
 mod layout;
 mod maintenance;
 mod options;
+mod prefetch;
 mod reading;
 mod replica_id;
 mod row_value;
@@ -65,6 +66,7 @@ pub use maintenance::offline::{
 };
 pub use maintenance::scrub::{ScrubCursor, scrub};
 pub use options::{Identity, StoreOptions};
+pub use prefetch::PrefetchedEntity;
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta, read_delta_without, visit_changed};

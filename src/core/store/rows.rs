@@ -13,7 +13,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 
-use super::{RowRange, RowValue, StoreError, StoredEntity, Table, layout};
+use super::{PrefetchedEntity, RowRange, RowValue, StoreError, StoredEntity, Table, layout};
 
 /// A change of a row: the new value, or `None` to delete the row.
 pub type RowChange = ((Table, Vec<u8>), Option<RowValue>);
@@ -91,6 +91,11 @@ pub trait Rows {
     /// too. It is usually much faster than a scan.
     fn may_have_prefix(&self, _prefix: &[u8]) -> bool {
         true
+    }
+
+    /// Returns true if these rows certainly have `entity` unchanged. It reads no file.
+    fn is_current(&self, _entity: &PrefetchedEntity) -> bool {
+        false
     }
 
     /// Returns the entity in a row of [`Table::Entities`].

@@ -16,7 +16,8 @@ use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet};
 
 use super::{
-    DeltaBudget, Listing, RowRange, Rows, State, StoreError, StoredEntity, Table, Visit,
+    DeltaBudget, Listing, PrefetchedEntity, RowRange, Rows, State, StoreError, StoredEntity, Table,
+    Visit,
     files::memtable::{Lookup, Memtable, ScannedRow},
     layout, list_entities, read_delta, read_entity,
     reading::listing::list_indexed,
@@ -272,6 +273,23 @@ impl Snapshot {
         }
     }
 
+    /// Reads the entity of a write ahead. Returns `None` unless its row is short, and only in
+    /// `data.redb`. After an error, the writer reads the row itself and reports the error.
+    #[must_use]
+    pub fn prefetch_entity(&self, id: &EntityId) -> Option<PrefetchedEntity> {
+        let key = layout::entity_key(id.partition(), id);
+        if !self.reads_from_file(&key) {
+            return None;
+        }
+        let stored = self.data.short_entity(&key).ok()??;
+        let view = Arc::downgrade(&self.data);
+        Some(PrefetchedEntity { view, key, stored })
+    }
+
+    fn reads_from_file(&self, key: &[u8]) -> bool {
+        self.check_access().is_ok() && matches!(self.lookup(Table::Entities, key), Lookup::Absent)
+    }
+
     fn check_access(&self) -> Result<(), StoreError> {
         match &self.access {
             Access::Normal | Access::SkipDamaged => Ok(()),
@@ -322,6 +340,11 @@ impl Rows for Snapshot {
             || !self.state.damaged().is_empty()
             || self.data.folders.may_have(&self.data, prefix)
             || memtables.any(|memtable| memtable.has_prefix_sorted(Table::Entities, prefix))
+    }
+
+    fn is_current(&self, entity: &PrefetchedEntity) -> bool {
+        std::ptr::addr_eq(entity.view.as_ptr(), Arc::as_ptr(&self.data))
+            && self.reads_from_file(&entity.key)
     }
 
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {

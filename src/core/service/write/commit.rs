@@ -15,7 +15,7 @@ use grapevine_store::CommitThread;
 use tokio::sync::RwLockReadGuard;
 
 use super::{
-    CommitContext, CommitResult, Full, RequestContext, SharedCommits, Write, WriteList,
+    Command, CommitContext, CommitResult, Full, RequestContext, SharedCommits, Write, WriteList,
     audit::{begin_audit, end_audit},
     run::MAX_REPLY_BYTES,
     run_all,
@@ -288,9 +288,18 @@ async fn commit_here(
     if let Some(queue) = shared_commits {
         return queue.commit(writes, context, account).await;
     }
+    let prefetched = match &writes[..] {
+        [Ok(write)] if matches!(write.command, Command::Kv(_)) => {
+            service.store.snapshot().prefetch_entity(&write.id)
+        }
+        _ => None,
+    };
     let result = service
         .store
         .write_batch_on(CommitThread::Writer, move |batch| {
+            if let Some(entity) = prefetched {
+                batch.offer(entity);
+            }
             run_all(
                 writes,
                 batch,

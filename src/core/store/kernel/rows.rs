@@ -6,7 +6,15 @@ use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 
 use super::WriteBatch;
-use crate::{RowRange, RowValue, Rows, StoreError, StoredEntity, Table, Visit};
+use crate::{PrefetchedEntity, RowRange, RowValue, Rows, StoreError, StoredEntity, Table, Visit};
+
+impl WriteBatch<'_> {
+    pub(crate) fn offer(&self, entity: PrefetchedEntity) {
+        if self.rows.is_current(&entity) {
+            self.last_read.set(Some((entity.key, Some(entity.stored))));
+        }
+    }
+}
 
 impl Rows for WriteBatch<'_> {
     fn present(&self) -> PartitionSet {

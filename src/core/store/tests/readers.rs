@@ -7,8 +7,8 @@ use std::sync::{
 
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, get, kv, open, options, put, range, rows};
-use crate::{Rows, Store, StoreOptions, Table, layout};
+use super::fixture::{TestResult, get, kv, open, options, put, range, rows, until, visible_value};
+use crate::{PrefetchedEntity, Rows, Store, StoreOptions, Table, layout};
 
 const KEYS: usize = 8;
 
@@ -100,5 +100,36 @@ async fn a_snapshot_never_changes() -> TestResult {
     for (before, snapshot) in retained {
         assert_eq!(rows(&*snapshot), before);
     }
+    Ok(())
+}
+
+/// Returns the value of the key `k` that a write sees after it has got `entity`.
+async fn value_after_offer(store: &Store, entity: PrefetchedEntity) -> Option<Vec<u8>> {
+    let written = store.write_batch(|batch| {
+        batch.offer(entity);
+        batch.write(&kv("k"), |edit| {
+            Ok::<_, String>((Vec::new(), visible_value(edit.entity)))
+        })
+    });
+    written
+        .await
+        .expect("the store is open")
+        .expect("the row can be read")
+}
+
+#[tokio::test]
+async fn a_write_ignores_a_prefetched_entity_that_has_changed() -> TestResult {
+    let directory = tempdir()?;
+    let store = open(options(directory.path()))?;
+    let prefetch = || store.snapshot().prefetch_entity(&kv("k"));
+    put(&store, "k", &[1]).await?;
+    until(|| prefetch().is_some()).await;
+    let [first, second, third] = [(); 3].map(|()| prefetch().expect("the row is flushed"));
+    assert!(store.snapshot().is_current(&first));
+    assert_eq!(value_after_offer(&store, first).await, Some(vec![1]));
+    put(&store, "k", &[2]).await?;
+    assert_eq!(value_after_offer(&store, second).await, Some(vec![2]));
+    until(|| prefetch().is_some()).await;
+    assert_eq!(value_after_offer(&store, third).await, Some(vec![2]));
     Ok(())
 }

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::queued_write::{CommitResult, Incarnation, QueuedWrite};
-use crate::{Edit, Rows, StoreError, UsageMeter, WriteBatch, error::WriteError};
+use crate::{Edit, PrefetchedEntity, Rows, StoreError, UsageMeter, WriteBatch, error::WriteError};
 
 /// A batch accepts no more writes once its operations and their rows have this many bytes.
 const MAX_BATCH_BYTES: usize = 16 * 1024 * 1024;
@@ -71,6 +71,11 @@ impl<'w> BatchWriter<'_, 'w> {
     /// Returns an entity, including the changes of this batch. It is empty if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, StoreError> {
         self.write_batch.entity(id)
+    }
+
+    /// Saves the next write the read of its entity, unless that may have changed since.
+    pub fn offer(&self, entity: PrefetchedEntity) {
+        self.write_batch.offer(entity);
     }
 
     /// Returns false if the disk is so full that only stored data can be deleted.

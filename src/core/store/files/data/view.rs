@@ -68,6 +68,17 @@ impl DataView {
         })
     }
 
+    /// Like [`Self::entity`], but `None` for a long row.
+    pub(crate) fn short_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
+        let found = self.read(Table::Entities, key, |value, pack| {
+            if value.is_long() {
+                return Ok(None);
+            }
+            layout::decode_entity(&self.value(Table::Entities, key, value, pack)?).map(Some)
+        });
+        found.map(Option::flatten)
+    }
+
     /// Finds a row, and calls `decode` with its value and its pack.
     fn read<T>(
         &self,
