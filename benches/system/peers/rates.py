@@ -3,6 +3,7 @@
 import csv
 import os
 import re
+import shlex
 import subprocess
 from base64 import b64encode
 
@@ -12,6 +13,9 @@ from ..common import WRK_SCRIPTS, converge, session_tokens, spawn, start_node, w
 
 SECONDS = 4
 WRITES = 100_000
+REDIS_FLAGS = shlex.split(
+    "--appendonly yes --appendfsync always --repl-diskless-sync-delay 0 --save ''"
+)
 
 
 def pairs(first):
@@ -42,12 +46,12 @@ def benchmark(port, keys, test, count=WRITES, pipeline=1):
     return float(list(csv.reader(output.splitlines()))[-1][1])
 
 
-def wrk(address, keys, script, *arguments, tokens=()):
+def wrk(address, keys, script, *arguments, tokens=(), seconds=SECONDS):
     command = [
         "wrk",
         "-t1",
         "-c64",
-        f"-d{SECONDS}s",
+        f"-d{seconds}s",
         "-s",
         WRK_SCRIPTS / script,
         f"http://{address}",
@@ -97,16 +101,17 @@ def grapevine(program, directory, cleanup, options):
     yield replicated(port, keys, lambda: converge(node, 3))
 
 
+def start_server(command, directory, cleanup, port):
+    """Starts Redis or Kvrocks, and waits until it replies."""
+    (directory / str(port)).mkdir()
+    spawn(
+        cleanup, [*command, "--bind", "127.0.0.1", "--port", port, "--dir", directory / str(port)]
+    )
+    retry("the start", lambda: cli(port, "ping") == b"PONG", 30)
+
+
 def primary_and_replicas(command, directory, cleanup, keys):
     primary, *replicas = free_ports(3)
-
-    def start(port):
-        (directory / str(port)).mkdir()
-        spawn(
-            cleanup,
-            [*command, "--bind", "127.0.0.1", "--port", port, "--dir", directory / str(port)],
-        )
-        retry("the start", lambda: cli(port, "ping") == b"PONG", 30)
 
     def wait():
         marker = os.urandom(8).hex()
@@ -116,18 +121,17 @@ def primary_and_replicas(command, directory, cleanup, keys):
             lambda: all(cli(port, "get", "marker").decode() == marker for port in replicas),
         )
 
-    start(primary)
+    start_server(command, directory, cleanup, primary)
     yield from redis_protocol(primary, keys)
     for port in replicas:
-        start(port)
+        start_server(command, directory, cleanup, port)
         cli(port, "slaveof", "127.0.0.1", str(primary))
     yield replicated(primary, keys, wait)
 
 
 def redis(program, directory, cleanup, options):
     """`appendonly yes`, `appendfsync always`, no snapshots; two asynchronous replicas"""
-    flags = "--appendonly yes --appendfsync always --repl-diskless-sync-delay 0 --save".split()
-    return primary_and_replicas([program, *flags, ""], directory, cleanup, options.keys)
+    return primary_and_replicas([program, *REDIS_FLAGS], directory, cleanup, options.keys)
 
 
 def kvrocks(program, directory, cleanup, options):
