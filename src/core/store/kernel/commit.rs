@@ -20,8 +20,7 @@ pub struct WalEntry {
 /// The changes of a commit.
 #[derive(Debug)]
 pub struct Changes {
-    /// The changed rows, each key once, in the order of the keys. Only rows of the search index may
-    /// be unsorted or repeated. Then the last change of a key counts.
+    /// The changed rows, each key once, in the order of the keys.
     pub rows: Vec<RowChange>,
     /// The state after the commit.
     pub state: State,

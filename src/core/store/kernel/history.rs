@@ -138,7 +138,7 @@ impl WriteBatch<'_> {
     pub(super) fn stamp_history(&mut self) {
         let now = self.state().clock();
         let mut times = Vec::new();
-        for (key, row) in self.dirty.history_mut() {
+        for (key, row) in &mut self.dirty[Table::History.index()] {
             if let Some(RowValue::Bytes(row)) = row
                 && layout::history_time(row) == Timestamp::ZERO
             {

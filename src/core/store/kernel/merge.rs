@@ -221,7 +221,7 @@ impl WriteBatch<'_> {
             let key = layout::log_key(partition, *dot);
             // Without unclaimed dots, the vector covers every dot on the disk. This saves a read.
             let is_new = before.unclaimed == 0 && !before.vector.covers(*dot);
-            if is_new && self.dirty.get(Table::Log, &key).is_none() {
+            if is_new && !self.dirty[Table::Log.index()].contains_key(&key) {
                 continue;
             }
             let Some(row) = self.get(Table::Log, &key)? else {

@@ -15,7 +15,6 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod changed_rows;
 mod commit;
 mod counts;
 mod frontier;

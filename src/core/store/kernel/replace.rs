@@ -283,7 +283,10 @@ impl WriteBatch<'_> {
         id: &EntityId,
     ) -> Result<StoredEntity, StoreError> {
         let key = layout::entity_key(partition, id);
-        let stored = match (self.dirty.get(Table::Entities, &key), self.last_read.take()) {
+        let stored = match (
+            self.dirty[Table::Entities.index()].get(&key),
+            self.last_read.take(),
+        ) {
             (Some(row), _) => row.as_ref().map(RowValue::to_entity).transpose()?,
             (None, Some((last_key, stored))) if last_key == key => stored,
             (None, _) => self.rows.stored_entity(&key)?,

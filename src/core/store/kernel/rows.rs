@@ -1,6 +1,6 @@
 //! The rows of a write batch: the stored ones, with the changes of the batch on top.
 
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
@@ -30,7 +30,7 @@ impl Rows for WriteBatch<'_> {
     }
 
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
-        if let Some(row) = self.dirty.get(Table::Entities, key) {
+        if let Some(row) = self.dirty[Table::Entities.index()].get(key) {
             return row.as_ref().map(RowValue::to_entity).transpose();
         }
         let stored = self.rows.stored_entity(key)?;
@@ -39,14 +39,19 @@ impl Rows for WriteBatch<'_> {
     }
 
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.dirty.get(table, key) {
+        match self.dirty[table.index()].get(key) {
             Some(row) => Ok(row.clone().map(RowValue::into_bytes)),
             None => self.rows.get(table, key),
         }
     }
 
     fn scan(&self, range: RowRange<'_>, visit: &mut Visit<'_>) -> Result<(), StoreError> {
-        let mut changed = self.dirty.range(range).peekable();
+        let table = range.table;
+        let start = range.start();
+        let changed = self.dirty[table.index()].range::<[u8], _>((start, Bound::Unbounded));
+        let mut changed = changed
+            .take_while(|(key, _)| !range.ends_before(key))
+            .peekable();
         let mut flow = ControlFlow::Continue(());
         self.rows.scan(range, &mut |key, row| {
             let mut is_changed = false;

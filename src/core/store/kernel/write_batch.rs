@@ -1,6 +1,10 @@
 //! A write batch: operations that are applied one after another on top of the stored rows.
 
-use std::{cell::Cell, collections::BTreeSet, sync::Arc};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
@@ -11,7 +15,6 @@ use grapevine_model::{
 
 use super::{
     Changes, GcStats, HistoryLimits, WalEntry,
-    changed_rows::{ChangedRows, RowUndo},
     frontier::{raise_frontier, without_known_entries},
     origin::CellOrigin,
     rewrite::tick_after,
@@ -26,7 +29,8 @@ use crate::{
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
     pub(super) schema: &'static Schema,
-    pub(super) dirty: ChangedRows,
+    /// The changed rows of each table; `None` for a deleted row.
+    pub(super) dirty: [BTreeMap<Vec<u8>, Option<RowValue>>; Table::ALL.len()],
     /// The entity of `rows` that a command has read last, with its key. A write to it often
     /// follows, and need not find and decode the row again.
     pub(super) last_read: Cell<Option<(Vec<u8>, Option<StoredEntity>)>>,
@@ -71,8 +75,10 @@ enum Undo {
     State(PartitionId, Arc<PartitionState>),
     /// `usage` did not have its last change.
     Usage,
-    /// `dirty` did not have its last change.
-    Row(RowUndo),
+    /// `dirty` did not have the row.
+    Remove(Table, Vec<u8>),
+    /// `dirty` had this value.
+    Restore(Table, Vec<u8>, Option<RowValue>),
 }
 
 impl<'a> WriteBatch<'a> {
@@ -82,7 +88,7 @@ impl<'a> WriteBatch<'a> {
         Self {
             rows,
             schema,
-            dirty: ChangedRows::default(),
+            dirty: [const { BTreeMap::new() }; Table::ALL.len()],
             last_read: Cell::new(None),
             undo: Vec::new(),
             savepoint: None,
@@ -242,7 +248,10 @@ impl<'a> WriteBatch<'a> {
             clock: self.state.clock(),
             ops: self.ops,
         };
-        let rows = self.dirty.into_rows();
+        let mut rows = Vec::with_capacity(self.dirty.iter().map(BTreeMap::len).sum());
+        for (table, dirty) in Table::ALL.into_iter().zip(self.dirty) {
+            rows.extend(dirty.into_iter().map(|(key, value)| ((table, key), value)));
+        }
         let state = self.state;
         (commit, Changes { rows, state })
     }
@@ -357,7 +366,12 @@ impl<'a> WriteBatch<'a> {
                         usage.list.pop();
                     }
                 }
-                Undo::Row(undo) => self.dirty.undo(undo),
+                Undo::Remove(table, key) => {
+                    self.dirty[table.index()].remove(&key);
+                }
+                Undo::Restore(table, key, value) => {
+                    self.dirty[table.index()].insert(key, value);
+                }
             }
         }
     }
@@ -399,7 +413,11 @@ impl<'a> WriteBatch<'a> {
             Some(RowValue::Large(large)) => large.work_bytes,
             None => 0,
         };
-        self.undo.push(Undo::Row(self.dirty.put(table, key, value)));
+        let before = self.dirty[table.index()].insert(key.clone(), value);
+        self.undo.push(match before {
+            None => Undo::Remove(table, key),
+            Some(value) => Undo::Restore(table, key, value),
+        });
     }
 
     /// Raises the clock's high-water mark.

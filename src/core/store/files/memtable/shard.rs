@@ -66,8 +66,7 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
-    /// Adds the version of `commit`, which must not be older than any before. No value deletes the
-    /// row.
+    /// Adds the version of `commit`, which must be newer than all before. No value deletes the row.
     pub(crate) fn put(&mut self, key: &[u8], value: Option<RowValue>, commit: u64) {
         let value = match value {
             None => Value::Deleted,
@@ -88,7 +87,7 @@ impl Shard {
         if let Some(row) = self.find(hash, key) {
             newest.older = Some(index(self.older.len()));
             let old = core::mem::replace(&mut self.rows[row as usize].newest, newest);
-            debug_assert!(old.commit <= commit);
+            debug_assert!(old.commit < commit);
             self.older.push(old);
         } else {
             let row = index(self.rows.len());
