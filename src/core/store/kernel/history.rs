@@ -113,22 +113,19 @@ impl WriteBatch<'_> {
 
     /// Deletes some versions that were already too old when this commit began.
     fn sweep_history(&mut self) -> Result<(), StoreError> {
-        let Some(cursor) = &self.history_cursor else {
-            return Ok(());
-        };
         let cutoff = self.history.forgotten_before(self.start_time);
         let end = cutoff.as_u64().to_be_bytes();
         let mut old = Vec::new();
-        let range = Table::HistoryTimes.range_after(cursor, &end);
+        let range = Table::HistoryTimes.range_after(&self.history_cursor, &end);
         self.rows.scan(range, &mut |key, _| {
             old.push(key.to_vec());
             break_if(old.len() == MAX_SWEPT_VERSIONS)
         })?;
-        self.history_cursor = old.last().cloned();
         for key in old {
             if let Some((time, version)) = layout::parse_history_time(&key) {
                 self.forget_version(version, time)?;
             }
+            self.history_cursor = key;
         }
         Ok(())
     }

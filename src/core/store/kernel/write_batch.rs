@@ -50,9 +50,8 @@ pub struct WriteBatch<'a> {
     pub(super) history: HistoryLimits,
     /// The clock before the first operation, or confirmed time if that is earlier.
     pub(super) start_time: Timestamp,
-    /// The last row of the history that this batch has deleted because of its age; `None` if no
-    /// such row is left.
-    pub(super) history_cursor: Option<Vec<u8>>,
+    /// The last row of the history that this batch has deleted because of its age.
+    pub(super) history_cursor: Vec<u8>,
     /// Whether the disk has space for new data. If not, only deletions are accepted.
     pub(crate) has_space: bool,
     /// The differences in usage; `None` if no prefix has a meter.
@@ -103,7 +102,7 @@ impl<'a> WriteBatch<'a> {
                 age_ms: 0,
             },
             start_time: Timestamp::ZERO,
-            history_cursor: Some(Vec::new()),
+            history_cursor: Vec::new(),
             has_space: true,
             usage: None,
             prepared_index: None,

@@ -53,9 +53,7 @@ impl ContactVersion {
         }
         let views = [before, after].map(combined);
         let [old, new] = views.each_ref().map(|view| LwwMapView::new(view));
-        let [old_values, new_values] = [old, new].map(|map| map.iter().collect::<BTreeSet<_>>());
-        let differences = old_values.symmetric_difference(&new_values);
-        let names: BTreeSet<&str> = differences.map(|(name, _)| *name).collect();
+        let names: BTreeSet<&str> = old.iter().chain(new.iter()).map(|(name, _)| name).collect();
         let values = |name| [old, new].map(|map| Some(plain_value(name, map.get(name)?)));
         let changed: BTreeMap<String, Option<Bytes>> = names
             .into_iter()
