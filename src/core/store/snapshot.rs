@@ -338,7 +338,7 @@ impl Rows for Snapshot {
         let mut memtables = frozen.chain([&self.active]);
         self.check_access().is_err()
             || !self.state.damaged().is_empty()
-            || self.data.folders.may_have(&self.data, prefix)
+            || self.data.may_have_prefix(prefix)
             || memtables.any(|memtable| memtable.has_prefix_sorted(Table::Entities, prefix))
     }
 

@@ -9,21 +9,17 @@
 //! Invariant: after its scan, a partition's filter has the folders of every view of the open file.
 //! A key is either in all views, so that the scan finds it, or a flush has added it.
 
-use std::{ops::Bound, sync::Mutex};
+use std::sync::Mutex;
 
 use grapevine_model::PartitionId;
 use grapevine_util::mutex::lock;
 
-use super::view::DataView;
-use crate::{StoreError, Table, rows::Order};
+use crate::StoreError;
 
 /// One bit for each `u16`. With 10,000 folders in a partition, 7% of the others seem to exist.
 const FILTER_BYTES: usize = 8 * 1_024;
 /// Deeper folders are left out, so that a few keys cannot fill the filter.
 const MAX_DEPTH: usize = 4;
-/// The number of keys that one look-up scans.
-const SCAN_KEYS: usize = 64;
-
 #[derive(Debug)]
 pub(crate) struct FolderFilter(Vec<Mutex<PartitionFilter>>);
 
@@ -56,8 +52,13 @@ impl FolderFilter {
         }
     }
 
-    /// Returns false if no entity key of `view` begins with `prefix`.
-    pub(crate) fn may_have(&self, view: &DataView, prefix: &[u8]) -> bool {
+    /// Returns false if no entity key begins with `prefix`. While the filter is incomplete, `scan`
+    /// must insert some keys from a cursor on, and return the next cursor.
+    pub(crate) fn may_have(
+        &self,
+        prefix: &[u8],
+        scan: impl FnOnce(&[u8]) -> Result<Option<Vec<u8>>, StoreError>,
+    ) -> bool {
         let Some(folder) = folders(prefix).last() else {
             return true;
         };
@@ -68,30 +69,13 @@ impl FolderFilter {
         };
         drop(filter);
         // The view reports an error by itself. It must not fail a reader of other keys.
-        if let Ok(next) = self.scan(view, &cursor) {
+        if let Ok(next) = scan(&cursor) {
             let mut filter = lock(self.partition_of(prefix));
             if filter.cursor == Some(cursor) {
                 filter.cursor = next;
             }
         }
         true
-    }
-
-    /// Adds some keys from `cursor` on, and returns the next key of the same partition.
-    fn scan(&self, view: &DataView, cursor: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let bounds = (Bound::Included(cursor), Bound::Unbounded);
-        let mut rows = view.range(Table::Entities, bounds, Order::Ascending)?;
-        let mut count = 0;
-        while let Some(row) = rows.next()?
-            && row.key.first() == cursor.first()
-        {
-            if count == SCAN_KEYS {
-                return Ok(Some(row.key.to_vec()));
-            }
-            self.insert(row.key);
-            count += 1;
-        }
-        Ok(None)
     }
 
     fn partition_of(&self, key: &[u8]) -> &Mutex<PartitionFilter> {

@@ -79,6 +79,30 @@ impl DataView {
         found.map(Option::flatten)
     }
 
+    /// Returns false if the filter of folders shows that no entity key begins with `prefix`.
+    pub(crate) fn may_have_prefix(&self, prefix: &[u8]) -> bool {
+        self.folders
+            .may_have(prefix, |cursor| self.scan_folders(cursor))
+    }
+
+    /// Adds some keys from `cursor` on to the filter. Returns the next key of the same partition.
+    fn scan_folders(&self, cursor: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        const SCAN_KEYS: usize = 64;
+        let bounds = (Bound::Included(cursor), Bound::Unbounded);
+        let mut rows = self.range(Table::Entities, bounds, Order::Ascending)?;
+        let mut count = 0;
+        while let Some(row) = rows.next()?
+            && row.key.first() == cursor.first()
+        {
+            if count == SCAN_KEYS {
+                return Ok(Some(row.key.to_vec()));
+            }
+            self.folders.insert(row.key);
+            count += 1;
+        }
+        Ok(None)
+    }
+
     /// Finds a row, and calls `decode` with its value and its pack.
     fn read<T>(
         &self,
