@@ -3,14 +3,18 @@
 //! On Windows, the `PATH` must have `python`, and the `sh` of Git for Windows.
 
 use std::{
-    env,
+    env, fs,
     io::Write as _,
     path::Path,
     process::{Command, Output, Stdio},
     sync::LazyLock,
+    thread,
+    time::Instant,
 };
 
 use serde_json::Value;
+
+use super::wait::{DEADLINE, POLL_INTERVAL};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_grapevine");
 
@@ -110,6 +114,18 @@ pub(crate) fn signal(pid: u32, name: &str) {
     };
     let status = status.expect("the interpreter can be run");
     assert!(status.success(), "kill -{name} {pid}: {status}");
+    // The other threads can still answer a request until one thread has received the signal.
+    let began = Instant::now();
+    while name == "STOP" && is_running(pid) {
+        assert!(began.elapsed() < DEADLINE, "{pid} does not stop");
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Returns false if a process is stopped or has ended, and on other systems than Linux.
+fn is_running(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/status"))
+        .is_ok_and(|status| !status.contains("(stopped)") && !status.contains("(zombie)"))
 }
 
 /// Returns a command that uses these nodes.

@@ -42,8 +42,9 @@ async fn requests_and_feeds_leave_a_failed_node_however_short_the_timeout_around
     let first = NodeProcess::start(Start::new("first", directory.path(), &[]));
     let second = NodeProcess::start(Start::new("second", directory.path(), &[first.seed()]));
     let nodes = [first.url(), second.url()];
-    client(&nodes[1..])?.cluster().converged(DEADLINE).await?;
     let mut changes = client(&nodes)?.watch(None, None, None).await?;
+    // A new feed can write a checkpoint, which the other node needs to continue it.
+    client(&nodes[1..])?.cluster().converged(DEADLINE).await?;
 
     first.signal("STOP");
     let began = Instant::now();
