@@ -250,30 +250,24 @@ async fn a_peer_that_does_not_read_takes_bounded_memory((left, right): (Connecti
     };
     let traffic = Arc::new(Traffic::default());
     let left = Link::open(left, &config, Arc::clone(&traffic));
-    let mut accepted = 0;
+    let (mut refused_pushes, mut refused_replies) = (0, 0);
     for _ in 0..200 {
-        accepted += u64::from(left.sender.push(noise(9_000)));
-        accepted += u64::from(left.sender.send_control(noise(9_000)));
+        refused_pushes += u64::from(!left.sender.push(noise(9_000)));
+        refused_replies += u64::from(!left.sender.send_control(noise(9_000)));
         tokio::task::yield_now().await;
     }
-    let dropped = traffic.totals();
-    assert!(dropped.pushes_dropped > 0 && dropped.replies_dropped > 0);
-    assert_eq!(
-        dropped.pushes_dropped + dropped.replies_dropped + accepted,
-        400
-    );
-    // Accepted frames still arrive complete.
+    assert!(refused_pushes > 0 && refused_replies > 0);
     left.sender.finish();
     let mut right = open(right);
-    for _ in 0..accepted {
-        assert!(
-            next(&mut right)
-                .await
-                .expect("the frame is complete")
-                .is_some()
-        );
+    let mut received = 0;
+    while next(&mut right).await.expect("a complete frame").is_some() {
+        received += 1;
     }
-    assert_eq!(next(&mut right).await.expect("the end is clean"), None);
+    // A queued push is dropped too if it waits for long. A queued reply always arrives.
+    let totals = traffic.totals();
+    assert!(totals.pushes_dropped >= refused_pushes);
+    assert_eq!(totals.replies_dropped, refused_replies);
+    assert_eq!(received + totals.pushes_dropped + refused_replies, 400);
 }
 
 async fn a_link_to_a_peer_that_reads_nothing_is_closed((left, right): (Connection, Connection)) {
