@@ -238,7 +238,7 @@ impl NodeBuilder {
             let origin = (self.kind == Kind::Api).then(|| "https://a.example".to_owned());
             let state = state.allowing(origin.into_iter().collect());
             let http = HttpServer::start(state, self.merges_cards, node.leasing.clone());
-            node.http = Some(http.await);
+            node.http = Some(http);
         }
         node
     }

@@ -6,8 +6,11 @@ use grapevine_carddav::CardDav;
 use grapevine_contacts::{Contacts, SortLocale};
 use grapevine_http::{HttpState, serve};
 use grapevine_lease::{Leases, Leasing};
-use tokio::{net::TcpListener, task::JoinHandle};
+use tokio::{net::TcpSocket, task::JoinHandle};
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+/// As in a full node. With the default, the kernel resets some connections of a burst.
+const BACKLOG: u32 = 4_096;
 
 pub(super) struct HttpServer {
     pub(super) address: SocketAddr,
@@ -17,12 +20,12 @@ pub(super) struct HttpServer {
 }
 
 impl HttpServer {
-    pub(super) async fn start(
-        state: HttpState,
-        merges_cards: bool,
-        leasing: Option<Leasing>,
-    ) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    pub(super) fn start(state: HttpState, merges_cards: bool, leasing: Option<Leasing>) -> Self {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket
+            .bind(([127, 0, 0, 1], 0).into())
+            .expect("a free port");
+        let listener = socket.listen(BACKLOG).expect("the socket is bound");
         let address = listener.local_addr().expect("a bound listener");
         let stop = CancellationToken::new();
         let imports = tempfile::tempdir().expect("a temporary directory can be made");
