@@ -18,11 +18,7 @@ use rand::{
 
 use crate::{
     clients::client::Change,
-    world::{
-        SimEvent, World,
-        member_list::store_id,
-        node::{Disk, Node},
-    },
+    world::{SimEvent, World, disk::Disk, member_list::store_id, node::Node},
 };
 
 /// The number of hash tags that clients use.

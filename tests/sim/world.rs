@@ -1,6 +1,7 @@
 //! The world: the nodes, the events to come, and the history.
 
 mod commands;
+pub(crate) mod disk;
 pub(crate) mod fault;
 pub(crate) mod member_list;
 mod nemesis;
@@ -39,10 +40,11 @@ use crate::{
     invariants::{Invariant, Observation},
     reference::{history::History, partition_contents::PartitionContents},
     world::{
+        disk::Disk,
         fault::Fault,
         member_list::store_id,
         network::{Network, Packet},
-        node::{Completion, Disk, Job, Node, NodeView},
+        node::{Completion, Job, Node, NodeView},
         settings::Settings,
     },
 };

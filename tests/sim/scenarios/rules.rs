@@ -11,7 +11,7 @@ use crate::{
         gc::put_after_collection_on_one_side,
         transfers::{ids_in_one_partition, world},
     },
-    world::{SimEvent, World, fault::Fault, network::Packet, node::Disk},
+    world::{SimEvent, World, disk::Disk, fault::Fault, network::Packet},
 };
 
 const MAX_SEEDS: u64 = 120;

@@ -7,7 +7,7 @@ use rand::RngExt;
 
 use crate::{
     invariants::Observation,
-    world::{SimEvent, World, node::Disk},
+    world::{SimEvent, World, disk::Disk},
 };
 
 /// The largest clock offset that peers tolerate.

@@ -1,5 +1,4 @@
-//! A simulated node: the real engine and the real kernel, a writer that shares commits, and a disk
-//! that keeps only what was synced.
+//! A simulated node: the real engine, the real kernel, and a writer that shares commits.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -10,8 +9,8 @@ use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     CellRewrite, Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Op, Outcome,
-    PartitionId, PartitionSet, PartitionState, PartitionSummary, Presence, Rejoin, RewriteKind,
-    Root, StoredLayout,
+    PartitionId, PartitionSet, PartitionState, PartitionSummary, Rejoin, RewriteKind, Root,
+    StoredLayout,
 };
 use grapevine_store::{
     Changes, ClockWatch, MemoryRows, State, StoreError, Table, WalEntry, WriteBatch, indexed,
@@ -27,11 +26,8 @@ use crate::{
         records,
     },
     reference::{history::is_local, writer_context::WriterContext},
-    world::{fault::Fault, member_list::entry_id, positions::CheckpointState},
+    world::{disk::Disk, fault::Fault, member_list::entry_id, positions::CheckpointState},
 };
-
-/// The number of commits after which the write-ahead log becomes a checkpoint.
-const COMMITS_PER_CHECKPOINT: usize = 16;
 
 /// A job that waits for the writer.
 #[derive(Clone, Debug)]
@@ -69,62 +65,6 @@ pub(crate) struct StagedCommit {
     pub(crate) completions: Vec<Completion>,
     /// The local edits in the commit.
     pub(crate) edits: Vec<LocalEdit>,
-}
-
-/// The data that survives a crash.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Disk {
-    rows: MemoryRows,
-    state: State,
-    wal: Vec<WalEntry>,
-    number: u64,
-}
-
-impl Disk {
-    /// Returns an empty disk on which only these partitions of user data are present.
-    pub(crate) fn new(partitions: PartitionSet) -> Self {
-        let mut disk = Self::default();
-        for partition in PartitionSet::USER.difference(partitions).iter() {
-            let absent = PartitionState {
-                presence: Presence::Absent,
-                ..PartitionState::default()
-            };
-            disk.state.set(partition, absent);
-        }
-        disk
-    }
-
-    /// The number of the last commit.
-    pub(crate) const fn number(&self) -> u64 {
-        self.number
-    }
-
-    pub(crate) fn append(&mut self, commit: WalEntry) {
-        self.number = commit.number;
-        self.wal.push(commit);
-    }
-
-    /// Returns the rows and the state after replaying the write-ahead log.
-    pub(crate) fn replay(&self) -> (MemoryRows, State) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
-        for commit in &self.wal {
-            let commit = commit.clone();
-            write_batch
-                .replay(commit)
-                .expect("rows in memory can be read");
-        }
-        let (_, changes) = write_batch.finish(0);
-        let mut rows = self.rows.clone();
-        rows.apply(changes.rows);
-        (rows, changes.state)
-    }
-
-    fn checkpoint_when_long(&mut self) {
-        if self.wal.len() >= COMMITS_PER_CHECKPOINT {
-            (self.rows, self.state) = self.replay();
-            self.wal.clear();
-        }
-    }
 }
 
 /// A snapshot of a running machine, as a hypervisor makes it: memory, disk and clocks.
@@ -418,7 +358,7 @@ impl Node {
         if write_batch.is_empty() {
             return completions;
         }
-        let (commit, changes) = write_batch.finish(self.disk.number + 1);
+        let (commit, changes) = write_batch.finish(self.disk.number() + 1);
         self.serial += 1;
         self.staged = Some(StagedCommit {
             serial: self.serial,
