@@ -21,5 +21,4 @@ pub(crate) mod redis;
 pub(crate) mod reference;
 pub(crate) mod responses;
 pub(crate) mod shards;
-pub(crate) mod turns;
 pub(crate) mod wait;

@@ -20,7 +20,6 @@ use super::world::World;
 use crate::support::{
     redis::RedisClient,
     responses::{expect, send},
-    turns::{send_long_batch, user_draft},
     wait::{DEADLINE, eventually},
 };
 
@@ -247,9 +246,7 @@ async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
 #[tokio::test]
 async fn a_large_batch_of_a_user_takes_several_turns_and_keeps_its_order() {
     let world = World::set(|_| {}).await;
-    let request = world.request(0, &world.first().await, "POST", "/v1/tokens");
-    let ann = expect(send(request.json(&user_draft())).await, 201).await;
-    let ann = ann["token"].as_str().expect("a token");
+    let [_, ann, _] = tokens(&world).await;
     let commits = || -> u64 {
         world
             .nodes
@@ -258,7 +255,13 @@ async fn a_large_batch_of_a_user_takes_several_turns_and_keeps_its_order() {
             .sum()
     };
     let before = commits();
-    send_long_batch(world.request(0, ann, "POST", "/v1/batch")).await;
+    let write = json!({"collection": "counters", "op": "increment", "key": "ann-a"});
+    let batch = world.request(0, &ann, "POST", "/v1/batch");
+    let batch = batch.json(&json!({"writes": vec![write; 500]}));
+    let response = expect(send(batch).await, 200).await;
+    for index in 0..500 {
+        assert_eq!(response["results"][index]["value"]["value"], index + 1);
+    }
     assert!(commits() > before + 1);
     world.close().await;
 }

@@ -12,7 +12,6 @@ use crate::support::{
     client::http_client,
     nodes::{TestCluster, TestNode, close, invented_session, secrets, url},
     responses::{expect, send},
-    turns::{send_long_batch, user_draft},
     wait::until,
 };
 
@@ -190,13 +189,18 @@ async fn a_forwarded_batch_of_a_user_takes_several_turns_and_runs_each_write_onc
     let site = TestCluster::new();
     let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
     let replicas = std::mem::take(&mut gateway.replicas);
-    let (admin, _) = Holder::admin_and("read", &gateway).await;
-    let request = admin.request(&gateway, "POST", "/v1/tokens");
-    let user = Holder::create(request.json(&user_draft())).await;
-    let request = admin.request(&gateway, "GET", "/v1/cluster/convergence?wait=30s");
-    expect(send(request).await, 200).await;
+    let (_, page) = Holder::admin_and("add", &gateway).await;
     let before = replicas[0].store().snapshot().commit_number();
-    send_long_batch(user.request(&gateway, "POST", "/v1/batch")).await;
+    let write = json!({"collection": "counters", "op": "increment", "key": "visits"});
+    let batch = page.request(&gateway, "POST", "/v1/batch");
+    let response = expect(
+        send(batch.json(&json!({"writes": vec![write; 500]}))).await,
+        200,
+    )
+    .await;
+    for index in 0..500 {
+        assert_eq!(response["results"][index]["value"]["value"], index + 1);
+    }
     assert!(replicas[0].store().snapshot().commit_number() > before + 1);
     close(replicas.into_iter().chain([gateway]).collect()).await;
 }

@@ -123,9 +123,16 @@ impl Turns {
         permit.expect("the semaphore is never closed")
     }
 
-    /// Returns true if the user must rest before its next operation.
-    #[must_use]
-    pub fn is_over(&self) -> bool {
+    /// Begins a turn on this thread. The result returns true when the user must leave the thread.
+    ///
+    /// The debt alone cannot decide that: on a busy machine, the thread can be so slow that the
+    /// debt never grows.
+    pub fn begin(&self) -> impl Fn() -> bool {
+        let start = ThreadTime::now();
+        move || self.must_rest() || start.elapsed() > self.length
+    }
+
+    fn must_rest(&self) -> bool {
         self.remaining_rest(Instant::now()).is_some()
     }
 
@@ -177,7 +184,7 @@ impl Turns {
         let mut work = pin!(self.measure_polls(work));
         loop {
             let turn = poll_fn(|context| {
-                if self.is_over() {
+                if self.must_rest() {
                     return Poll::Ready(None);
                 }
                 work.as_mut().poll(context).map(Some)
@@ -195,6 +202,17 @@ mod tests {
     use grapevine_model::GrantId;
 
     use super::*;
+
+    #[test]
+    fn a_turn_ends_even_if_the_debt_does_not_grow() {
+        let client = ClientId::Subject(GrantId::User(1));
+        let turns = Turns::new(client, Arc::default(), MIN_TURN, 1);
+        let is_over = turns.begin();
+        let start = ThreadTime::now();
+        while start.elapsed() <= MIN_TURN {}
+        assert!(is_over());
+        assert!(!turns.must_rest());
+    }
 
     #[test]
     fn a_stranger_rests_longer_while_another_user_is_active() {

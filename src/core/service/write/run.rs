@@ -60,8 +60,9 @@ pub fn run_all(
     let mut replies = Vec::with_capacity(writes.len());
     let mut writes = writes.into_iter();
     let mut full = None;
+    let turn = account.map(|account| account.writer.begin());
     while full.is_none() && !writes.as_slice().is_empty() {
-        if account.is_some_and(|account| account.writer.is_over()) {
+        if turn.as_ref().is_some_and(|is_over| is_over()) {
             full = Some(Full::Turn);
             break;
         }
