@@ -24,10 +24,6 @@ const VALUE_BYTES: usize = 64 * 1024;
 /// Limits every file to about 16 MiB. A shell counts in blocks of 512 or 1,024 bytes.
 const FILE_LIMIT: &str = "trap '' XFSZ; ulimit -f 32768";
 
-/// Linux shares the CPU among sessions first. In the session of all other tests, the flusher with
-/// its low priority can need more than a minute for the work of one second.
-const OWN_SESSION: &str = "set -- setsid \"$@\"";
-
 /// The time between two rounds of the membership loop.
 const ROUND_MS: u64 = 200;
 
@@ -206,7 +202,6 @@ async fn writes_work_again_without_a_restart_when_a_full_disk_has_space() {
     fs::write(&ballast, vec![1; 16 * 1024 * 1024]).expect("the file system has space for the file");
     let start = Start {
         data: disk.0.join("data"),
-        prelude: Some(OWN_SESSION.to_owned()),
         ..Start::new("one", directory.path(), &[])
     };
     let node = NodeProcess::start(start);
@@ -258,7 +253,6 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     };
     let start = Start {
         data: disk.0.join("data"),
-        prelude: Some(OWN_SESSION.to_owned()),
         ..Start::new("one", directory.path(), &[])
     };
     let node = NodeProcess::start(start);
@@ -295,7 +289,6 @@ async fn a_full_disk_accepts_more_deletions_than_its_log_has_space_for() {
     };
     let node = NodeProcess::start(Start {
         data: disk.0.join("data"),
-        prelude: Some(OWN_SESSION.to_owned()),
         ..Start::new("one", directory.path(), &[])
     });
     let client = NodeClient::new(node.url());

@@ -2,9 +2,9 @@
 //!
 //! It also rebuilds a damaged file. Meanwhile, writes go on until the memtable is full.
 //!
-//! It owns `data.redb` and returns it when it ends. It never waits for the writer. Its priority is
-//! low, so that requests do not wait for it. If it falls behind, the writer slows down
-//! ([`wait_for_space`](Publication::wait_for_space)).
+//! It owns `data.redb` and returns it when it ends. It never waits for the writer. If it falls
+//! behind, the writer slows down ([`wait_for_space`](Publication::wait_for_space)). A stop waits
+//! for it too, so it must not have a lower priority than other threads.
 
 use std::{
     sync::Arc,
@@ -60,7 +60,6 @@ impl Flusher {
                     publication: &shared,
                     alarm: &rebuild.alarm,
                 };
-                lower_priority();
                 run(&shared, data, state, &rebuild)
             })
             .map_err(StoreError::Thread)?;
@@ -99,18 +98,6 @@ impl Drop for PanicGuard<'_> {
                 .flusher_failed(Fault::new("the thread that writes data.redb panicked"));
             self.alarm.raise();
         }
-    }
-}
-
-/// The niceness of the thread: it gets a tenth of a busy CPU.
-#[cfg(target_os = "linux")]
-const NICENESS: i32 = 10;
-
-/// Lowers the priority of this thread. Other systems than Linux have priorities only for processes.
-fn lower_priority() {
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
-        tracing::debug!(%error, "cannot lower the priority of the flusher");
     }
 }
 
