@@ -56,7 +56,8 @@ export class Trash {
    * @returns {Promise<string | null>}
    */
   async #restore(json, total) {
-    const call = { json, repeatable: true };
+    // The node writes all members of a restored group.
+    const call = { json, repeatable: true, timeoutMs: 600_000 };
     /** @type {Schemas["RestoreResult"]} */
     const result = await this.#client.request("POST", "/v1/trash/restore", call);
     total.contacts += result.contacts;

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The timeout for a node to write all members of a group.
-const RENAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
+pub(super) const GROUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 const MERGE_PATCH: &str = "application/merge-patch+json";
 /// The timeout for a node to import the cards of one request.
 const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
@@ -350,7 +350,7 @@ impl Contacts<'_> {
             to: to.to_owned(),
         };
         let call = Call::post("/v1/groups/rename").json(&rename)?;
-        self.0.send(call.timeout(RENAME_TIMEOUT)).await?;
+        self.0.send(call.timeout(GROUP_TIMEOUT)).await?;
         Ok(())
     }
 

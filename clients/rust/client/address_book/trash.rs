@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use grapevine_api::{RestoreBody, RestoreResult, TrashEntry, TrashPage};
 
+use super::contacts::GROUP_TIMEOUT;
 use crate::{client::Client, connection::call::Call, error::Result, list::List};
 
 /// The deleted contacts and groups of a cluster.
@@ -84,7 +85,9 @@ impl Trash<'_> {
     }
 
     async fn send(&self, body: &RestoreBody) -> Result<RestoreResult> {
-        let call = Call::post("/v1/trash/restore").repeatable();
+        let call = Call::post("/v1/trash/restore")
+            .repeatable()
+            .timeout(GROUP_TIMEOUT);
         self.0.send(call.json(body)?).await?.json()
     }
 }

@@ -44,6 +44,8 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         ..Policy::WRITE
     };
     let long_write = write.with_extra_time(MAX_CONTACTS_IMPORT_TIME);
+    // The new name of a group, or its return from the trash, changes all its members.
+    let group_write = write.with_extra_time(MAX_RENAME_TIME);
     Routes::default()
         .route(read, routes!(list::list))
         .route(write, routes!(contact::create))
@@ -57,10 +59,7 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         .route(read, routes!(export::get))
         .route(read, routes!(duplicates::list))
         .route(read, routes!(summary::get))
-        .route(
-            write.with_extra_time(MAX_RENAME_TIME),
-            routes!(groups::rename),
-        )
+        .route(group_write, routes!(groups::rename))
         .route(read, routes!(photo::get))
         .route(write, routes!(photo::put))
         .route(write, routes!(photo::delete))
@@ -70,7 +69,7 @@ pub fn routes(contacts: Arc<Contacts>) -> FeatureRoutes {
         .route(write, routes!(history::undo))
         .route(write, routes!(history::restore))
         .route(read, routes!(trash::list))
-        .route(write, routes!(trash::restore))
+        .route(group_write, routes!(trash::restore))
         .route(write, routes!(merge::post))
         .route(write, routes!(merge::unmerge))
         .route(read, routes!(merge::preview))
