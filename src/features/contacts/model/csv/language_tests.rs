@@ -161,6 +161,25 @@ Eva Gil;912345678
 }
 
 #[test]
+fn a_cell_is_split_only_into_complete_numbers_or_addresses() {
+    check(
+        "\
+Tên,Số ĐT,Email
+An,0912 345 678 / 0987 654 321,a@example.org; b@example.org
+Ba,0912345678 - 0987654321,
+=> An, 0912 345 678, 0987 654 321, a@example.org, b@example.org | Ba, 0912345678, 0987654321
+
+Vorname;Telefon
+Ute;030/1234567 / 030/7654321
+Jan;+49 (0)33056 / 12345678
+Eva;030 1234567 - 12
+Kai;030 1234567,123456789
+=> Ute, 030/1234567, 030/7654321 | Jan, +49 (0)33056 / 12345678 | Eva, 030 1234567 - 12 \
+| Kai, 030 1234567,123456789",
+    );
+}
+
+#[test]
 fn unknown_columns_are_guessed_from_their_values() {
     check(
         "\

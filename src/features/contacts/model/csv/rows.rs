@@ -15,6 +15,7 @@ use super::{
     returned,
     row::Row,
     table::{InvalidCsv, Table, TableRow},
+    values::{split_emails, split_phones},
 };
 use crate::{
     decode::{CharsetDetector, FileCharset, LineReader, excerpt},
@@ -189,8 +190,11 @@ impl<'a> RowReader<'a> {
                     } else if language.has_lost_zero(text) {
                         row.take(name, column, &format!("0{text}"));
                     } else {
-                        row.take(name, column, text);
+                        row.take(name, column, &split_phones(text));
                     }
+                }
+                (Some(column @ Column::Element(Kind::Email, ..)), _) if !is_export => {
+                    row.take(name, column, &split_emails(text));
                 }
                 _ if columns.ambiguous_title == Some(index) => {
                     row.take(name, &Column::for_title(text), text);

@@ -7,6 +7,8 @@ use crate::search::fold::fold;
 
 /// Fewer digits are more likely a row number or a postal code than a phone number.
 pub(super) const MIN_PHONE_DIGITS: usize = 6;
+/// A phone number with more digits includes its area code.
+const MAX_LOCAL_PHONE_DIGITS: usize = 8;
 /// A text with more words is more likely a note than a name.
 const MAX_NAME_WORDS: usize = 6;
 
@@ -59,6 +61,32 @@ pub(super) fn is_prefixed_phone(text: &str) -> bool {
 pub(super) fn is_email(text: &str) -> bool {
     let parts = text.split_once('@').filter(|_| !text.contains(' '));
     parts.is_some_and(|(_, domain)| domain.contains('.'))
+}
+
+/// Puts each number of `0912 345 678 / 0987 654 321` on its own line. `030/1234567` stays.
+pub(super) fn split_phones(text: &str) -> String {
+    // A comma without a space is a pause in one number.
+    split_list(text, &[";", ", ", " / ", " - ", "/"], |part| {
+        is_prefixed_phone(part) || (is_phone(part) && digits(part) > MAX_LOCAL_PHONE_DIGITS)
+    })
+}
+
+/// Puts each address of `a@example.org; b@example.org` on its own line.
+pub(super) fn split_emails(text: &str) -> String {
+    split_list(text, &[";", ",", " / "], is_email)
+}
+
+/// Splits `text` into lines at the first of `separators` that leaves only complete values.
+fn split_list(text: &str, separators: &[&str], is_value: impl Fn(&str) -> bool) -> String {
+    let mut found = separators
+        .iter()
+        .filter(|separator| text.contains(**separator));
+    found
+        .find(|separator| text.split(**separator).map(str::trim).all(&is_value))
+        .map_or_else(
+            || text.to_owned(),
+            |separator| text.replace(separator, "\n"),
+        )
 }
 
 pub(super) fn is_url(text: &str) -> bool {
