@@ -50,6 +50,12 @@ async fn docs_links_to_the_manual_whose_links_all_work_below_a_path() {
         }
     }
     assert!(pages["/docs/manual/reference/limits.md"].contains("<table>"));
+    let start = client
+        .get(format!("{}/docs/manual", node.url()))
+        .send()
+        .await;
+    let start = start.expect("the node responds");
+    assert_eq!(start.url().path(), "/docs/manual/README.md");
     let outside = format!("{}/docs/manual/..%2FREADME.md", node.url());
     let response = client.get(outside).send().await;
     assert_eq!(response.expect("the node responds").status(), 404);

@@ -66,11 +66,13 @@ pub(crate) async fn get() -> ApiResult {
 }
 
 pub(crate) async fn get_file(Path(name): Path<String>) -> ApiResult {
-    if name == INDEX {
-        // The links of the page are relative to `/docs`.
-        return Ok(axum::response::Redirect::temporary("../docs").into_response());
-    }
-    file(&name)
+    // The links of these pages are relative, so each page has only one address.
+    let address = match name.as_str() {
+        INDEX => "../docs",
+        "manual" => "manual/README.md",
+        _ => return file(&name),
+    };
+    Ok(axum::response::Redirect::temporary(address).into_response())
 }
 
 pub(crate) async fn get_manual(Path(path): Path<String>) -> ApiResult {
