@@ -31,7 +31,7 @@ use crate::{
         kv, maps, offline, sets, tallies, topic_settings, topics,
     },
     live::{changes, watch},
-    middleware::{RouteGuard, allow_origins, enforce_policy, observe, write_headers::WriteHeaders},
+    middleware::{RouteGuard, enforce_policy, observe, write_headers::WriteHeaders},
     openapi::docs,
     policy::{Credentials, Policy},
     problem::{Problem, ProblemKind},
@@ -67,10 +67,7 @@ pub(crate) fn assemble(
     let router = router
         .fallback(unknown_path.layer(guard.clone()))
         .method_not_allowed_fallback(unknown_method.layer(guard))
-        .layer((
-            from_fn_with_state(Arc::clone(&state), observe),
-            from_fn_with_state(Arc::clone(&state), allow_origins),
-        ));
+        .layer(from_fn_with_state(Arc::clone(&state), observe));
     // Otherwise axum would build the layers of a handler again for each request.
     (state, router.with_state(()))
 }

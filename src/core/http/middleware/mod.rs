@@ -1,8 +1,8 @@
 //! The layers around the handlers, from the outermost to the innermost:
 //!
 //! 1. [`observe`] gives the request its id, measures it, and adds the common headers of a response.
-//! 2. [`allow_origins`] implements CORS.
-//! 3. [`enforce_policy`] admits the client, limits time and memory, and waits for the write concern.
+//!    It also implements CORS.
+//! 2. [`enforce_policy`] admits the client, limits time and memory, and waits for the write concern.
 //!    Each route has its own instance of this layer.
 
 mod authorization;
@@ -15,4 +15,4 @@ pub(crate) mod write_headers;
 
 pub(crate) use authorization::Admission;
 pub(crate) use enforce::{RouteGuard, enforce_policy};
-pub(crate) use observe::{allow_origins, observe};
+pub(crate) use observe::observe;

@@ -1,4 +1,4 @@
-//! The layers that all routes share.
+//! The layer that all routes share.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::{
     state::HttpState,
 };
 
-/// Measures and traces a request. The inner layers and the handler get the state as an extension.
+/// Measures and traces a request, and adds the common headers to its response, those of CORS too.
+/// The inner layers and the handler get the state as an extension.
 pub(crate) async fn observe(
     State(state): State<Arc<HttpState>>,
     mut request: Request,
@@ -34,9 +35,18 @@ pub(crate) async fn observe(
     let id = state.request_ids.for_request(request.headers());
     request.extensions_mut().insert(Arc::clone(&state));
 
-    let mut response = span
-        .scope(request_id::CURRENT.scope(id.clone(), next.run(request)))
-        .await;
+    // The `CorsLayer` of `tower-http` takes every `OPTIONS` for a preflight, but WebDAV uses it too.
+    let preflight = state.cors.preflight(request.method(), request.headers());
+    let mut response = if let Some(preflight) = preflight {
+        preflight
+    } else {
+        let origin = state.cors.allowed(request.headers());
+        let mut response = span
+            .scope(request_id::CURRENT.scope(id.clone(), next.run(request)))
+            .await;
+        state.cors.put(origin, response.headers_mut());
+        response
+    };
 
     if let RequestId::Given(id) = &id {
         request_id::put(id, response.headers_mut());
@@ -53,23 +63,6 @@ pub(crate) async fn observe(
     {
         events::turn_into_reconnect(&mut response);
     }
-    response
-}
-
-/// Responds to a preflight request, and lets allowed web pages read other responses.
-///
-/// The `CorsLayer` of `tower-http` takes every `OPTIONS` for a preflight, but `WebDAV` uses it too.
-pub(crate) async fn allow_origins(
-    State(state): State<Arc<HttpState>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if let Some(preflight) = state.cors.preflight(request.method(), request.headers()) {
-        return preflight;
-    }
-    let allowed = state.cors.allowed(request.headers());
-    let mut response = next.run(request).await;
-    state.cors.put(allowed, response.headers_mut());
     response
 }
 
