@@ -206,17 +206,3 @@ fn a_command_runs_in_a_pid_namespace_whose_process_group_is_outside() {
     let lock = run(&mut bench.prepare(isolated, "60", "exit 7"));
     assert_eq!(lock.status.code(), Some(7), "{lock:?}");
 }
-
-/// `lock` uses the watchdog on macOS, which has no supervisor.
-#[test]
-fn a_watchdog_kills_a_command_with_or_without_a_process_group() {
-    for group in [Some(0), None] {
-        let mut command = Command::new("sleep");
-        grapevine_platform::set_process_group(command.arg("600"), group);
-        let mut child = command.spawn().expect("the command can be run");
-        let mut watchdog = grapevine_platform::spawn_watchdog(&child).expect("there is a shell");
-        drop(watchdog.stdin.take());
-        assert_eq!(grapevine_platform::exit_code(wait(&mut child)), Some(137));
-        wait(&mut watchdog);
-    }
-}

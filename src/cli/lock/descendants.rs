@@ -1,4 +1,4 @@
-//! Finds and signals all descendants of this process, on Linux.
+//! Finds and signals all descendants of this process.
 //!
 //! The process is a subreaper: a descendant whose parent ends becomes its child. So none can leave
 //! the tree, whatever process group or session it starts.
@@ -25,7 +25,7 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
 }
 
 /// Collects the children that have ended, and the status of `child`. Returns true if none is left.
-pub(super) fn reap(child: &mut Child, status: &mut Option<ExitStatus>) -> io::Result<bool> {
+pub(super) fn reap(child: &Child, status: &mut Option<ExitStatus>) -> io::Result<bool> {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some((id, ended))) if status.is_none() && id == Pid::from_child(child) => {
@@ -45,14 +45,14 @@ pub(super) fn terminate_child(child: &Child) {
 }
 
 /// Asks all descendants to end, the paused ones too.
-pub(super) fn terminate(_child: &Child) {
+pub(super) fn terminate() {
     for id in descendants() {
         let _ended_before = kill_process(id, Signal::TERM).and(kill_process(id, Signal::CONT));
     }
 }
 
 /// Kills all descendants that this process may signal. Returns how many there were.
-pub(super) fn kill(_child: &Child) -> usize {
+pub(super) fn kill() -> usize {
     let killed = |id: &Pid| kill_process(*id, Signal::KILL).is_ok();
     descendants().into_iter().filter(killed).count()
 }

@@ -31,7 +31,6 @@ pub(super) enum Role {
     /// The command of the user.
     Command,
     /// It passes SIGTERM on, so that no process gets it twice.
-    #[cfg(target_os = "linux")]
     Supervisor,
 }
 
@@ -41,7 +40,7 @@ pub(super) enum Role {
 /// a third of `ttl` is left, after a signal to this process, and when the child has ended. They get
 /// SIGKILL when a ninth is left.
 pub(super) async fn watch(
-    mut child: Child,
+    child: Child,
     role: Role,
     ttl: Duration,
     signals: &mut Stop,
@@ -54,7 +53,7 @@ pub(super) async fn watch(
     let mut has_terminated = false;
     let mut ends = ends_at();
     loop {
-        let has_ended = descendants::reap(&mut child, &mut status)?;
+        let has_ended = descendants::reap(&child, &mut status)?;
         // A late renewal does not bring back a job that has begun to stop.
         ends = if is_lost {
             ends.min(ends_at())
@@ -66,17 +65,17 @@ pub(super) async fn watch(
         let exited_at = status.map(|_| *exited_at.get_or_insert_with(Instant::now));
         let is_overdue = exited_at.is_some_and(|at| at.elapsed() > LEFTOVERS_KILLED_AFTER);
         if (is_lost || is_stopping || status.is_some()) && !has_ended {
-            if role != Role::Command && status.is_none() {
+            if role == Role::Supervisor && status.is_none() {
                 if is_stopping {
                     descendants::terminate_child(&child);
                 }
             } else if is_stopping || !has_terminated {
-                descendants::terminate(&child);
+                descendants::terminate();
                 has_terminated = true;
             }
             is_stopping = false;
         }
-        let is_killed = || (left <= ttl / 9 || is_overdue) && descendants::kill(&child) == 0;
+        let is_killed = || (left <= ttl / 9 || is_overdue) && descendants::kill() == 0;
         if let (true, Some(status)) = (has_ended || is_killed(), status) {
             return Ok(if is_lost {
                 Ending::LeaseLost

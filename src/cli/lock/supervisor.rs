@@ -1,4 +1,4 @@
-//! The process between `grapevine lock` and its command, on Linux.
+//! The process between `grapevine lock` and its command.
 //!
 //! `lock` writes the end of the lease into a pipe after each renewal. Both processes end the job by
 //! that time. So the job ends in time if one of them is killed or paused. The supervisor has its
@@ -6,9 +6,9 @@
 
 use std::{
     fs::File,
-    io::{self, PipeReader, PipeWriter, Read as _, Write as _},
+    io::{self, IsTerminal as _, PipeReader, PipeWriter, Read as _, Write as _},
     os::{fd::AsRawFd as _, unix::process::CommandExt as _},
-    process::{self, Command},
+    process::{self, Child, Command},
     time::Duration,
 };
 
@@ -26,7 +26,10 @@ use super::{
     descendants,
     job::{self, Ending, Role},
 };
-use crate::terminal::Stop;
+use crate::{
+    nodes::SESSION_VARIABLE,
+    terminal::{Stop, printable},
+};
 
 /// Smaller changes of the lease's end are not sent. They come from converting between two clocks.
 const JITTER_MS: u64 = 10;
@@ -60,10 +63,16 @@ pub(super) async fn run(
         .args(["lock", "supervisor", "--ttl", &lock.ttl.to_string()])
         .args(["--supervise", &pipe, "--"])
         .args(&lock.command)
-        .envs(lock.variables(leadership))
+        .env("GRAPEVINE_LEASE", &lock.name)
+        .env("GRAPEVINE_FENCING_TOKEN", leadership.token().to_string())
+        .env(
+            SESSION_VARIABLE,
+            leadership.client().token().unwrap_or_default(),
+        )
         .process_group(0);
     let child = command.spawn().context("cannot start the supervisor")?;
-    Ok(job::watch(child, Role::Supervisor, lock.ttl(), signals, ends_at).await?)
+    let ttl = Duration::from_secs(lock.ttl);
+    Ok(job::watch(child, Role::Supervisor, ttl, signals, ends_at).await?)
 }
 
 /// Is the supervisor. `pipe` is the path of the pipe from `lock`.
@@ -89,12 +98,28 @@ pub(super) async fn supervise(lock: &Lock, pipe: &str) -> anyhow::Result<Ending>
             }
         }
     };
-    if ends_at() <= Instant::now() + lock.ttl() / 3 {
+    let ttl = Duration::from_secs(lock.ttl);
+    if ends_at() <= Instant::now() + ttl / 3 {
         return Ok(Ending::LeaseLost);
     }
-    let terminal_group = getppid().and_then(descendants::process_group).unwrap_or(0);
-    let child = lock.spawn(Vec::new(), Some(terminal_group))?;
-    Ok(job::watch(child, Role::Command, lock.ttl(), &mut signals, ends_at).await?)
+    let child = spawn(&lock.command)?;
+    Ok(job::watch(child, Role::Command, ttl, &mut signals, ends_at).await?)
+}
+
+/// Starts the command. To read from a terminal, it has to be in the process group of `lock`.
+/// Otherwise it gets its own.
+fn spawn(words: &[String]) -> anyhow::Result<Child> {
+    let (program, arguments) = words.split_first().context("there is no command")?;
+    let group = if io::stdin().is_terminal() {
+        getppid().and_then(descendants::process_group).unwrap_or(0)
+    } else {
+        0
+    };
+    Command::new(program)
+        .args(arguments)
+        .process_group(group)
+        .spawn()
+        .with_context(|| format!("cannot run {}", printable(program)))
 }
 
 /// Returns the uptime at `at`, in milliseconds. A pause between the two clocks makes it earlier.

@@ -26,6 +26,7 @@ pub(crate) const NOT_REACHED: u8 = 3;
 const UNKNOWN: u8 = 4;
 
 /// `lock` has lost its lease. Commands rarely use this code, `EX_TEMPFAIL` of `sysexits.h`.
+#[cfg(target_os = "linux")]
 pub(crate) const LEASE_LOST: u8 = 75;
 
 /// Ends a command with this exit code. The command has already printed the reason.

@@ -15,6 +15,7 @@ impl Stop {
     }
 
     /// Also catches SIGQUIT and SIGHUP, because no signal may end `grapevine lock` before its job.
+    #[cfg(target_os = "linux")]
     pub(crate) fn catch_all() -> io::Result<Self> {
         StopSignals::catch_all().map(Self)
     }

@@ -9,18 +9,18 @@ use std::{
         fd::AsFd as _,
         unix::{
             fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, lchown},
-            process::{CommandExt as _, ExitStatusExt as _},
+            process::CommandExt as _,
         },
     },
     path::Path,
-    process::{Child, Command, ExitStatus, Stdio},
+    process::Command,
     task::Context,
     time::Duration,
 };
 
 use rustix::{
     fs::{FallocateFlags, Mode},
-    process::{self, Pid, Resource, Rlimit},
+    process::{self, Resource, Rlimit},
     time::{ClockId, clock_gettime},
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -211,46 +211,6 @@ pub fn switch_to_owner(path: &Path) -> io::Result<()> {
         return Err(command.uid(owner.uid()).gid(owner.gid()).exec());
     }
     Ok(())
-}
-
-/// Makes `command` start in a process group: 0 is a new one, and `None` is that of this process.
-pub fn set_process_group(command: &mut Command, group: Option<i32>) {
-    if let Some(group) = group {
-        command.process_group(group);
-    }
-}
-
-/// Returns true if a process of the group of `child` still exists.
-#[must_use]
-pub fn has_process_group(child: &Child) -> bool {
-    process::test_kill_process_group(Pid::from_child(child)).is_ok()
-}
-
-/// Asks `child` and its group to end, or kills them.
-pub fn stop_process_group(child: &Child, kill: bool) {
-    use process::{Signal, kill_process, kill_process_group};
-    let signal = if kill { Signal::KILL } else { Signal::TERM };
-    let id = Pid::from_child(child);
-    // A command that reads from the terminal has no group of its own.
-    let _ended_before = kill_process_group(id, signal).or_else(|_| kill_process(id, signal));
-}
-
-/// Starts a process that kills `child` and its group when its standard input closes: when the
-/// result is dropped, or this process dies. Kill it once `child` has ended.
-pub fn spawn_watchdog(child: &Child) -> io::Result<Child> {
-    Command::new("/bin/sh")
-        .args(["-c", "read line; kill -s KILL -- -$0 || kill -s KILL $0"])
-        .arg(child.id().to_string())
-        .process_group(0)
-        .stdin(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-}
-
-/// Returns the exit code as a shell does: 128 and the number of the signal, if one was the cause.
-#[must_use]
-pub fn exit_code(status: ExitStatus) -> Option<i32> {
-    status.code().or_else(|| Some(128 + status.signal()?))
 }
 
 /// The signals that stop the process. They stay caught as long as the process runs.

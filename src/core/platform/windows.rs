@@ -14,7 +14,7 @@ use std::{
     },
     panic,
     path::{self, Path},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::Command,
     sync::LazyLock,
     task::Context,
     thread,
@@ -249,38 +249,6 @@ pub fn switch_to_owner(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The descendants of a process serve as its group.
-pub fn set_process_group(_command: &mut Command, _group: Option<i32>) {}
-
-/// The descendants of a process that has ended cannot be found.
-#[must_use]
-pub fn has_process_group(_child: &Child) -> bool {
-    false
-}
-
-/// Always kills, because there is no SIGTERM.
-pub fn stop_process_group(child: &Child, _kill: bool) {
-    let _ended_before = system_command("taskkill.exe")
-        .args(["/T", "/F", "/PID", &child.id().to_string()])
-        .output();
-}
-
-/// `set /p` waits for a line of input.
-pub fn spawn_watchdog(child: &Child) -> io::Result<Child> {
-    let script = r"set /p line= & %SystemRoot%\System32\taskkill.exe /T /F /PID";
-    system_command("cmd.exe")
-        .raw_arg(format!("/d /c {script} {}", child.id()))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .spawn()
-}
-
-/// Every process ends with a code.
-#[must_use]
-pub fn exit_code(status: ExitStatus) -> Option<i32> {
-    status.code()
-}
-
 /// The events of the console. After the last two, Windows ends the process within seconds.
 #[derive(Debug)]
 pub struct StopSignals(CtrlC, CtrlBreak, CtrlClose, CtrlShutdown);
@@ -294,11 +262,6 @@ impl StopSignals {
             console::ctrl_close()?,
             console::ctrl_shutdown()?,
         ))
-    }
-
-    /// There are no further events.
-    pub fn catch_all() -> io::Result<Self> {
-        Self::catch()
     }
 
     /// Takes an event that has arrived.

@@ -186,17 +186,18 @@ async fn a_stolen_leaf_is_no_admin_and_one_command_locks_it_out() {
     // The limits leave an honest leaf all that it needs.
     office.move_device(&shop.url(), &url(hub)).await;
     office.move_device(&url(hub), &shop.url()).await;
-    office.succeed(&format!(
-        "export GRAPEVINE_NODE={} GRAPEVINE_TOKEN_FILE={SHOP_TOKEN}
-         grapevine lock job -- grapevine kv put report done --lease job
-         grapevine kv put sale 1 --write-concern all
-         grapevine cluster wait",
-        shop.url()
-    ));
-    assert_eq!(
-        office.succeed("grapevine lock job -- grapevine kv get report"),
-        "done"
-    );
+    let in_shop = |script: &str| {
+        office.succeed(&format!(
+            "export GRAPEVINE_NODE={} GRAPEVINE_TOKEN_FILE={SHOP_TOKEN}; {script}",
+            shop.url()
+        ))
+    };
+    if cfg!(target_os = "linux") {
+        in_shop("grapevine lock job -- grapevine kv put report done --lease job");
+        let report = office.succeed("grapevine lock job -- grapevine kv get report");
+        assert_eq!(report, "done");
+    }
+    in_shop("grapevine kv put sale 1 --write-concern all; grapevine cluster wait");
     let victim = office.replica_of("away").expect("it is a member");
     let away = away.terminate();
     let shop = shop.terminate();

@@ -25,13 +25,6 @@ PROCESS_PRNG = """
 #include <ntsecapi.h>
 BOOL WINAPI ProcessPrng(BYTE *bytes, SIZE_T count) { return RtlGenRandom(bytes, count); }
 """
-# The `taskkill` of Wine 8 refuses the option /T. This one ignores it, and ends no descendants.
-TASKKILL = """
-#include <windows.h>
-int main(int count, char **words) {
-    return !TerminateProcess(OpenProcess(PROCESS_TERMINATE, FALSE, atoi(words[count - 1])), 1);
-}
-"""
 
 
 def build(environment):
@@ -55,7 +48,7 @@ def wine(request, tmp_path_factory):
     exe = os.environ.get("GRAPEVINE_EXE") or build(request.getfixturevalue("cross_environment"))
     prefix = tmp_path_factory.mktemp("wine")
     # Without these two libraries, Wine downloads nothing.
-    overrides = "mscoree,mshtml=;taskkill.exe=native"
+    overrides = "mscoree,mshtml="
     env = ["env", f"WINEPREFIX={prefix}", "WINEDEBUG=-all", f"WINEDLLOVERRIDES={overrides}"]
     # The services of Wine would keep the pipes of the first command open.
     run(*env, "wineserver", "--persistent", capture_output=False)
@@ -64,7 +57,6 @@ def wine(request, tmp_path_factory):
     library = prefix / "drive_c/windows/system32/bcryptprimitives.dll"
     if not library.exists():
         run(gcc, "-shared", "-o", library, "-xc", "-", input=PROCESS_PRNG)
-    run(gcc, "-o", library.with_name("taskkill.exe"), "-xc", "-", input=TASKKILL)
     return [*env, "wine", Path(exe).resolve()]
 
 
@@ -102,21 +94,12 @@ def test_a_write_reaches_another_node_and_survives_a_kill(dev, grapevine):
         assert grapevine(f"kv get greeting --node {urls[1]}").stdout.strip() == "hello"
     with dev() as (_, urls):
         assert grapevine(f"kv get greeting --node {urls[2]}").stdout.strip() == "hello"
-        job = grapevine(f"lock job --node {urls[0]} -- cmd /c exit 7", check=False)
-        assert job.returncode == 7, job.stderr
 
 
-def test_a_command_ends_when_its_lock_is_killed(dev, wine, grapevine, tmp_path):
-    # The command is a node, because the lock of its data directory shows whether it runs.
-    serve = ["serve", "--data=job", "--http=127.0.0.1:0", "--peer=127.0.0.1:0"]
-    with dev("--nodes=1") as (_, [url]):
-        command = [*wine, "lock", "job", "--node", url, "--", wine[-1], *serve]
-        lock = subprocess.Popen(command, cwd=tmp_path, env=ENVIRONMENT)
-        until("the command", (tmp_path / "job/incarnations").exists)
-        assert "in use" in grapevine("verify --data job", check=False).stderr
-        lock.kill()
-        lock.wait()
-        until("its end", lambda: "in use" not in grapevine("verify --data job", check=False).stderr)
+def test_lock_refuses_to_run(grapevine):
+    job = grapevine("lock job -- cmd /c exit 7", check=False)
+    assert job.returncode == 1
+    assert "needs Linux" in job.stderr
 
 
 def test_a_data_directory_is_locked_until_its_node_stops(dev, grapevine, tmp_path):
