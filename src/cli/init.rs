@@ -27,10 +27,11 @@ pub(super) struct Init {
 impl Init {
     /// Runs the command.
     pub(super) fn run(self) -> anyhow::Result<()> {
-        let layers = self.settings.layers()?.with_setup()?;
+        let mut layers = self.settings.layers()?;
+        local_node::switch_to_service_user(&mut layers)?;
+        let layers = layers.with_setup()?;
         let mut config = layers.node_before_setup()?;
         let setup = config.setup();
-        local_node::switch_to_service_user(&setup)?;
         check_is_new(&config)?;
         config.cluster_secrets = Secrets::new(vec![Secret::random()])?;
         config.validate()?;

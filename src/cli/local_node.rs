@@ -4,16 +4,19 @@
 
 use std::{
     env, fs,
+    io::{self, Read as _},
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
+use anyhow::Context as _;
 use grapevine_client::ClientOptions;
 use grapevine_config::{Layers, LinkKind, NodeConfig, SetupDir};
-use grapevine_platform::switch_to_owner;
+use grapevine_platform::{create_private_directory, open_no_follow};
 use grapevine_secret::write_private;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:7801";
+const MAX_FILE_BYTES: u64 = 32 * 1_024;
 
 /// The variables that decide which setup directory a command uses.
 const VARIABLES: [&str; 3] = ["GRAPEVINE_CONFIG", "GRAPEVINE_DATA", "GRAPEVINE_SETUP_DIR"];
@@ -35,10 +38,15 @@ pub(crate) fn is_leaf() -> bool {
     config(None).is_some_and(|config| config.link == LinkKind::Metered)
 }
 
+/// Follows no link. With one, the user of the node could make `sudo` send it a file of root.
+fn read_setup_file(path: &Path) -> io::Result<String> {
+    io::read_to_string(open_no_follow(path)?.take(MAX_FILE_BYTES))
+}
+
 /// Returns the setup directory, and the URL of its node.
 fn find() -> Option<(SetupDir, String)> {
     let setup = layers(None)?.find_setup().ok()??;
-    let url = fs::read_to_string(setup.url()).ok()?;
+    let url = read_setup_file(&setup.url()).ok()?;
     Some((setup, url.trim().to_owned()))
 }
 
@@ -47,8 +55,16 @@ pub(crate) fn url() -> String {
     find().map_or_else(|| DEFAULT_URL.to_owned(), |(_, url)| url)
 }
 
-/// Returns the file with the token of the local node, if `options` name no other node.
-pub(crate) fn token_file(options: &ClientOptions) -> Option<PathBuf> {
+/// Returns the token of the local node, if `options` name no other node.
+pub(crate) fn token(options: &ClientOptions) -> anyhow::Result<Option<String>> {
+    let read = |path: PathBuf| {
+        read_setup_file(&path)
+            .with_context(|| format!("cannot read {}; use --token-file", path.display()))
+    };
+    token_file(options).map(read).transpose()
+}
+
+fn token_file(options: &ClientOptions) -> Option<PathBuf> {
     let (setup, url) = find()?;
     let normalize = |url: &str| url.replacen("://localhost:", "://127.0.0.1:", 1);
     if options
@@ -87,12 +103,26 @@ pub(crate) fn is_service(setup: &SetupDir) -> bool {
     setup.path() == Path::new(SetupDir::SYSTEM)
 }
 
-/// Under `sudo`, runs the command again as the user of the service, which cannot open root's files.
-pub(crate) fn switch_to_service_user(setup: &SetupDir) -> anyhow::Result<()> {
-    if is_service(setup)
-        && let Err(error) = switch_to_owner(setup.path())
-    {
-        anyhow::bail!("cannot run as the owner of {}: {error}", SetupDir::SYSTEM);
+/// Under `sudo`, goes on as the user of the service, which could not open root's files. That user
+/// can change the setup directory, so call this before reading it.
+pub(crate) fn switch_to_service_user(layers: &mut Layers) -> anyhow::Result<()> {
+    match layers.find_setup()? {
+        Some(setup) if is_service(&setup) => switch_to_owner(setup.path()),
+        Some(_) | None => Ok(()),
     }
-    Ok(())
+}
+
+/// Under `sudo`, goes on as the user who owns `directory`, or a directory above it.
+pub(crate) fn switch_to_owner(directory: &Path) -> anyhow::Result<()> {
+    grapevine_platform::switch_to_owner(directory)
+        .with_context(|| format!("cannot use {} as root", directory.display()))
+}
+
+/// Like [`switch_to_owner`], and creates `directory` if it is missing.
+pub(crate) fn create_as_owner(directory: &Path) -> anyhow::Result<()> {
+    switch_to_owner(directory)?;
+    create_private_directory(directory)
+        .with_context(|| format!("cannot write to {}", directory.display()))?;
+    // In a public directory such as `/tmp`, another user may have created it first.
+    switch_to_owner(directory)
 }

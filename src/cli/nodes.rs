@@ -89,20 +89,12 @@ impl AccessArgs {
         if let Some(ca) = &self.ca {
             options = options.authorities(read(ca)?);
         }
-        let variable = env::var(TOKEN_VARIABLE).ok();
-        let file = match (&self.token_file, &variable) {
-            (None, None) => local_node::token_file(&options),
-            (file, _) => file.clone(),
-        };
-        let token = match &file {
-            Some(file) => {
-                let token = String::from_utf8(read(file)?);
-                Some(
-                    token
-                        .with_context(|| format!("{} does not contain a token", file.display()))?,
-                )
-            }
-            None => variable,
+        let token = match (&self.token_file, env::var(TOKEN_VARIABLE)) {
+            (Some(file), _) => String::from_utf8(read(file)?)
+                .map(Some)
+                .with_context(|| format!("{} does not contain a token", file.display()))?,
+            (None, Ok(token)) => Some(token),
+            (None, Err(_)) => local_node::token(&options)?,
         };
         let Some(token) = token.filter(|token| !token.trim().is_empty()) else {
             return Ok(options);

@@ -53,9 +53,10 @@ struct Announcement<'a> {
 impl Serve {
     /// Starts the node and returns when it has stopped.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let layers = self.settings.layers()?.with_setup()?;
+        let mut layers = self.settings.layers()?;
+        local_node::switch_to_service_user(&mut layers)?;
+        let layers = layers.with_setup()?;
         let mut config = layers.node()?;
-        local_node::switch_to_service_user(&config.setup())?;
         logging::start(&layers.log()?, "info");
         use_small_pages();
         let mut stop = Stop::catch()?;

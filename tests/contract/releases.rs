@@ -257,7 +257,7 @@ async fn the_sharded_cluster_of_every_release_starts_and_delivers_its_hint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_every_release_is_restored() {
     for fixture in Fixture::all("replicated") {
-        let file = fixture.folder.join("backup");
+        let file = File::open(fixture.folder.join("backup")).expect("the backup exists");
         let data = fixture.site.data("new");
         let keys = FileKeys {
             secrets: fixture.secrets.keys(""),

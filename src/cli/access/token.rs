@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use crate::{
+    local_node,
     nodes::NodeArgs,
     store::closed::cannot_open,
     terminal::{Column, Destination, ListLimit, Output, or_dash, printable, unquoted},
@@ -407,19 +409,29 @@ async fn create_offline(
         "this directory belongs to a leaf, and hubs accept no access token from a leaf; run the \
          command on a hub"
     );
-    let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
-    let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
-    let store = opened
-        .unwrap_or(Err(StoreError::Closed))
-        .map_err(cannot_open)?;
+    // Under `sudo`, root creates the output file. So an attempt that has failed afterwards, as the
+    // owner of `data`, has left it behind.
+    if let Some(path) = &out.out
+        && path
+            .symlink_metadata()
+            .is_ok_and(|file| file.is_file() && file.len() == 0)
+    {
+        let _reported_by_save = fs::remove_file(path);
+    }
     let created = async {
-        let (grant, bearer) = create(Grants::new(store.clone())).await?;
+        local_node::create_as_owner(data)?;
+        let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
+        let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
+        let store = opened
+            .unwrap_or(Err(StoreError::Closed))
+            .map_err(cannot_open)?;
+        let result = create(Grants::new(store.clone())).await;
+        store.close().await;
+        let (grant, bearer) = result?;
         let id = grant.id().to_string();
         let role = grant.role().name();
         let info = json!({ "id": id, "name": grant.name(), "role": role });
         Ok((info, bearer.to_text()))
     };
-    let saved = out.save(&mut output, created).await;
-    store.close().await;
-    saved
+    out.save(&mut output, created).await
 }

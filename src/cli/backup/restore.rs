@@ -1,7 +1,7 @@
 //! `grapevine restore`: makes a data directory from a backup.
 
 use std::{
-    env, io,
+    env, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -11,9 +11,10 @@ use clap::Args;
 use grapevine_cluster::{found_cluster, make_copy};
 use grapevine_model::{ClusterMark, PartitionId, rfc3339};
 use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_platform::give_to_owner;
 use grapevine_secret::Secrets;
 use grapevine_store::{
-    Store,
+    STORE_FILES, Store,
     bundle::{FileKeys, RestoreSummary, restore},
 };
 use grapevine_util::clock::SystemClock;
@@ -125,10 +126,11 @@ impl Restore {
             };
             let clock = Arc::new(SystemClock);
             let schema = schema(BUILT_FEATURES);
-            refuse_foreign_links(&data)?;
-            let restored = restore(file.path(), &keys, &data, clock, schema, finish)
-                .with_context(|| format!("cannot restore {}", file.name))?;
-            give_to_node(&data).context("the data is restored, but its files belong to root")?;
+            let input = file.open()?.into_inner();
+            let restored = fill_directory(&data, || {
+                restore(&input, &keys, &data, clock, schema, finish)
+                    .with_context(|| format!("cannot restore {}", file.name))
+            })?;
             anyhow::Ok((restored, new_cluster))
         };
         let (RestoreSummary { header, contents }, new_cluster) =
@@ -168,35 +170,30 @@ impl Restore {
     }
 }
 
-/// With a link, the user of the node could make root write into any directory.
-fn refuse_foreign_links(data: &Path) -> anyhow::Result<()> {
-    let mut path = PathBuf::new();
-    for component in data.components() {
-        path.push(component);
-        let entry = path.symlink_metadata();
-        anyhow::ensure!(
-            !entry.is_ok_and(|entry| grapevine_platform::is_foreign_link(&entry)),
-            "{} is a symbolic link of another user; name the directory itself",
-            path.display()
-        );
+/// Creates `data` if it is missing, and runs `fill`. Under `sudo`, it runs as the owner of `data`.
+fn fill_directory<T>(data: &Path, fill: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let is_new = !data.exists();
+    local_node::create_as_owner(data)?;
+    let result = fill();
+    if result.is_ok() {
+        give_to_node(data).context("the data is restored, but its files belong to root")?;
+    } else if is_new {
+        let _left_behind = fs::remove_dir(data);
     }
-    Ok(())
+    result
 }
 
-/// Under `sudo`, gives the files to the owner of the node's setup directory, or else of `data`.
-///
-/// That user may have replaced `data` by a link to a directory of root. So the target of a link,
-/// and all files with other names, keep their owner.
+/// If root has filled a directory of its own, gives it to the owner of the node's setup directory.
 fn give_to_node(data: &Path) -> io::Result<()> {
     let setup = local_node::config(Some(data)).map(|config| config.setup());
-    let owner = setup.and_then(|setup| setup.path().metadata().ok());
-    let owner = owner.map_or_else(|| data.metadata(), Ok)?;
-    for name in ["data.redb", "wal.log"] {
-        grapevine_platform::give_to_owner(&data.join(name), &owner)?;
+    let Some(owner) = setup.and_then(|setup| setup.path().metadata().ok()) else {
+        return Ok(());
+    };
+    for name in STORE_FILES {
+        give_to_owner(&data.join(name), &owner)?;
     }
-    // A slash at the end would make the system follow a link.
-    let directory: PathBuf = data.components().collect();
-    grapevine_platform::give_to_owner(&directory, &owner)
+    // The directory is the last, because its new owner can replace the files by links.
+    give_to_owner(data, &owner)
 }
 
 /// Returns true if anything was ever written to the partition of the access tokens.

@@ -1,12 +1,12 @@
 //! Shared by the commands for a closed store: the flag for its directory, and the error if it
 //! cannot be opened.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use grapevine_store::StoreError;
 
-use crate::terminal::Exit;
+use crate::{local_node::switch_to_owner, terminal::Exit};
 
 /// The exit code if the store cannot be opened: it does not exist, or a node is using it.
 const CANNOT_OPEN: u8 = 2;
@@ -16,7 +16,15 @@ const CANNOT_OPEN: u8 = 2;
 pub(crate) struct ClosedStore {
     /// Data directory. No node may be using it
     #[arg(long, value_name = "DIR")]
-    pub(crate) data: PathBuf,
+    data: PathBuf,
+}
+
+impl ClosedStore {
+    /// Returns the directory. Under `sudo`, the process goes on as its owner.
+    pub(crate) fn access(&self) -> anyhow::Result<&Path> {
+        switch_to_owner(&self.data)?;
+        Ok(&self.data)
+    }
 }
 
 /// Prints why the store could not be opened. Returns all other errors unchanged.

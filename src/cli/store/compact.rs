@@ -22,7 +22,8 @@ pub(crate) struct Compact {
 impl Compact {
     /// Compacts both files and prints their total size before and after.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let size = store::compact(&self.store.data, schema(BUILT_FEATURES)).map_err(cannot_open)?;
+        let data = self.store.access()?;
+        let size = store::compact(data, schema(BUILT_FEATURES)).map_err(cannot_open)?;
         println!("{} bytes before, {} bytes after", size.before, size.after);
         Ok(())
     }

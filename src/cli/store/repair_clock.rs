@@ -38,6 +38,7 @@ pub(crate) struct RepairClock {
 impl RepairClock {
     /// Repairs the store and prints the number of changed entities.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let data = self.store.access()?;
         let now = SystemClock.unix_ms();
         let latest = self.latest_unix_ms.unwrap_or(now + LATEST_AHEAD_MS);
         let [earliest, latest] = [self.earliest_unix_ms, latest].map(Timestamp::from_unix_ms);
@@ -47,8 +48,8 @@ impl RepairClock {
             "the clock of this machine is outside the valid range; set the clock first"
         );
         let schema = schema(BUILT_FEATURES);
-        let repair = store::repair_clock(&self.store.data, earliest, latest, now, schema)
-            .map_err(cannot_open)?;
+        let repair =
+            store::repair_clock(data, earliest, latest, now, schema).map_err(cannot_open)?;
         println!(
             "{} repaired; the stored clock was {} ms and is now {} ms",
             counted(repair.entities, "entity", "entities"),

@@ -22,12 +22,13 @@ pub(crate) struct Salvage {
 impl Salvage {
     /// Salvages the store and prints the losses.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let data = self.store.access()?;
         let mut losses: u64 = 0;
         let mut print = |loss: Finding| {
             losses += 1;
             println!("{}", printable(&loss.to_string()));
         };
-        salvage(&self.store.data, &mut print, schema(BUILT_FEATURES)).map_err(cannot_open)?;
+        salvage(data, &mut print, schema(BUILT_FEATURES)).map_err(cannot_open)?;
         println!("salvaged with {}", counted(losses, "loss", "losses"));
         Ok(())
     }

@@ -30,10 +30,11 @@ pub(crate) struct Verify {
 impl Verify {
     /// Checks the store and prints the errors.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
+        let data = self.store.access()?;
         let on_terminal = io::stderr().is_terminal();
         let mut wrong: u64 = 0;
         let checked = store::verify(
-            &self.store.data,
+            data,
             &mut |finding| {
                 wrong += 1;
                 println!("{}", printable(&finding.to_string()));
@@ -50,7 +51,7 @@ impl Verify {
         }
         let entities = counted(checked.map_err(cannot_open)?, "entity", "entities");
         for name in SMALL_FILES {
-            let path = self.store.data.join(name);
+            let path = data.join(name);
             if path.exists()
                 && let Err(error) = store::integrity::open_small_file(&path)
             {

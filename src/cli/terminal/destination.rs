@@ -167,6 +167,7 @@ fn regular_file(path: &Path) -> io::Result<Option<PathBuf>> {
             return Ok(None);
         }
         let entry = match path.symlink_metadata() {
+            Ok(entry) if entry.is_dir() => return Err(io::ErrorKind::IsADirectory.into()),
             Ok(entry) if !entry.is_file() => entry,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => return Ok(Some(path)),

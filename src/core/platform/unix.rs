@@ -2,24 +2,20 @@
 
 pub use std::os::unix::fs::FileExt;
 use std::{
-    env,
     fs::{self, DirBuilder, File, Metadata},
     io,
     os::{
         fd::AsFd as _,
-        unix::{
-            fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown, lchown},
-            process::CommandExt as _,
-        },
+        unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown, fchown},
     },
-    path::Path,
-    process::Command,
+    path::{Path, PathBuf},
     task::Context,
     time::Duration,
 };
 
+use nix::unistd;
 use rustix::{
-    fs::{FallocateFlags, Mode},
+    fs::{FallocateFlags, Mode, OFlags},
     process::{self, Resource, Rlimit},
     time::{ClockId, clock_gettime},
 };
@@ -117,10 +113,10 @@ pub fn copy_permissions(original: &Metadata, copy: &File) -> io::Result<()> {
     copy.set_permissions(original.permissions())
 }
 
-/// Under root, gives `path` to the owner of `model`, unless that is root. It follows no link.
+/// Under root, gives `path` to the owner of `model`, unless that is root.
 pub fn give_to_owner(path: &Path, model: &Metadata) -> io::Result<()> {
     if process::geteuid().is_root() && model.uid() != 0 {
-        lchown(path, Some(model.uid()), Some(model.gid()))?;
+        chown(path, Some(model.uid()), Some(model.gid()))?;
     }
     Ok(())
 }
@@ -131,18 +127,19 @@ pub fn is_public(file: &Metadata) -> bool {
     file.mode() & 0o007 != 0
 }
 
-/// Returns true if another user has put `entry` into a public directory such as `/tmp`. It could
-/// lead our data to that user, or into one of our other files.
+/// Returns true if another user has put `entry` into a public directory such as `/tmp`, or, under
+/// root, into any directory. It could lead our data to that user, or into one of our other files.
 #[must_use]
 pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
-    let owners = [process::geteuid().as_raw(), directory.uid()];
-    directory.mode() & 0o002 != 0 && !owners.contains(&entry.uid())
+    let user = process::geteuid();
+    let is_in_public = directory.mode() & 0o002 != 0 && entry.uid() != directory.uid();
+    entry.uid() != user.as_raw() && (is_in_public || user.is_root())
 }
 
-/// Returns true for a symbolic link that belongs neither to this user nor to root.
-#[must_use]
-pub fn is_foreign_link(entry: &Metadata) -> bool {
-    entry.is_symlink() && ![process::geteuid().as_raw(), 0].contains(&entry.uid())
+/// Opens a file for reading. Fails if it is a symbolic link.
+pub fn open_no_follow(path: &Path) -> io::Result<File> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
 /// Returns standard output without its buffer.
@@ -200,17 +197,56 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
     Ok(main())
 }
 
-/// Under root, replaces this process with the same command, run by the owner of `path`.
+/// Under root, becomes the first other user who owns a part of `path`. Root must not use such a
+/// path, because that user can replace the rest by a link at any moment.
+///
+/// Fails if `path` itself belongs to somebody else than that user.
 pub fn switch_to_owner(path: &Path) -> io::Result<()> {
-    if process::geteuid().is_root()
-        && let Ok(owner) = path.metadata()
-        && owner.uid() != 0
-    {
-        let mut command = Command::new(env::current_exe()?);
-        command.args(env::args_os().skip(1));
-        return Err(command.uid(owner.uid()).gid(owner.gid()).exec());
+    if !process::geteuid().is_root() {
+        return Ok(());
     }
-    Ok(())
+    // A relative path depends on the current directory, but not on its parents.
+    let Some((part, owner)) = first_foreign_part(&Path::new(".").join(path))? else {
+        return Ok(());
+    };
+    if path.metadata().is_ok_and(|last| last.uid() != owner.uid()) {
+        return Err(io::Error::other(format!(
+            "another user owns '{}', and can redirect this path; if you mean {}, change into that \
+             directory, and name it '.'",
+            part.display(),
+            path.canonicalize()?.display()
+        )));
+    }
+    // The group of the directory may be that of root.
+    let user = unistd::User::from_uid(owner.uid().into()).ok().flatten();
+    #[cfg(target_os = "linux")]
+    unistd::setgroups(&[])?;
+    unistd::setgid(user.map_or(owner.gid().into(), |user| user.gid))?;
+    Ok(unistd::setuid(owner.uid().into())?)
+}
+
+/// Returns the first part of `path` that does not belong to root. It follows the links of root.
+fn first_foreign_part(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+    let mut directory = PathBuf::new();
+    for component in path.components() {
+        let part = directory.join(component);
+        let entry = match part.symlink_metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+            entry => entry?,
+        };
+        if entry.uid() != 0 {
+            return Ok(Some((part, entry)));
+        }
+        if entry.is_symlink() {
+            // This fails for a circle of links.
+            part.try_exists()?;
+            if let Some(found) = first_foreign_part(&directory.join(part.read_link()?))? {
+                return Ok(Some(found));
+            }
+        }
+        directory = part;
+    }
+    Ok(None)
 }
 
 /// The signals that stop the process. They stay caught as long as the process runs.
@@ -224,7 +260,7 @@ impl StopSignals {
         Ok(Self(vec![terminate, signal(SignalKind::interrupt())?]))
     }
 
-    /// Also catches SIGQUIT and SIGHUP.
+    /// Also catches SIGQUIT and SIGHUP. Windows has no such function.
     pub fn catch_all() -> io::Result<Self> {
         let mut signals = Self::catch()?;
         signals.0.push(signal(SignalKind::quit())?);

@@ -201,10 +201,9 @@ pub fn is_planted(_entry: &Metadata, _directory: &Metadata) -> bool {
     false
 }
 
-/// The metadata has no owner.
-#[must_use]
-pub fn is_foreign_link(_entry: &Metadata) -> bool {
-    false
+/// It follows a link, because only administrators can create one.
+pub fn open_no_follow(path: &Path) -> io::Result<File> {
+    File::open(path)
 }
 
 /// The bytes are not converted for a console.

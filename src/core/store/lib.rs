@@ -43,7 +43,7 @@ pub use entity_row::entity_hash;
 pub use error::{StoreError, WriteError, is_no_space};
 pub use field_index::catalog::IndexCatalog;
 pub use field_index::reader::IndexReader;
-pub(crate) use files::opener::STORE_FILES;
+pub use files::opener::STORE_FILES;
 pub use files::small_file;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{CommitThread, Store};

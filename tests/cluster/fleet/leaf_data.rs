@@ -97,6 +97,7 @@ async fn after_a_restore_leaves_give_user_data_back_and_take_the_system_data_of_
         secrets: secrets().keys(""),
         ..FileKeys::default()
     };
+    let file = fs::File::open(file).expect("the backup exists");
     let restoring = move || {
         restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, |_| {
             Ok(())

@@ -68,6 +68,7 @@ async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&TestN
         copied.map(drop).map_err(std::io::Error::other)
     };
     let restore_clock = clock.clone();
+    let file = fs::File::open(file).expect("the backup exists");
     let restoring = move || restore(&file, &keys, &data, restore_clock, SCHEMA, forget_members);
     let result = spawn_blocking(restoring).await.expect("it does not panic");
     result.expect("the backup is restored");

@@ -100,6 +100,7 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
             file_key: None,
             needs_seal: true,
         };
+        let file = fs::File::open(file).expect("the backup exists");
         let restoring = move || {
             restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, |_| {
                 Ok(())

@@ -138,14 +138,43 @@ def test_a_restore_takes_the_secret_and_the_owner_of_the_setup_directory(
     data = tmp_path / "new"
     assert {path.stat().st_uid for path in [data, *data.iterdir()]} == {1234}
 
-    shell("rm -r new && mkdir sbin && ln -s sbin new")
-    shell(f"{restore}/ sealed")
-    assert (tmp_path / "sbin").stat().st_uid == 0, "a planted link must not give a directory away"
 
-    shell("rm sbin/* && chown --no-dereference 1234 new")
-    for rest in ("", "/", "/below"):
-        assert "link of another user" in shell(f"{restore}{rest} sealed", check=False).stderr
+@pytest.mark.needs_root
+def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user(
+    node, shell, tmp_path
+):
+    shell("grapevine backup -o backup", node)
+    shell("chmod 755 . && mkdir sbin && install -d -o 1234 -g 1234 home && ln -s home shortcut")
+    # Only root can read the backup.
+    shell("grapevine restore backup --data shortcut/data")
+    shell("cat backup | grapevine restore - --data home/piped")
+    commands = ["verify", "salvage", "compact", "repair-clock", "token new --role admin"]
+    for command in commands:
+        shell(f"grapevine {command} --data home/data")
+    shell("grapevine token bootstrap --data home/new --out admin.token")
+    shell("! grapevine token bootstrap --data home/new --out second.token")
+    shell("grapevine token new --role read --data home/new --out second.token")
+    assert {path.stat().st_uid for path in (tmp_path / "home").rglob("*")} == {1234}
+
+    shell("grapevine restore backup --data home/private && chown -R 0:0 home/private")
+    shell("ln -sf ../private/data.redb ../private/wal.log home/data")
+    for command in commands:
+        assert shell(f"grapevine {command} --data home/data", check=False).returncode == 2
+    assert "name it '.'" in shell("grapevine verify --data home/private", check=False).stderr
+    shell("cd home/private && grapevine verify --data .")
+
+    shell("ln -s ../sbin home/link && ln -s home/link hidden && ln -s circle circle")
+    for path in ("home/link", "home/link/", "home/link/below", "hidden", "circle"):
+        assert shell(f"grapevine restore backup --data {path}", check=False).returncode == 1
+    shell("ln -s ../sbin/program home/output && chown --no-dereference 1234 home/output")
+    assert "another user" in shell("grapevine backup -o home/output", node, check=False).stderr
     assert not any((tmp_path / "sbin").iterdir())
+
+    shell(
+        f"echo http://{node.http} >home/url && echo password >secret && ln -s ../secret home/token"
+    )
+    refusal = shell("GRAPEVINE_SETUP_DIR=home grapevine ping", check=False)
+    assert "use --token-file" in refusal.stderr
 
 
 def test_the_documented_pipe_to_rclone_leaves_only_complete_backups(

@@ -14,7 +14,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufReader},
+    io::{self, BufReader, Seek as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -74,14 +74,17 @@ pub enum RestoreError {
 ///
 /// `finish` can change the store before its files get their final names.
 pub fn restore(
-    file: &Path,
+    mut file: &File,
     keys: &FileKeys,
     directory: &Path,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
     finish: impl FnOnce(&Store) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
-    let open = || BundleFile::open(BufReader::new(File::open(file)?), keys);
+    let mut open = || {
+        file.rewind()?;
+        BundleFile::open(BufReader::new(file), keys)
+    };
     let (header, contents) = walk_backup(open()?, &mut |_| Ok(()))?;
     let failed = |source| RestoreError::Directory {
         directory: directory.to_owned(),
@@ -134,7 +137,7 @@ fn prepare(directory: &Path) -> Result<bool, RestoreError> {
 /// Makes the store.
 fn create_store(
     partial: &Path,
-    input: BundleFile<BufReader<File>>,
+    input: BundleFile<BufReader<&File>>,
     header: &BundleHeader,
     clock: Arc<dyn WallClock>,
     schema: &'static Schema,
@@ -238,7 +241,7 @@ mod tests {
     }
 
     async fn restored(file: &Path, directory: &Path) -> Result<RestoreSummary, RestoreError> {
-        let file = file.to_owned();
+        let file = File::open(file).expect("the backup exists");
         let directory = directory.to_owned();
         let restore = move || {
             let keys = FileKeys::default();

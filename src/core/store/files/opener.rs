@@ -24,7 +24,7 @@ use crate::{
 
 /// The names of the store's files. The write-ahead log comes last, because a store does not open
 /// without it.
-pub(crate) const STORE_FILES: [&str; 2] = [DATA, WAL];
+pub const STORE_FILES: [&str; 2] = [DATA, WAL];
 
 /// The maximum size of the memtable at a crash, in percent of a batch: one batch is being written,
 /// and the next one waits.
