@@ -194,7 +194,7 @@ impl<'a> RowReader<'a> {
                     }
                 }
                 (Some(column @ Column::Element(Kind::Email, ..)), _) if !is_export => {
-                    row.take(name, column, &split_emails(text));
+                    row.take(name, column, &split_emails(&composed(text.to_owned())));
                 }
                 _ if columns.ambiguous_title == Some(index) => {
                     row.take(name, &Column::for_title(text), text);

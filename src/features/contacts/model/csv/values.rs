@@ -51,11 +51,13 @@ pub(super) fn is_phone(text: &str) -> bool {
 
 /// Returns true for a phone number that is unlikely to be a price or a customer number.
 pub(super) fn is_prefixed_phone(text: &str) -> bool {
+    is_phone(text) && (8..=15).contains(&digits(text)) && has_prefix(text)
+}
+
+/// Returns true if `text` begins like a country code or an area code.
+fn has_prefix(text: &str) -> bool {
     let text = text.trim_start_matches('\'');
-    is_phone(text)
-        && (8..=15).contains(&digits(text))
-        && text.starts_with(['+', '0', '('])
-        && !text.starts_with("000")
+    text.starts_with(['+', '0', '(']) && !text.starts_with("000")
 }
 
 pub(super) fn is_email(text: &str) -> bool {
@@ -65,10 +67,13 @@ pub(super) fn is_email(text: &str) -> bool {
 
 /// Puts each number of `0912 345 678 / 0987 654 321` on its own line. `030/1234567` stays.
 pub(super) fn split_phones(text: &str) -> String {
+    // After a number with a prefix, digits without one are an extension or a PIN.
+    let is_complete = |part: &str| {
+        is_prefixed_phone(part)
+            || (!has_prefix(text) && is_phone(part) && digits(part) > MAX_LOCAL_PHONE_DIGITS)
+    };
     // A comma without a space is a pause in one number.
-    split_list(text, &[";", ", ", " / ", " - ", "/"], |part| {
-        is_prefixed_phone(part) || (is_phone(part) && digits(part) > MAX_LOCAL_PHONE_DIGITS)
-    })
+    split_list(text, &[";", ", ", " / ", " - ", "/"], is_complete)
 }
 
 /// Puts each address of `a@example.org; b@example.org` on its own line.
