@@ -28,7 +28,7 @@ impl Init {
     /// Runs the command.
     pub(super) fn run(self) -> anyhow::Result<()> {
         let mut layers = self.settings.layers()?;
-        local_node::switch_to_service_user(&mut layers)?;
+        local_node::switch_to_setup_owner(&mut layers)?;
         let layers = layers.with_setup()?;
         let mut config = layers.node_before_setup()?;
         let setup = config.setup();

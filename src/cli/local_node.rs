@@ -103,13 +103,11 @@ pub(crate) fn is_service(setup: &SetupDir) -> bool {
     setup.path() == Path::new(SetupDir::SYSTEM)
 }
 
-/// Under `sudo`, goes on as the user of the service, which could not open root's files. That user
-/// can change the setup directory, so call this before reading it.
-pub(crate) fn switch_to_service_user(layers: &mut Layers) -> anyhow::Result<()> {
-    match layers.find_setup()? {
-        Some(setup) if is_service(&setup) => switch_to_owner(setup.path()),
-        Some(_) | None => Ok(()),
-    }
+/// Under `sudo`, goes on as the owner of the setup directory, who could not open root's files. That
+/// user can change the directory, so call this before reading it.
+pub(crate) fn switch_to_setup_owner(layers: &mut Layers) -> anyhow::Result<()> {
+    let setup = layers.find_setup()?;
+    setup.map_or(Ok(()), |setup| switch_to_owner(setup.path()))
 }
 
 /// Under `sudo`, goes on as the user who owns `directory`, or a directory above it.

@@ -54,7 +54,7 @@ impl Serve {
     /// Starts the node and returns when it has stopped.
     pub(super) async fn run(self) -> anyhow::Result<()> {
         let mut layers = self.settings.layers()?;
-        local_node::switch_to_service_user(&mut layers)?;
+        local_node::switch_to_setup_owner(&mut layers)?;
         let layers = layers.with_setup()?;
         let mut config = layers.node()?;
         logging::start(&layers.log()?, "info");

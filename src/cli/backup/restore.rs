@@ -127,9 +127,11 @@ impl Restore {
             let clock = Arc::new(SystemClock);
             let schema = schema(BUILT_FEATURES);
             let input = file.open()?.into_inner();
+            let failure = format!("cannot restore {}", file.name);
+            // The owner of `data` could not delete root's temporary copy of a pipe.
+            drop(file);
             let restored = fill_directory(&data, || {
-                restore(&input, &keys, &data, clock, schema, finish)
-                    .with_context(|| format!("cannot restore {}", file.name))
+                restore(&input, &keys, &data, clock, schema, finish).context(failure)
             })?;
             anyhow::Ok((restored, new_cluster))
         };

@@ -137,9 +137,19 @@ pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
 }
 
 /// Opens a file for reading. Fails if it is a symbolic link.
+///
+/// A user who owns a directory on the way can replace the rest of the path by a link too. So under
+/// root, the file must belong to that user.
 pub fn open_no_follow(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    if let Some((part, owner)) = foreign_part_under_root(path)?
+        && owner.uid() != file.metadata()?.uid()
+    {
+        let message = format!("it does not belong to the owner of '{}'", part.display());
+        return Err(io::Error::other(message));
+    }
+    Ok(file)
 }
 
 /// Returns standard output without its buffer.
@@ -202,11 +212,7 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
 ///
 /// Fails if `path` itself belongs to somebody else than that user.
 pub fn switch_to_owner(path: &Path) -> io::Result<()> {
-    if !process::geteuid().is_root() {
-        return Ok(());
-    }
-    // A relative path depends on the current directory, but not on its parents.
-    let Some((part, owner)) = first_foreign_part(&Path::new(".").join(path))? else {
+    let Some((part, owner)) = foreign_part_under_root(path)? else {
         return Ok(());
     };
     if path.metadata().is_ok_and(|last| last.uid() != owner.uid()) {
@@ -223,6 +229,15 @@ pub fn switch_to_owner(path: &Path) -> io::Result<()> {
     unistd::setgroups(&[])?;
     unistd::setgid(user.map_or(owner.gid().into(), |user| user.gid))?;
     Ok(unistd::setuid(owner.uid().into())?)
+}
+
+/// Like [`first_foreign_part`], but returns `None` if this process does not run as root.
+fn foreign_part_under_root(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+    if !process::geteuid().is_root() {
+        return Ok(None);
+    }
+    // A relative path depends on the current directory, but not on its parents.
+    first_foreign_part(&Path::new(".").join(path))
 }
 
 /// Returns the first part of `path` that does not belong to root. It follows the links of root.

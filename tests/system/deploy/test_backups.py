@@ -170,11 +170,26 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
     assert "another user" in shell("grapevine backup -o home/output", node, check=False).stderr
     assert not any((tmp_path / "sbin").iterdir())
 
-    shell(
-        f"echo http://{node.http} >home/url && echo password >secret && ln -s ../secret home/token"
-    )
-    refusal = shell("GRAPEVINE_SETUP_DIR=home grapevine ping", check=False)
-    assert "use --token-file" in refusal.stderr
+
+@pytest.mark.needs_root
+def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_a_user(
+    node, shell, tmp_path
+):
+    shell("chmod 755 . && mkdir etc && install -d -o 1234 -g 1234 home")
+    shell("grapevine init --data home/hub")
+    assert {path.stat().st_uid for path in (tmp_path / "home").rglob("*")} == {1234}
+
+    shell("ln -s ../etc home/setup")
+    for command in ("init", "serve --http 127.0.0.1:0 --peer 127.0.0.1:0"):
+        refusal = shell(f"timeout 60 grapevine {command} --data home", check=False)
+        assert "another user owns" in refusal.stderr
+    assert not any((tmp_path / "etc").iterdir())
+
+    shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
+    shell("cp -p etc/url home && ln -s ../etc/token home/token")
+    for setup in ("home", "home/setup"):
+        refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine ping", check=False)
+        assert "use --token-file" in refusal.stderr
 
 
 def test_the_documented_pipe_to_rclone_leaves_only_complete_backups(
