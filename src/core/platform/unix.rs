@@ -242,6 +242,8 @@ fn foreign_part_under_root(path: &Path) -> io::Result<Option<(PathBuf, Metadata)
 
 /// Returns the first part of `path` that does not belong to root. It follows the links of root.
 fn first_foreign_part(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+    // In a user namespace, as after `unshare -r`, the machine's root can have another id.
+    let roots = [0, Path::new("/").metadata()?.uid()];
     let mut directory = PathBuf::new();
     for component in path.components() {
         let part = directory.join(component);
@@ -249,7 +251,7 @@ fn first_foreign_part(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             entry => entry?,
         };
-        if entry.uid() != 0 {
+        if !roots.contains(&entry.uid()) {
             return Ok(Some((part, entry)));
         }
         if entry.is_symlink() {

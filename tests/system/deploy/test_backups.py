@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -190,6 +191,15 @@ def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_
     for setup in ("home", "home/setup"):
         refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine ping", check=False)
         assert "use --token-file" in refusal.stderr
+
+
+@pytest.mark.needs_root
+def test_the_root_of_a_user_namespace_can_use_its_own_directory(program, shell):
+    # In the namespace, `/` and `/tmp` belong to a user that the command cannot become.
+    user = "setpriv --reuid=1234 --regid=1234 --clear-groups unshare --map-root-user"
+    with tempfile.TemporaryDirectory() as home:
+        shell(f"chown 1234:1234 {home} && cp {program} {home}")
+        shell(f"{user} {home}/{program.name} init --data {home}/hub")
 
 
 def test_the_documented_pipe_to_rclone_leaves_only_complete_backups(
