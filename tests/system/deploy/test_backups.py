@@ -34,6 +34,14 @@ def shell(environment, tmp_path):
     return run_script
 
 
+@pytest.fixture
+def home():
+    """A directory of the user 1234. That user cannot reach `tmp_path` by an absolute path."""
+    with tempfile.TemporaryDirectory() as directory:
+        os.chown(directory, 1234, 1234)
+        yield Path(directory)
+
+
 def backup_times(node):
     """Returns the values of the metric by their labels."""
     text = node.call("GET", "/metrics").body.decode()
@@ -174,32 +182,29 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
 
 @pytest.mark.needs_root
 def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_a_user(
-    node, shell, tmp_path
+    node, shell, home, tmp_path
 ):
-    shell("chmod 755 . && mkdir etc && install -d -o 1234 -g 1234 home")
-    shell("grapevine init --data home/hub")
-    assert {path.stat().st_uid for path in (tmp_path / "home").rglob("*")} == {1234}
+    shell(f"mkdir etc && ln -s {home} home && grapevine init --data {home}/hub")
+    assert {path.stat().st_uid for path in home.rglob("*")} == {1234}
 
-    shell("ln -s ../etc home/setup")
+    shell("ln -s $PWD/etc home/setup")
     for command in ("init", "serve --http 127.0.0.1:0 --peer 127.0.0.1:0"):
         refusal = shell(f"timeout 60 grapevine {command} --data home", check=False)
         assert "another user owns" in refusal.stderr
     assert not any((tmp_path / "etc").iterdir())
 
     shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
-    shell("cp -p etc/url home && ln -s ../etc/token home/token")
+    shell("cp -p etc/url home && ln -s $PWD/etc/token home/token")
     for setup in ("home", "home/setup"):
         refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine ping", check=False)
         assert "use --token-file" in refusal.stderr
 
 
 @pytest.mark.needs_root
-def test_the_root_of_a_user_namespace_can_use_its_own_directory(program, shell):
+def test_the_root_of_a_user_namespace_can_use_its_own_directory(program, shell, home):
     # In the namespace, `/` and `/tmp` belong to a user that the command cannot become.
     user = "setpriv --reuid=1234 --regid=1234 --clear-groups unshare --map-root-user"
-    with tempfile.TemporaryDirectory() as home:
-        shell(f"chown 1234:1234 {home} && cp {program} {home}")
-        shell(f"{user} {home}/{program.name} init --data {home}/hub")
+    shell(f"{user} {shutil.copy(program, home)} init --data {home}/hub")
 
 
 def test_the_documented_pipe_to_rclone_leaves_only_complete_backups(
