@@ -3,8 +3,9 @@
     python3 -m benches.system.instructions           compares with instructions.json
     python3 -m benches.system.instructions --save    replaces that file
 
-It counts all threads in user space, without flushes. Keys are random, among 50,000. Timers and the
-size of commits depend on the speed of the machine, so each figure is the lowest of several rounds.
+It counts all threads in user space, without flushes and periodic scans. Keys are random, among
+50,000. Timers and the size of commits depend on the speed of the machine, so each figure is the
+lowest of several rounds.
 """
 
 import json
@@ -31,8 +32,13 @@ REQUESTS = 960
 ROUNDS = 5
 WARM_UP_READS = 10_000
 MAX_RISE = 1.05
-# Not counted: an idle store flushes, so a slow round would pay for the previous round's writes.
-FLUSH = "grapevine_store::files::data::Data::apply"
+# Not counted: timers start this work, so a round on a slow machine would include more of it.
+BACKGROUND = [
+    "grapevine_store::files::data::Data::apply",
+    "grapevine_store::reading::census::count_entities",
+    "grapevine_service::write::idempotency::keys::IdempotencyKeys::excess_bytes",
+    "grapevine_service::write::idempotency::plan::RecordPlan::new",
+]
 
 
 def key():
@@ -62,7 +68,9 @@ def over_http(node, next_request, tokens=()):
             for connection, session in zip(connections, sessions, strict=True):
                 method, path, body, headers = next_request()
                 if session and method == "POST":
-                    headers = headers | {"Idempotency-Key": str(uuid.uuid4())}
+                    headers = headers | {
+                        "Idempotency-Key": str(uuid.UUID(bytes=random.randbytes(16)))
+                    }
                 connection.request(method, path, body, headers | session)
             for connection, session in zip(connections, sessions, strict=True):
                 response = connection.getresponse()
@@ -135,7 +143,8 @@ def measure(program, directory):
         "--fair-sched=yes",
         f"--callgrind-out-file={directory}/profile",
     ]
-    command += [f"--toggle-collect={FLUSH}", "--collect-atstart=yes", program]
+    command += [f"--toggle-collect={function}" for function in BACKGROUND]
+    command += ["--collect-atstart=yes", program]
     wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
     wrapper.chmod(0o700)
     node = Node(program, directory, "node", redis="127.0.0.1:0")
