@@ -44,7 +44,9 @@ async fn commands_in_a_pipeline_have_the_replies_of_single_ones() {
     world.close().await;
 }
 
-#[tokio::test]
+/// In the sharded run, four nodes share these threads. With only one, the commands of the clients
+/// can delay the replica for so long that the coordinator takes it for dead.
+#[tokio::test(flavor = "multi_thread", worker_threads = 24)]
 async fn clients_that_count_one_key_get_each_number_once() {
     let world = world().await;
     let mut clients = JoinSet::new();
