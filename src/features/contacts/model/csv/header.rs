@@ -3,6 +3,7 @@
 use encoding_rs::Encoding;
 
 use super::{
+    export::read_exported_facts,
     names::{field_named, is_name_column},
     record::{DELIMITERS, LINE_BREAKS, MAX_CSV_COLUMNS, Record},
     values::{is_name, is_phone_or_email},
@@ -232,6 +233,13 @@ fn may_be_header(row: &Record) -> bool {
         && row.filled_cells() > 1
         && !has_person(row)
         && !has_number(row)
+        && !is_exported(row)
+}
+
+/// Returns true for a contact from our own export, whatever its values are.
+fn is_exported(row: &Record) -> bool {
+    let mut cells = row.cells.iter();
+    cells.any(|cell| read_exported_facts(cell).is_some())
 }
 
 /// Returns true if the row is a header anywhere in a file. Some known names are not enough:

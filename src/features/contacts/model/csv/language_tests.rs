@@ -134,8 +134,9 @@ Ute;Am Kai 4, Kiel;Werftweg 1, Kiel
 Họ tên,Ghi chú
 Hồ Phú,Email
 Adi,Email
+A.D.,Email
 Nam Á,x
-=> Hồ Phú | Adi | Nam Á
+=> Hồ Phú | Adi | A.D. | Nam Á
 
 名,姓,会社名
 花子,佐々木,港商事

@@ -21,8 +21,8 @@ pub(super) fn meaning(name: &str, language: Language) -> Option<String> {
     let phrase = Phrase::new(name)?;
     let read = |language| combine(&phrase.meanings(&[language, Language::ENGLISH])?);
     read(language).or_else(|| {
-        // `Hồ Phú` is a person, but `Họ tên` is a header.
-        let text = fold(name);
+        // `Hồ Phú` and `A.D.` are people, but `Họ tên` is a header.
+        let text = format!("{} {}", fold(name), letters(name));
         let is_personal =
             words(&text).any(|word| PERSONAL_NAMES.iter().any(|name| fold(name) == word));
         let meaning = Language::all().find_map(read)?;

@@ -173,6 +173,27 @@ fn equal_rows_get_the_same_id_and_only_a_random_id_is_used() {
     assert_ne!(id("Id,Name\na b,Ada\n"), id("Id,Name\na b,Eve\n"));
 }
 
+fn assert_survives_export_and_import(contact: &Value) {
+    let draft = ContactDraft::from_json(None, contact).expect("the contact is valid");
+    let mut entity = Entity::default();
+    for cell in edits::put(&entity, &draft, stamp()).0 {
+        entity.merge_cell(cell);
+    }
+    let row = export_row("ada", &entity).expect("the contact is visible");
+    let file = String::from_utf8([csv_header(), row].concat()).expect("the export is UTF-8");
+    let mut there = Entity::default();
+    let imported = import_alone(&there, &one(&file), stamp());
+    for cell in imported.expect("the contact is within the limits").0 {
+        there.merge_cell(cell);
+    }
+    assert_eq!(read_contact("ada", &there), read_contact("ada", &entity));
+}
+
+#[test]
+fn an_exported_contact_whose_values_are_column_names_is_not_a_header() {
+    assert_survives_export_and_import(&json!({"name": "Surname", "note": "Phone"}));
+}
+
 fn text() -> impl Strategy<Value = String> {
     "[a-zé,;\"\n+=0-9 ]{1,20}".prop_filter_map("blank", |text| {
         let text = text.trim().replace('\n', " ");
@@ -206,18 +227,7 @@ proptest! {
             "phones": elements(&phones, "number"), "emails": elements(&emails, "address"),
             "urls": elements(&urls, "url"), "addresses": addresses, "groups": groups,
         });
-        let draft = ContactDraft::from_json(None, &contact).expect("the contact is valid");
-        let mut entity = Entity::default();
-        for cell in edits::put(&entity, &draft, stamp()).0 {
-            entity.merge_cell(cell);
-        }
-        let file = [csv_header(), export_row("ada", &entity).expect("the contact is visible")].concat();
-        let card = one(core::str::from_utf8(&file).expect("the export is UTF-8"));
-        let mut there = Entity::default();
-        for cell in import_alone(&there, &card, stamp()).expect("the contact is within the limits").0 {
-            there.merge_cell(cell);
-        }
-        assert_eq!(read_contact("ada", &there), read_contact("ada", &entity));
+        assert_survives_export_and_import(&contact);
     }
 
     #[test]
