@@ -33,6 +33,15 @@ pub(crate) fn config(data: Option<&Path>) -> Option<NodeConfig> {
     layers(data)?.with_setup().ok()?.node_before_setup().ok()
 }
 
+/// Returns the file with the cluster secret of the node that [`layers`] locates. The settings in the
+/// setup directory do not count: with them, its owner could make `sudo` use any secret of the machine.
+pub(crate) fn secret_file(data: Option<&Path>) -> Option<PathBuf> {
+    let mut layers = layers(data)?;
+    let in_setup = layers.find_setup().ok()??.cluster_secret();
+    let configured = layers.path("cluster_secret_file").map(Path::to_owned);
+    configured.or_else(|| in_setup.exists().then_some(in_setup))
+}
+
 /// Reads the files of the node, because a leaf may have no access token.
 pub(crate) fn is_leaf() -> bool {
     config(None).is_some_and(|config| config.link == LinkKind::Metered)

@@ -56,6 +56,9 @@ impl Serve {
         let mut layers = self.settings.layers()?;
         local_node::switch_to_setup_owner(&mut layers)?;
         let layers = layers.with_setup()?;
+        if let Some(data) = layers.path("data") {
+            local_node::switch_to_owner(data)?;
+        }
         let mut config = layers.node()?;
         logging::start(&layers.log()?, "info");
         use_small_pages();

@@ -77,13 +77,14 @@ impl Restore {
     /// Returns the secret of the node that will use the directory. For a sealed backup, the secret
     /// of this machine's node is the second choice.
     fn local_secrets(&self, is_unsealed: bool) -> anyhow::Result<Secrets> {
-        let find = |data| local_node::config(data)?.cluster_secret_file;
-        let file = find(Some(self.data.as_path()));
+        let data = Some(self.data.as_path());
         if is_unsealed {
+            let file = local_node::config(data).and_then(|config| config.cluster_secret_file);
             anyhow::ensure!(file.is_none() || self.insecure, UNSEALED_ON_HUB);
             return Ok(Secrets::default());
         }
-        let secrets = file.or_else(|| find(None)).as_deref().map(Secrets::read);
+        let file = local_node::secret_file(data).or_else(|| local_node::secret_file(None));
+        let secrets = file.as_deref().map(Secrets::read);
         Ok(secrets.transpose()?.unwrap_or_default())
     }
 

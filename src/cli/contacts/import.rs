@@ -14,7 +14,11 @@ use grapevine_client::{
 };
 
 use super::import_preview::preview;
-use crate::terminal::{Column, Output, counted, input::Input, or_dash, printable, progress, table};
+use crate::terminal::{
+    Column, Output, counted,
+    input::{Input, file_name},
+    or_dash, printable, progress, table,
+};
 
 /// Maximum number of rejected cards that are printed.
 const MAX_NAMED: usize = 1_000;
@@ -76,10 +80,8 @@ impl Import {
             content_type = format!("{content_type}; charset={charset}");
         }
         let input = Input::new(&self.file, check_size).await?;
-        let mut file = ContactsFile::at(input.path(), content_type);
-        if input.path() != self.file {
-            file = file.with_name(&input.name);
-        }
+        let name = file_name(&self.file).unwrap_or(&input.name);
+        let mut file = ContactsFile::at(input.path(), content_type).with_name(name);
         if let Some(map) = self.map {
             file = file.with_map(map);
         }

@@ -1,19 +1,18 @@
 //! `grapevine file`: attaches files to records, saves them, and deletes unused ones.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use grapevine_client::{ApiDuration, Client, ClientError, PruneFilesBody};
 use grapevine_model::file::record_key;
-use grapevine_secret::is_stream;
 use indicatif::DecimalBytes;
 use tokio::fs::File;
 
-use crate::terminal::{Confirmation, Destination, Output, counted, input::Input};
+use crate::terminal::{
+    Confirmation, Destination, Output, counted,
+    input::{Input, file_name},
+};
 
 /// Attach files to maps, save them, and delete unused ones
 #[derive(Debug, Subcommand)]
@@ -108,10 +107,6 @@ impl Attach {
             .await?;
         output.emit(&info, |info| info.file.clone())
     }
-}
-
-fn file_name(path: &Path) -> Option<&str> {
-    path.file_name().filter(|_| !is_stream(path))?.to_str()
 }
 
 impl Get {

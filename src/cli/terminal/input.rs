@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use grapevine_platform::open_for_reading;
 use grapevine_secret::{is_stream, open_input};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::task::spawn_blocking;
@@ -22,7 +23,7 @@ pub(crate) struct Input {
     pub(crate) name: String,
     /// The path of a regular file with the content. It is valid as long as this value lives.
     path: PathBuf,
-    _copy: Option<(File, Option<TempPath>)>,
+    _file: (File, Option<TempPath>),
 }
 
 impl Input {
@@ -35,10 +36,12 @@ impl Input {
         let name = name(path);
         let path = path.to_owned();
         if !is_stream(&path) {
+            let file = open_for_reading(&path).with_context(|| format!("cannot read {name}"))?;
             return Ok(Self {
                 name,
-                path,
-                _copy: None,
+                // By the next read, the first path may lead to another file.
+                path: descriptor_path(&file).unwrap_or(path),
+                _file: (file, None),
             });
         }
         let copying = spawn_blocking(move || {
@@ -61,7 +64,7 @@ impl Input {
         Ok(Self {
             name,
             path,
-            _copy: Some(copy),
+            _file: copy,
         })
     }
 
@@ -108,6 +111,11 @@ fn name(path: &Path) -> String {
         return "standard input".to_owned();
     }
     path.display().to_string()
+}
+
+/// Returns the last component of `path`, unless it is a stream.
+pub(crate) fn file_name(path: &Path) -> Option<&str> {
+    path.file_name().filter(|_| !is_stream(path))?.to_str()
 }
 
 /// Returns the bytes of an argument, or standard input if it is `-`.

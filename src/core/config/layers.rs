@@ -165,7 +165,9 @@ impl Layers {
         flags.collect()
     }
 
-    fn path(&self, key: &str) -> Option<&Path> {
+    /// Returns the value of the setting `key` as a path, if one of the sources so far has it.
+    #[must_use]
+    pub fn path(&self, key: &str) -> Option<&Path> {
         self.given.get(key)?.values.first().map(Path::new)
     }
 

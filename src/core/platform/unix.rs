@@ -2,6 +2,7 @@
 
 pub use std::os::unix::fs::FileExt;
 use std::{
+    ffi::OsString,
     fs::{self, DirBuilder, File, Metadata},
     io,
     os::{
@@ -29,6 +30,10 @@ pub const NEEDS_REUSE_ADDRESS: bool = true;
 
 /// The offset of the byte to lock in place of a whole file, if a lock also keeps readers out.
 pub const LOCK_OFFSET: Option<u64> = None;
+
+const READ_NO_FOLLOW: OFlags = OFlags::RDONLY
+    .union(OFlags::NOFOLLOW)
+    .union(OFlags::CLOEXEC);
 
 /// Syncs the entries of a directory, so that a power failure does not lose a new name.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
@@ -141,15 +146,24 @@ pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
 /// A user who owns a directory on the way can replace the rest of the path by a link too. So under
 /// root, the file must belong to that user.
 pub fn open_no_follow(path: &Path) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
-    if let Some((part, owner)) = foreign_part_under_root(path)?
-        && owner.uid() != file.metadata()?.uid()
-    {
-        let message = format!("it does not belong to the owner of '{}'", part.display());
-        return Err(io::Error::other(message));
+    let file = File::from(rustix::fs::open(path, READ_NO_FOLLOW, Mode::empty())?);
+    if let Some(foreign) = foreign_part_under_root(path)? {
+        foreign.check_owner(&file)?;
     }
     Ok(file)
+}
+
+/// Opens a file for reading. Under root, a link that another user can change must lead to a file of
+/// that user. Otherwise that user could choose any file of the machine.
+pub fn open_for_reading(path: &Path) -> io::Result<File> {
+    let Some(foreign) = foreign_part_under_root(path)? else {
+        return File::open(path);
+    };
+    foreign.open_without_links().or_else(|_| {
+        let file = File::open(path)?;
+        foreign.check_owner(&file)?;
+        Ok(file)
+    })
 }
 
 /// Returns standard output without its buffer.
@@ -212,14 +226,15 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
 ///
 /// Fails if `path` itself belongs to somebody else than that user.
 pub fn switch_to_owner(path: &Path) -> io::Result<()> {
-    let Some((part, owner)) = foreign_part_under_root(path)? else {
+    let Some(foreign) = foreign_part_under_root(path)? else {
         return Ok(());
     };
+    let owner = foreign.metadata;
     if path.metadata().is_ok_and(|last| last.uid() != owner.uid()) {
         return Err(io::Error::other(format!(
             "another user owns '{}', and can redirect this path; if you mean {}, change into that \
              directory, and name it '.'",
-            part.display(),
+            foreign.path.display(),
             path.canonicalize()?.display()
         )));
     }
@@ -231,8 +246,37 @@ pub fn switch_to_owner(path: &Path) -> io::Result<()> {
     Ok(unistd::setuid(owner.uid().into())?)
 }
 
+/// The first part of a path that does not belong to root. Its owner can replace the rest.
+struct ForeignPart {
+    path: PathBuf,
+    metadata: Metadata,
+    /// The components that follow the part.
+    rest: Vec<OsString>,
+}
+
+impl ForeignPart {
+    fn check_owner(&self, file: &File) -> io::Result<()> {
+        if file.metadata()?.uid() == self.metadata.uid() {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the path leads to a file that does not belong to the owner of '{}'",
+            self.path.display()
+        )))
+    }
+
+    /// Opens one component after the other, so that none can become a link meanwhile.
+    fn open_without_links(&self) -> io::Result<File> {
+        let mut entry = rustix::fs::open(&self.path, READ_NO_FOLLOW, Mode::empty())?;
+        for name in &self.rest {
+            entry = rustix::fs::openat(&entry, name, READ_NO_FOLLOW, Mode::empty())?;
+        }
+        Ok(entry.into())
+    }
+}
+
 /// Like [`first_foreign_part`], but returns `None` if this process does not run as root.
-fn foreign_part_under_root(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+fn foreign_part_under_root(path: &Path) -> io::Result<Option<ForeignPart>> {
     if !process::geteuid().is_root() {
         return Ok(None);
     }
@@ -241,23 +285,29 @@ fn foreign_part_under_root(path: &Path) -> io::Result<Option<(PathBuf, Metadata)
 }
 
 /// Returns the first part of `path` that does not belong to root. It follows the links of root.
-fn first_foreign_part(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
+fn first_foreign_part(path: &Path) -> io::Result<Option<ForeignPart>> {
     // In a user namespace, as after `unshare -r`, the machine's root can have another id.
     let roots = [0, Path::new("/").metadata()?.uid()];
     let mut directory = PathBuf::new();
-    for component in path.components() {
+    let mut components = path.iter();
+    while let Some(component) = components.next() {
         let part = directory.join(component);
         let entry = match part.symlink_metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             entry => entry?,
         };
         if !roots.contains(&entry.uid()) {
-            return Ok(Some((part, entry)));
+            return Ok(Some(ForeignPart {
+                path: part,
+                metadata: entry,
+                rest: components.map(OsString::from).collect(),
+            }));
         }
         if entry.is_symlink() {
             // This fails for a circle of links.
             part.try_exists()?;
-            if let Some(found) = first_foreign_part(&directory.join(part.read_link()?))? {
+            if let Some(mut found) = first_foreign_part(&directory.join(part.read_link()?))? {
+                found.rest.extend(components.map(OsString::from));
                 return Ok(Some(found));
             }
         }

@@ -206,6 +206,11 @@ pub fn open_no_follow(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+/// It follows every link, because only administrators can create one.
+pub fn open_for_reading(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
 /// The bytes are not converted for a console.
 pub fn stdout() -> io::Result<File> {
     Ok(io::stdout().as_handle().try_clone_to_owned()?.into())

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     io::{self, Read, Write as _},
     path::{Path, PathBuf},
     sync::{
@@ -12,7 +12,9 @@ use std::{
     },
 };
 
-use grapevine_platform::{create_private_directory, create_private_file, sync_directory};
+use grapevine_platform::{
+    create_private_directory, create_private_file, open_for_reading, sync_directory,
+};
 use zeroize::Zeroizing;
 
 fn is_stdin(path: &Path) -> bool {
@@ -30,7 +32,7 @@ pub fn is_stream(path: &Path) -> bool {
 pub fn open_input(path: &Path) -> io::Result<Box<dyn Read>> {
     static IS_STDIN_USED: AtomicBool = AtomicBool::new(false);
     if !is_stdin(path) {
-        return Ok(Box::new(File::open(path)?));
+        return Ok(Box::new(open_for_reading(path)?));
     }
     if IS_STDIN_USED.swap(true, Ordering::Relaxed) {
         return Err(io::Error::other(

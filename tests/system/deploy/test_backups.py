@@ -181,6 +181,35 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
 
 
 @pytest.mark.needs_root
+def test_a_user_cannot_choose_which_files_root_reads(start_node, secret, shell, tmp_path):
+    hub = start_node("hub", cluster_secret_file=secret)
+    shell("chmod 755 . && install -d -o 1234 -g 1234 home home/below && ln -s home shortcut")
+    shell("install -d -m 700 vault && grapevine backup -o vault/backup", hub)
+    shell(f"cp {secret} vault/secret && ln -s ../vault ../vault/backup ../vault/secret home")
+    shell("chown --no-dereference 1234 home/*")
+    restore = "grapevine restore --data home/data"
+    for command in (
+        f"{restore} home/backup --secret-file vault/secret",
+        f"{restore} shortcut/vault/backup --secret-file vault/secret",
+        f"{restore} vault/backup --secret-file home/secret",
+        "grapevine bundle import home/backup",
+        "grapevine contacts import home/secret",
+        "grapevine kv put key --file home/secret",
+    ):
+        assert "not belong to the owner" in shell(command, hub, check=False).stderr, command
+
+    shell("""echo "cluster_secret_file = '$PWD/vault/secret'" >home/below/settings.toml""")
+    refusal = shell(f"GRAPEVINE_SETUP_DIR=home/below {restore} vault/backup", check=False)
+    assert "secret" in refusal.stderr
+    assert not (tmp_path / "home/data").exists()
+
+    # A file that root has put there, and a link to a file of the user, are fine.
+    shell("cp vault/backup home/below/monday && install -o 1234 vault/secret home/below/own")
+    shell("ln -s below/own home/current")
+    shell(f"{restore} shortcut/below/monday --secret-file home/current")
+
+
+@pytest.mark.needs_root
 def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_a_user(
     node, shell, home, tmp_path
 ):
@@ -191,6 +220,8 @@ def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_
     for command in ("init", "serve --http 127.0.0.1:0 --peer 127.0.0.1:0"):
         refusal = shell(f"timeout 60 grapevine {command} --data home", check=False)
         assert "another user owns" in refusal.stderr
+    serve = "timeout 60 grapevine serve --http 127.0.0.1:0 --peer 127.0.0.1:0 --setup-dir own"
+    assert "another user owns" in shell(f"{serve} --data home/setup", check=False).stderr
     assert not any((tmp_path / "etc").iterdir())
 
     shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
