@@ -27,9 +27,7 @@ pub(super) struct Init {
 impl Init {
     /// Runs the command.
     pub(super) fn run(self) -> anyhow::Result<()> {
-        let mut layers = self.settings.layers()?;
-        local_node::switch_to_setup_owner(&mut layers)?;
-        let layers = layers.with_setup()?;
+        let layers = local_node::with_setup_as_owner(self.settings.layers()?)?;
         let mut config = layers.node_before_setup()?;
         let setup = config.setup();
         check_is_new(&config)?;

@@ -33,8 +33,10 @@ pub(crate) fn config(data: Option<&Path>) -> Option<NodeConfig> {
     layers(data)?.with_setup().ok()?.node_before_setup().ok()
 }
 
-/// Returns the file with the cluster secret of the node that [`layers`] locates. The settings in the
-/// setup directory do not count: with them, its owner could make `sudo` use any secret of the machine.
+/// Returns the file with the cluster secret of the node that [`layers`] locates.
+///
+/// It ignores the settings file of the setup directory. The node's user can write that file, and could
+/// make `sudo` read the secret of another cluster.
 pub(crate) fn secret_file(data: Option<&Path>) -> Option<PathBuf> {
     let mut layers = layers(data)?;
     let in_setup = layers.find_setup().ok()??.cluster_secret();
@@ -112,17 +114,30 @@ pub(crate) fn is_service(setup: &SetupDir) -> bool {
     setup.path() == Path::new(SetupDir::SYSTEM)
 }
 
-/// Under `sudo`, goes on as the owner of the setup directory, who could not open root's files. That
-/// user can change the directory, so call this before reading it.
-pub(crate) fn switch_to_setup_owner(layers: &mut Layers) -> anyhow::Result<()> {
-    let setup = layers.find_setup()?;
-    setup.map_or(Ok(()), |setup| switch_to_owner(setup.path()))
+/// Adds the files of the setup directory to `layers`. Under `sudo`, it first switches to the user who
+/// owns that directory, or else the data directory. That user could not open root's files later.
+pub(crate) fn with_setup_as_owner(mut layers: Layers) -> anyhow::Result<Layers> {
+    if let Some(setup) = layers.find_setup()? {
+        switch_to_owner(setup.path())?;
+    }
+    let layers = layers.with_setup()?;
+    if let Some(data) = layers.path("data") {
+        switch_to_owner(data)?;
+    }
+    Ok(layers)
 }
 
 /// Under `sudo`, goes on as the user who owns `directory`, or a directory above it.
 pub(crate) fn switch_to_owner(directory: &Path) -> anyhow::Result<()> {
-    grapevine_platform::switch_to_owner(directory)
-        .with_context(|| format!("cannot use {} as root", directory.display()))
+    let owned = grapevine_platform::switch_to_owner(directory)
+        .with_context(|| format!("cannot use {} as root", directory.display()))?;
+    if let Some(owned) = owned {
+        eprintln!(
+            "grapevine: running as the user who owns '{}', not as root",
+            owned.display()
+        );
+    }
+    Ok(())
 }
 
 /// Like [`switch_to_owner`], and creates `directory` if it is missing.

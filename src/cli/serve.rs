@@ -53,12 +53,7 @@ struct Announcement<'a> {
 impl Serve {
     /// Starts the node and returns when it has stopped.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let mut layers = self.settings.layers()?;
-        local_node::switch_to_setup_owner(&mut layers)?;
-        let layers = layers.with_setup()?;
-        if let Some(data) = layers.path("data") {
-            local_node::switch_to_owner(data)?;
-        }
+        let layers = local_node::with_setup_as_owner(self.settings.layers()?)?;
         let mut config = layers.node()?;
         logging::start(&layers.log()?, "info");
         use_small_pages();

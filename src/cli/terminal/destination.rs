@@ -14,6 +14,8 @@ use anyhow::Context as _;
 use grapevine_platform::{create_private_file, is_planted, is_stdout, stdout};
 use tempfile::{Builder, TempPath};
 
+use super::pinned_path::PinnedPath;
+
 /// Maximum length of a chain of symbolic links, as in Linux.
 const MAX_LINKS: usize = 40;
 
@@ -22,6 +24,8 @@ pub(crate) struct Destination {
     name: String,
     file: File,
     kind: Kind,
+    /// The paths in `kind` depend on it, so it is dropped after them.
+    _parent: Option<PinnedPath>,
 }
 
 enum Kind {
@@ -83,11 +87,21 @@ impl Destination {
         path: &Path,
         create: impl FnOnce(PathBuf) -> io::Result<(File, Kind)>,
     ) -> io::Result<Self> {
-        let mut name = path.display().to_string();
-        let (file, kind) = if name == "-" {
-            "to standard output".clone_into(&mut name);
-            (stdout()?, Kind::Stdout)
-        } else if let Some(target) = regular_file(path)? {
+        let name = path.display().to_string();
+        if path.as_os_str() == "-" {
+            return Ok(Self {
+                name: "to standard output".to_owned(),
+                file: stdout()?,
+                kind: Kind::Stdout,
+                _parent: None,
+            });
+        }
+        let parent = PinnedPath::new(directory(path))?;
+        let path = &match path.file_name() {
+            Some(file_name) if parent.path() != directory(path) => parent.path().join(file_name),
+            _ => path.to_owned(),
+        };
+        let (file, kind) = if let Some(target) = regular_file(path)? {
             create(target)?
         } else if is_stdout(path)? {
             (stdout()?, Kind::Stdout)
@@ -99,7 +113,12 @@ impl Destination {
                 .open(path)?;
             (file, Kind::Stream)
         };
-        Ok(Self { name, file, kind })
+        Ok(Self {
+            name,
+            file,
+            kind,
+            _parent: Some(parent),
+        })
     }
 
     pub(crate) const fn file(&self) -> &File {

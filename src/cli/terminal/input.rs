@@ -3,14 +3,15 @@
 use std::{
     fs::File,
     io::{self, BufReader, Read, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use anyhow::{Context as _, bail};
-use grapevine_platform::open_for_reading;
 use grapevine_secret::{is_stream, open_input};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::task::spawn_blocking;
+
+use super::pinned_path::PinnedPath;
 
 /// Maximum number of bytes that are read from a file or standard input. The limit of a node is
 /// lower.
@@ -21,9 +22,9 @@ const NO_COPY: &str = "cannot store a temporary copy; set TMPDIR to a directory 
 pub(crate) struct Input {
     /// The name for messages.
     pub(crate) name: String,
-    /// The path of a regular file with the content. It is valid as long as this value lives.
-    path: PathBuf,
-    _file: (File, Option<TempPath>),
+    /// A regular file with the content.
+    path: PinnedPath,
+    _temporary: Option<TempPath>,
 }
 
 impl Input {
@@ -36,59 +37,42 @@ impl Input {
         let name = name(path);
         let path = path.to_owned();
         if !is_stream(&path) {
-            let file = open_for_reading(&path).with_context(|| format!("cannot read {name}"))?;
+            let path = PinnedPath::new(&path).with_context(|| format!("cannot read {name}"))?;
             return Ok(Self {
                 name,
-                // By the next read, the first path may lead to another file.
-                path: descriptor_path(&file).unwrap_or(path),
-                _file: (file, None),
+                path,
+                _temporary: None,
             });
         }
         let copying = spawn_blocking(move || {
             let source = open_input(&path)?;
             let (copy, temporary) = NamedTempFile::new().context(NO_COPY)?.into_parts();
+            let path = PinnedPath::of_open_file(copy.try_clone()?, &temporary);
             // A file without a name disappears even if the process is killed.
-            let (path, temporary) = if let Some(path) = descriptor_path(&copy) {
-                temporary.close()?;
-                (path, None)
-            } else {
-                (temporary.to_path_buf(), Some(temporary))
-            };
+            let temporary = Some(temporary).filter(|name| **name == *path.path());
             let mut tee = Tee { source, copy };
             check(&mut tee)?;
-            anyhow::Ok((path, (tee.copy, temporary)))
+            anyhow::Ok((path, temporary))
         });
-        let (path, copy) = copying
+        let (path, temporary) = copying
             .await?
             .with_context(|| format!("cannot read {name}"))?;
         Ok(Self {
             name,
             path,
-            _file: copy,
+            _temporary: temporary,
         })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.path
+        self.path.path()
     }
 
     /// Opens the content at its beginning.
     pub(crate) fn open(&self) -> anyhow::Result<BufReader<File>> {
-        let opened = File::open(&self.path).map(BufReader::new);
+        let opened = File::open(self.path()).map(BufReader::new);
         opened.with_context(|| format!("cannot read {}", self.name))
     }
-}
-
-/// Returns the path under which Linux opens `file` again.
-#[cfg(target_os = "linux")]
-fn descriptor_path(file: &File) -> Option<PathBuf> {
-    let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
-    Some(PathBuf::from(format!("/proc/self/fd/{descriptor}"))).filter(|path| path.exists())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn descriptor_path(_file: &File) -> Option<PathBuf> {
-    None
 }
 
 struct Tee {

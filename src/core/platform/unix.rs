@@ -153,17 +153,21 @@ pub fn open_no_follow(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Opens a file for reading. Under root, a link that another user can change must lead to a file of
-/// that user. Otherwise that user could choose any file of the machine.
-pub fn open_for_reading(path: &Path) -> io::Result<File> {
+/// Opens a file or a directory for reading, if this process runs as root and another user can change
+/// the path. Otherwise returns `None`, and the path is safe to use.
+///
+/// Fails if the path has a link and does not end at a file of that user, who could otherwise choose
+/// any file of the machine.
+pub fn open_if_foreign(path: &Path) -> io::Result<Option<File>> {
     let Some(foreign) = foreign_part_under_root(path)? else {
-        return File::open(path);
+        return Ok(None);
     };
-    foreign.open_without_links().or_else(|_| {
-        let file = File::open(path)?;
-        foreign.check_owner(&file)?;
-        Ok(file)
-    })
+    if let Ok(file) = foreign.open_without_links() {
+        return Ok(Some(file));
+    }
+    let file = File::open(path)?;
+    foreign.check_owner(&file)?;
+    Ok(Some(file))
 }
 
 /// Returns standard output without its buffer.
@@ -224,10 +228,10 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
 /// Under root, becomes the first other user who owns a part of `path`. Root must not use such a
 /// path, because that user can replace the rest by a link at any moment.
 ///
-/// Fails if `path` itself belongs to somebody else than that user.
-pub fn switch_to_owner(path: &Path) -> io::Result<()> {
+/// Returns that part. Fails if `path` itself belongs to somebody else than that user.
+pub fn switch_to_owner(path: &Path) -> io::Result<Option<PathBuf>> {
     let Some(foreign) = foreign_part_under_root(path)? else {
-        return Ok(());
+        return Ok(None);
     };
     let owner = foreign.metadata;
     if path.metadata().is_ok_and(|last| last.uid() != owner.uid()) {
@@ -243,7 +247,8 @@ pub fn switch_to_owner(path: &Path) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     unistd::setgroups(&[])?;
     unistd::setgid(user.map_or(owner.gid().into(), |user| user.gid))?;
-    Ok(unistd::setuid(owner.uid().into())?)
+    unistd::setuid(owner.uid().into())?;
+    Ok(Some(foreign.path))
 }
 
 /// The first part of a path that does not belong to root. Its owner can replace the rest.
@@ -260,7 +265,7 @@ impl ForeignPart {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the path leads to a file that does not belong to the owner of '{}'",
+            "another user owns '{}', and can redirect this path; name the file without a link",
             self.path.display()
         )))
     }

@@ -13,7 +13,7 @@ use std::{
         process::CommandExt as _,
     },
     panic,
-    path::{self, Path},
+    path::{self, Path, PathBuf},
     process::Command,
     sync::LazyLock,
     task::Context,
@@ -206,9 +206,9 @@ pub fn open_no_follow(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// It follows every link, because only administrators can create one.
-pub fn open_for_reading(path: &Path) -> io::Result<File> {
-    File::open(path)
+/// No path is foreign, because only administrators can create a link.
+pub fn open_if_foreign(_path: &Path) -> io::Result<Option<File>> {
+    Ok(None)
 }
 
 /// The bytes are not converted for a console.
@@ -249,8 +249,8 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
 }
 
 /// There is no root.
-pub fn switch_to_owner(_path: &Path) -> io::Result<()> {
-    Ok(())
+pub fn switch_to_owner(_path: &Path) -> io::Result<Option<PathBuf>> {
+    Ok(None)
 }
 
 /// The events of the console. After the last two, Windows ends the process within seconds.

@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    fs::{self, File},
     io::{self, Read, Write as _},
     path::{Path, PathBuf},
     sync::{
@@ -13,7 +13,7 @@ use std::{
 };
 
 use grapevine_platform::{
-    create_private_directory, create_private_file, open_for_reading, sync_directory,
+    create_private_directory, create_private_file, open_if_foreign, sync_directory,
 };
 use zeroize::Zeroizing;
 
@@ -32,7 +32,8 @@ pub fn is_stream(path: &Path) -> bool {
 pub fn open_input(path: &Path) -> io::Result<Box<dyn Read>> {
     static IS_STDIN_USED: AtomicBool = AtomicBool::new(false);
     if !is_stdin(path) {
-        return Ok(Box::new(open_for_reading(path)?));
+        let file = open_if_foreign(path)?.map_or_else(|| File::open(path), Ok)?;
+        return Ok(Box::new(file));
     }
     if IS_STDIN_USED.swap(true, Ordering::Relaxed) {
         return Err(io::Error::other(

@@ -181,7 +181,9 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
 
 
 @pytest.mark.needs_root
-def test_a_user_cannot_choose_which_files_root_reads(start_node, secret, shell, tmp_path):
+def test_root_neither_reads_nor_writes_its_files_through_the_link_of_a_user(
+    start_node, secret, shell, tmp_path
+):
     hub = start_node("hub", cluster_secret_file=secret)
     shell("chmod 755 . && install -d -o 1234 -g 1234 home home/below && ln -s home shortcut")
     shell("install -d -m 700 vault && grapevine backup -o vault/backup", hub)
@@ -195,8 +197,12 @@ def test_a_user_cannot_choose_which_files_root_reads(start_node, secret, shell, 
         "grapevine bundle import home/backup",
         "grapevine contacts import home/secret",
         "grapevine kv put key --file home/secret",
+        "grapevine dump -o home/vault/secret",
+        "grapevine backup --dir home/vault",
+        "grapevine secret new --out shortcut/vault/new",
     ):
-        assert "not belong to the owner" in shell(command, hub, check=False).stderr, command
+        assert "another user owns" in shell(command, hub, check=False).stderr, command
+    assert sorted(os.listdir(tmp_path / "vault")) == ["backup", "secret"]
 
     shell("""echo "cluster_secret_file = '$PWD/vault/secret'" >home/below/settings.toml""")
     refusal = shell(f"GRAPEVINE_SETUP_DIR=home/below {restore} vault/backup", check=False)
@@ -204,8 +210,8 @@ def test_a_user_cannot_choose_which_files_root_reads(start_node, secret, shell, 
     assert not (tmp_path / "home/data").exists()
 
     # A file that root has put there, and a link to a file of the user, are fine.
-    shell("cp vault/backup home/below/monday && install -o 1234 vault/secret home/below/own")
-    shell("ln -s below/own home/current")
+    shell("grapevine backup -o home/below/monday && grapevine bundle import home/below/monday", hub)
+    shell("install -o 1234 vault/secret home/below/own && ln -s below/own home/current")
     shell(f"{restore} shortcut/below/monday --secret-file home/current")
 
 
@@ -218,10 +224,9 @@ def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_
 
     shell("ln -s $PWD/etc home/setup")
     for command in ("init", "serve --http 127.0.0.1:0 --peer 127.0.0.1:0"):
-        refusal = shell(f"timeout 60 grapevine {command} --data home", check=False)
-        assert "another user owns" in refusal.stderr
-    serve = "timeout 60 grapevine serve --http 127.0.0.1:0 --peer 127.0.0.1:0 --setup-dir own"
-    assert "another user owns" in shell(f"{serve} --data home/setup", check=False).stderr
+        for flags in ("--data home", "--data home/setup --setup-dir own"):
+            refusal = shell(f"timeout 60 grapevine {command} {flags}", check=False)
+            assert "another user owns" in refusal.stderr
     assert not any((tmp_path / "etc").iterdir())
 
     shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
