@@ -24,7 +24,7 @@ pub(crate) struct Destination {
     name: String,
     file: File,
     kind: Kind,
-    /// The paths in `kind` depend on it, so it is dropped after them.
+    /// The directory of the output. The paths in `kind` lead through it, so it is dropped last.
     _parent: Option<PinnedPath>,
 }
 

@@ -48,7 +48,8 @@ impl Input {
             let source = open_input(&path)?;
             let (copy, temporary) = NamedTempFile::new().context(NO_COPY)?.into_parts();
             let path = PinnedPath::of_open_file(copy.try_clone()?, &temporary);
-            // A file without a name disappears even if the process is killed.
+            // This deletes the name, unless `path` needs it. A file without a name disappears even
+            // if the process is killed.
             let temporary = Some(temporary).filter(|name| **name == *path.path());
             let mut tee = Tee { source, copy };
             check(&mut tee)?;
