@@ -218,6 +218,20 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_failed_store_has_released_its_files_when_it_is_closed() -> TestResult {
+    let directory = tempdir()?;
+    let fuses = Fuses::default();
+    for _ in 0..10 {
+        let store = open_on(&fuses, options(directory.path()))?;
+        fuses.wal.blow_after(0);
+        assert!(put(&store, "k", b"v").await.is_err());
+        store.close().await;
+        fuses.wal.repair();
+    }
+    Ok(())
+}
+
 async fn until_writable(store: &Store, key: &str) {
     let started = std::time::Instant::now();
     while put(store, key, b"v").await.is_err() {

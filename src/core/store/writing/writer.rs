@@ -285,6 +285,9 @@ impl Writer {
                 replica,
                 fingerprint,
             });
+        } else {
+            // A failed store can still have `data.redb` open for reads.
+            drop(self.storage);
         }
         tracing::debug!("the store is closed");
         self.closed.send_replace(true);

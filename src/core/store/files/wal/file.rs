@@ -51,7 +51,7 @@ impl WalFile {
         })
     }
 
-    /// Locks the file until it is closed. Returns [`ErrorKind::WouldBlock`] if it is in use.
+    /// Locks the file until it is dropped. Returns [`ErrorKind::WouldBlock`] if it is in use.
     pub(crate) fn try_lock(&self) -> Result<(), Error> {
         let Some(byte) = LOCK_OFFSET.map(Bound::Included) else {
             return Ok(self.file.try_lock()?);
@@ -95,9 +95,15 @@ impl StorageBackend for WalFile {
         drop(usage);
         self.backend.write(offset, data)
     }
+}
 
-    fn close(&self) -> Result<(), Error> {
-        self.backend.close()
+impl Drop for WalFile {
+    /// Releases the lock. To close the file is not enough: a child process that another thread
+    /// starts has a copy of the descriptor for a moment, and this copy would keep the lock.
+    fn drop(&mut self) {
+        // `try_lock` has taken at most one of the two.
+        let _whole_file = self.file.unlock();
+        let _one_byte = self.backend.close();
     }
 }
 
@@ -111,3 +117,22 @@ fn drop_cache(file: &File) {
 
 #[cfg(not(target_os = "linux"))]
 const fn drop_cache(_file: &File) {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() -> Result<(), Error> {
+        let log = tempfile::NamedTempFile::new()?;
+        let first = WalFile::new(log.reopen()?)?;
+        let second = WalFile::new(log.reopen()?)?;
+        first.try_lock()?;
+        let _in_a_child_process = first.file.try_clone()?;
+        // The end of a refused attempt leaves the lock in place.
+        assert!(WalFile::new(log.reopen()?)?.try_lock().is_err());
+        assert!(second.try_lock().is_err());
+        drop(first);
+        second.try_lock()
+    }
+}
