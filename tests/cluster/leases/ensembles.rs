@@ -289,3 +289,13 @@ async fn the_same_change_of_the_voters_twice_at_once_keeps_the_majority() {
     other.assert_success();
     nodes[2].renew(token).await.assert_success();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_has_released_its_file_when_it_has_stopped() {
+    let sites = Sites::start(3, 3).await;
+    sites.nodes[0].acquire("job", 60, 0).await.assert_success();
+    for node in &sites.nodes {
+        node.leasing.shutdown().await;
+        redb::Database::open(&node.lease_file).expect("the next start can open the file");
+    }
+}

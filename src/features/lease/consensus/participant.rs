@@ -9,6 +9,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    mem,
     path::PathBuf,
     sync::{
         Arc, Mutex,
@@ -21,6 +22,7 @@ use arc_swap::ArcSwapOption;
 use grapevine_util::mutex::lock;
 use tokio::{
     sync::watch,
+    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
 
@@ -102,7 +104,9 @@ impl Participant {
         if let Some(voter) = self.voter.swap(None) {
             voter.stop().await;
         }
-        *storage = Storage::Closed;
+        if let Storage::Open(file) = mem::replace(&mut *storage, Storage::Closed) {
+            let _panicked = spawn_blocking(move || file.close()).await;
+        }
     }
 
     pub(super) fn record(&self) -> Arc<Record> {

@@ -8,12 +8,20 @@
 //! changed, the file is a copy, and the node gives up its seat. Otherwise two nodes could share one
 //! vote, and elect two leaders. This does not detect every copy; `witness` detects more.
 
-use std::{collections::BTreeMap, ops::RangeBounds, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::RangeBounds,
+    path::Path,
+    sync::{Arc, PoisonError, RwLock},
+};
 
 use grapevine_platform::file_id;
 use grapevine_store::integrity::{begin_write, checked, open_small_file, with_checksum};
 use grapevine_util::codec::{self, CodecError};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableHandle};
+use redb::{
+    Database, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
+    WriteTransaction,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -45,7 +53,7 @@ pub enum LeaseFileError {
     Closed,
 }
 
-fn file_error(error: impl Into<redb::Error>) -> LeaseFileError {
+pub(super) fn file_error(error: impl Into<redb::Error>) -> LeaseFileError {
     LeaseFileError::File(Box::new(error.into()))
 }
 
@@ -67,19 +75,21 @@ impl Record {
     }
 }
 
-/// The open file. Cheap to clone.
+/// The file, or `None` once it is closed. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LeaseFile(Arc<Database>);
+pub(crate) struct LeaseFile(Arc<RwLock<Option<Database>>>);
 
 impl LeaseFile {
     /// Opens the file at `path`, or creates it.
     pub(crate) fn open(path: &Path) -> Result<(Self, Record), LeaseFileError> {
-        let file = Self(Arc::new(open_small_file(path).map_err(file_error)?));
-        let transaction = begin_write(&file.0).map_err(file_error)?;
-        // Opening a table creates it.
-        transaction.open_table(LOG).map_err(file_error)?;
-        transaction.open_table(META).map_err(file_error)?;
-        transaction.commit().map_err(file_error)?;
+        let database = open_small_file(path).map_err(file_error)?;
+        let file = Self(Arc::new(RwLock::new(Some(database))));
+        file.commit(|transaction| {
+            // Opening a table creates it.
+            transaction.open_table(LOG)?;
+            transaction.open_table(META)?;
+            Ok(())
+        })?;
         let mut record: Record = file.read(RECORD)?.unwrap_or_default();
         let inode = file_id(path).map_err(file_error)?;
         if file.read(INODE)? != Some(inode) {
@@ -94,25 +104,29 @@ impl LeaseFile {
         Ok((file, record))
     }
 
+    /// Waits for a write in progress, and closes the file for all clones. Tasks of `openraft` keep
+    /// theirs for a moment after its shutdown.
+    pub(crate) fn close(&self) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
     /// Writes `record`. With `clears_log`, deletes the log and the votes in the same step.
     pub(crate) fn save(&self, record: &Record, clears_log: bool) -> Result<(), LeaseFileError> {
         let row = encode_meta(RECORD, record)?;
-        let transaction = begin_write(&self.0).map_err(file_error)?;
-        {
-            let mut meta = transaction.open_table(META).map_err(file_error)?;
+        self.commit(|transaction| {
+            let mut meta = transaction.open_table(META)?;
             if clears_log {
-                let mut log = transaction.open_table(LOG).map_err(file_error)?;
-                log.retain(|_, _| false).map_err(file_error)?;
-                meta.retain(|key, _| key == INODE).map_err(file_error)?;
+                transaction.open_table(LOG)?.retain(|_, _| false)?;
+                meta.retain(|key, _| key == INODE)?;
             }
-            meta.insert(RECORD, row.as_slice()).map_err(file_error)?;
-        }
-        transaction.commit().map_err(file_error)
+            meta.insert(RECORD, row.as_slice())?;
+            Ok(())
+        })
     }
 
     /// Reads the value `key`.
     pub(super) fn read<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LeaseFileError> {
-        let transaction = self.0.begin_read().map_err(file_error)?;
+        let transaction = self.begin_read()?;
         let meta = transaction.open_table(META).map_err(file_error)?;
         let row = meta.get(key).map_err(file_error)?;
         row.map(|row| decode(META.name(), key.as_bytes(), row.value()))
@@ -122,12 +136,10 @@ impl LeaseFile {
     /// Writes the value `key`.
     pub(super) fn write(&self, key: &str, value: &impl Serialize) -> Result<(), LeaseFileError> {
         let row = encode_meta(key, value)?;
-        let transaction = begin_write(&self.0).map_err(file_error)?;
-        {
-            let mut meta = transaction.open_table(META).map_err(file_error)?;
-            meta.insert(key, row.as_slice()).map_err(file_error)?;
-        }
-        transaction.commit().map_err(file_error)
+        self.commit(|transaction| {
+            transaction.open_table(META)?.insert(key, row.as_slice())?;
+            Ok(())
+        })
     }
 
     /// Returns the entries of the log in `range`.
@@ -135,7 +147,7 @@ impl LeaseFile {
         &self,
         range: impl RangeBounds<u64>,
     ) -> Result<Vec<T>, LeaseFileError> {
-        let transaction = self.0.begin_read().map_err(file_error)?;
+        let transaction = self.begin_read()?;
         let log = transaction.open_table(LOG).map_err(file_error)?;
         let rows = log.range::<u64>(range).map_err(file_error)?;
         rows.map(|row| {
@@ -147,7 +159,7 @@ impl LeaseFile {
 
     /// Returns the last entry of the log.
     pub(super) fn last_entry<T: DeserializeOwned>(&self) -> Result<Option<T>, LeaseFileError> {
-        let transaction = self.0.begin_read().map_err(file_error)?;
+        let transaction = self.begin_read()?;
         let log = transaction.open_table(LOG).map_err(file_error)?;
         let last = log.last().map_err(file_error)?;
         last.map(|(index, entry)| decode(LOG.name(), &index.value().to_be_bytes(), entry.value()))
@@ -156,15 +168,14 @@ impl LeaseFile {
 
     /// Adds entries to the log, each with its index.
     pub(super) fn append(&self, entries: &[(u64, Vec<u8>)]) -> Result<(), LeaseFileError> {
-        let transaction = begin_write(&self.0).map_err(file_error)?;
-        {
-            let mut log = transaction.open_table(LOG).map_err(file_error)?;
+        self.commit(|transaction| {
+            let mut log = transaction.open_table(LOG)?;
             for (index, entry) in entries {
                 let row = with_checksum(LOG.name(), &index.to_be_bytes(), entry);
-                log.insert(index, row.as_slice()).map_err(file_error)?;
+                log.insert(index, row.as_slice())?;
             }
-        }
-        transaction.commit().map_err(file_error)
+            Ok(())
+        })
     }
 
     /// Deletes the entries in `range`, and stores `value` under `key` in the same step if it is
@@ -174,23 +185,47 @@ impl LeaseFile {
         range: impl RangeBounds<u64>,
         with: Option<(&str, &T)>,
     ) -> Result<(), LeaseFileError> {
-        let transaction = begin_write(&self.0).map_err(file_error)?;
-        {
-            let mut log = transaction.open_table(LOG).map_err(file_error)?;
-            log.retain_in::<u64, _>(range, |_, _| false)
-                .map_err(file_error)?;
-            if let Some((key, value)) = with {
-                let row = encode_meta(key, value)?;
-                let mut meta = transaction.open_table(META).map_err(file_error)?;
-                meta.insert(key, row.as_slice()).map_err(file_error)?;
+        let row = match with {
+            Some((key, value)) => Some((key, encode_meta(key, value)?)),
+            None => None,
+        };
+        self.commit(|transaction| {
+            let mut log = transaction.open_table(LOG)?;
+            log.retain_in::<u64, _>(range, |_, _| false)?;
+            if let Some((key, row)) = row {
+                transaction.open_table(META)?.insert(key, row.as_slice())?;
             }
-        }
-        transaction.commit().map_err(file_error)
+            Ok(())
+        })
     }
 
     /// Encodes an entry of the log.
     pub(super) fn encode(entry: &impl Serialize) -> Result<Vec<u8>, LeaseFileError> {
         Ok(codec::encode_versioned(FORMAT, entry)?)
+    }
+
+    fn begin_read(&self) -> Result<ReadTransaction, LeaseFileError> {
+        self.with_database(|database| Ok(database.begin_read()?))
+    }
+
+    /// Runs `change` in a transaction, and commits it.
+    fn commit(
+        &self,
+        change: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
+    ) -> Result<(), LeaseFileError> {
+        self.with_database(|database| {
+            let transaction = begin_write(database)?;
+            change(&transaction)?;
+            Ok(transaction.commit()?)
+        })
+    }
+
+    fn with_database<T>(
+        &self,
+        work: impl FnOnce(&Database) -> Result<T, redb::Error>,
+    ) -> Result<T, LeaseFileError> {
+        let database = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        work(database.as_ref().ok_or(LeaseFileError::Closed)?).map_err(file_error)
     }
 }
 
@@ -239,5 +274,19 @@ mod tests {
         };
         assert_eq!(reopened(&path), (Some(seat), Some(7)));
         assert_eq!(reopened(&copy), (None, None));
+    }
+
+    #[test]
+    fn a_clone_neither_writes_to_a_closed_file_nor_keeps_it_open() -> Result<(), LeaseFileError> {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("lease.redb");
+        let (file, _) = LeaseFile::open(&path)?;
+        let in_a_task = file.clone();
+        in_a_task.write("vote", &7_u64)?;
+        file.close();
+        let late = in_a_task.write("vote", &8_u64);
+        assert!(matches!(late, Err(LeaseFileError::Closed)), "{late:?}");
+        assert_eq!(LeaseFile::open(&path)?.0.read("vote")?, Some(7_u64));
+        Ok(())
     }
 }

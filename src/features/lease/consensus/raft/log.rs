@@ -10,6 +10,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     LeaseFile, LeaseFileError, Types,
+    file::file_error,
     types::{Entry, LogId, Vote},
 };
 
@@ -22,7 +23,10 @@ pub(crate) struct Log(pub(crate) LeaseFile);
 
 /// Converts an error for `openraft`, which then stops this voter.
 pub(super) fn storage_error(error: &LeaseFileError) -> io::Error {
-    tracing::error!(%error, "this node stops voting on leases");
+    // The voter of a closed file has already stopped.
+    if !matches!(error, LeaseFileError::Closed) {
+        tracing::error!(%error, "this node stops voting on leases");
+    }
     io::Error::other(error.to_string())
 }
 
@@ -31,7 +35,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LeaseFileError> + Send + 'static,
 ) -> Result<T, LeaseFileError> {
     let result = spawn_blocking(work).await;
-    result.unwrap_or(Err(LeaseFileError::Closed))
+    result.map_err(|panicked| file_error(io::Error::from(panicked)))?
 }
 
 /// The same, with an error for `openraft`.
