@@ -222,6 +222,8 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
 async fn a_failed_store_has_released_its_files_when_it_is_closed() -> TestResult {
     let directory = tempdir()?;
     let fuses = Fuses::default();
+    // Each round opens the files that the last one has just closed. A late release is a race, so
+    // one round could miss it.
     for _ in 0..10 {
         let store = open_on(&fuses, options(directory.path()))?;
         fuses.wal.blow_after(0);
