@@ -81,7 +81,6 @@ pub use offline::command::{EditSource, OfflineCommand, PreparedEdit};
 pub use quota::{check::RequestQuotas, limits::QuotaLimits};
 pub use read::begin::ViewSource;
 pub use read::data_view::DataView;
-pub use read::long_read::long_read;
 pub use read::page::{MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest};
 pub use read::reader::Reader;
 pub use request::caller::{Caller, author};

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
@@ -393,11 +394,20 @@ impl Service {
             principal,
             source,
             guard: self.guard.clone(),
+            long_reads: self.limits.long_reads.clone(),
             clock: self.clock.clone(),
             audit: self.audit,
             tracker: None,
             skips_damaged: false,
         })
+    }
+
+    /// Like [`Caller::long_read`], for a read that no user pays for.
+    pub fn long_read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, ServiceError>> {
+        self.limits.long_reads.clone().run(None, read)
     }
 
     /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its

@@ -79,7 +79,7 @@ pub use rows::{
     MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity, require_intact,
     require_intact_range, require_intact_row,
 };
-pub use runtime::{blocking, run_blocking, runtime_builder};
+pub use runtime::{Erased, blocking, run_blocking, runtime_builder};
 pub use snapshot::Snapshot;
 pub use state::State;
 pub use stats::StoreStats;

@@ -42,14 +42,17 @@ pub fn blocking<T>(read: impl FnOnce() -> T) -> T {
 }
 
 /// A result of any type. Code that only passes it on is compiled once, and not for each type.
-pub(crate) struct Erased(Box<dyn Any + Send>);
+pub struct Erased(Box<dyn Any + Send>);
 
 impl Erased {
-    pub(crate) fn new(value: impl Any + Send) -> Self {
+    /// Hides the type of `value`.
+    pub fn new(value: impl Any + Send) -> Self {
         Self(Box::new(value))
     }
 
-    pub(crate) fn into_inner<T: Any>(self) -> T {
+    /// Returns the value. Panics unless `T` is the type that [`Self::new`] got.
+    #[must_use]
+    pub fn into_inner<T: Any>(self) -> T {
         *self.0.downcast().expect("the caller has erased this type")
     }
 }

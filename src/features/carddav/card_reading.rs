@@ -11,7 +11,7 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, KeyRanges, PartitionSet, Position, Since};
-use grapevine_service::{DataView, Filter, ServiceError, Session, ViewSource, long_read};
+use grapevine_service::{DataView, Filter, ServiceError, Session, ViewSource};
 use grapevine_store::{DeltaBudget, Listing, break_if};
 use tokio::runtime::Handle;
 
@@ -371,9 +371,8 @@ impl Client {
             },
         };
         // The first read finds out whether the position is still valid.
-        long_read(self.caller.account(), move || {
-            cards.read_some().map(|()| cards)
-        })
-        .await
+        self.caller
+            .long_read(move || cards.read_some().map(|()| cards))
+            .await
     }
 }

@@ -4,7 +4,7 @@
 
 use grapevine_api::GroupRename;
 use grapevine_model::{Collection, PartitionSet, Role};
-use grapevine_service::{Caller, ServiceError, Session, Write, Writes, long_read};
+use grapevine_service::{Caller, ServiceError, Session, Write, Writes};
 use grapevine_store::Rows;
 
 use crate::{
@@ -26,8 +26,9 @@ impl Contacts {
         // The background loop may update some members before this request does.
         self.confirm_later(caller, PartitionSet::USER)?;
         let reader = self.read(caller, &session).await?;
-        let writes =
-            long_read(caller.account(), move || card_writes(&reader.view, &rename)).await?;
+        let writes = caller
+            .long_read(move || card_writes(&reader.view, &rename))
+            .await?;
         let mut written = Writes::default();
         for reply in self
             .write_all(caller, &session, writes, &mut written)

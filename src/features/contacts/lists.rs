@@ -4,7 +4,7 @@ use grapevine_api::ContactsSummary;
 use grapevine_contacts_model::{Contact, ContactOrder, SortBy, SortLocale, read_contact};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, Limit};
-use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session, long_read};
+use grapevine_service::{Caller, Page, PageBuilder, PageRequest, ServiceError, Session};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -132,7 +132,7 @@ impl Contacts {
     ) -> Result<ContactsSummary, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(caller.account(), move || Ok(summarize(&reader.view)?)).await
+        caller.long_read(move || Ok(summarize(&reader.view)?)).await
     }
 
     /// Lists groups of contacts that may be the same person.

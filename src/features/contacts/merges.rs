@@ -3,7 +3,7 @@
 use grapevine_contacts_model::{Contact, Region, WriteStamp, merge_into, read_contact};
 use grapevine_crdt::raw::{Dot, ReplicaId, Seq, Timestamp};
 use grapevine_model::{EntityId, Role, merged};
-use grapevine_service::{Caller, Preconditions, Reply, ServiceError, Session, Write, long_read};
+use grapevine_service::{Caller, Preconditions, Reply, ServiceError, Session, Write};
 
 use crate::{
     ContactCommand, Contacts,
@@ -28,31 +28,32 @@ impl Contacts {
         }
         let reader = self.read(caller, session).await?;
         let region = self.region().and_then(Region::from_name);
-        long_read(caller.account(), move || {
-            let mut entity = reader.entity(&id)?;
-            let current = read_contact(id.key(), &entity).ok_or_else(no_contact)?;
-            for (seq, other) in (1..).zip(&others) {
-                let other_entity = reader.entity(other)?;
-                if !other_entity.is_visible() {
-                    return Err(no_other("with"));
+        caller
+            .long_read(move || {
+                let mut entity = reader.entity(&id)?;
+                let current = read_contact(id.key(), &entity).ok_or_else(no_contact)?;
+                for (seq, other) in (1..).zip(&others) {
+                    let other_entity = reader.entity(other)?;
+                    if !other_entity.is_visible() {
+                        return Err(no_other("with"));
+                    }
+                    let stamp = WriteStamp {
+                        // No node has this replica id.
+                        dot: Dot::new(ReplicaId::from_bytes([0; 16]), Seq::new(seq)),
+                        time: Timestamp::from_unix_ms(reader.now_ms),
+                        collected: None,
+                        region,
+                    };
+                    let cells = merge_into(&entity, other.key(), &other_entity, stamp)?;
+                    entity = merged(&entity, &cells);
                 }
-                let stamp = WriteStamp {
-                    // No node has this replica id.
-                    dot: Dot::new(ReplicaId::from_bytes([0; 16]), Seq::new(seq)),
-                    time: Timestamp::from_unix_ms(reader.now_ms),
-                    collected: None,
-                    region,
-                };
-                let cells = merge_into(&entity, other.key(), &other_entity, stamp)?;
-                entity = merged(&entity, &cells);
-            }
-            let preview = read_contact(id.key(), &entity).ok_or_else(no_contact)?;
-            Ok(Contact {
-                version: current.version,
-                ..preview
+                let preview = read_contact(id.key(), &entity).ok_or_else(no_contact)?;
+                Ok(Contact {
+                    version: current.version,
+                    ..preview
+                })
             })
-        })
-        .await
+            .await
     }
 
     /// Merges the contact `other` into the contact `id`, or undoes that. `command` is

@@ -6,9 +6,7 @@ use grapevine_contacts_model::{
 };
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EntityId, rfc3339};
-use grapevine_service::{
-    Caller, NodeNames, Page, PageBuilder, PageRequest, ServiceError, Session, long_read,
-};
+use grapevine_service::{Caller, NodeNames, Page, PageBuilder, PageRequest, ServiceError, Session};
 use grapevine_store::read_history;
 
 use crate::{
@@ -70,34 +68,35 @@ impl Contacts {
         let names = NodeNames::read(self, caller).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
         let forgotten = self.store().history_limits().forgotten_before(now);
-        long_read(caller.account(), move || {
-            let entity = reader.entity(&id)?;
-            let mut versions = read_history(&reader.view, &id)?;
-            versions.retain(|(at, _)| *at >= forgotten);
-            if versions.is_empty() && !entity.is_visible() {
-                return Err(no_contact());
-            }
-            let changes = field_changes(&entity, versions.iter().map(|(_, version)| version));
-            let mut page = PageBuilder::new(request.limit);
-            for ((at, version), fields) in versions.iter().zip(changes) {
-                if before.is_some_and(|before| *at >= before) {
-                    continue;
+        caller
+            .long_read(move || {
+                let entity = reader.entity(&id)?;
+                let mut versions = read_history(&reader.view, &id)?;
+                versions.retain(|(at, _)| *at >= forgotten);
+                if versions.is_empty() && !entity.is_visible() {
+                    return Err(no_contact());
                 }
-                let change = ContactChange {
-                    at: rfc3339(*at),
-                    replica: version.by.to_string(),
-                    node: names.get(version.by),
-                    author: version.author.clone(),
-                    change: version.kind(),
-                    fields,
-                };
-                let cursor = at.as_u64().to_string();
-                if page.take(&cursor, || page_item(&change)).is_break() {
-                    break;
+                let changes = field_changes(&entity, versions.iter().map(|(_, version)| version));
+                let mut page = PageBuilder::new(request.limit);
+                for ((at, version), fields) in versions.iter().zip(changes) {
+                    if before.is_some_and(|before| *at >= before) {
+                        continue;
+                    }
+                    let change = ContactChange {
+                        at: rfc3339(*at),
+                        replica: version.by.to_string(),
+                        node: names.get(version.by),
+                        author: version.author.clone(),
+                        change: version.kind(),
+                        fields,
+                    };
+                    let cursor = at.as_u64().to_string();
+                    if page.take(&cursor, || page_item(&change)).is_break() {
+                        break;
+                    }
                 }
-            }
-            page.finish()
-        })
-        .await
+                page.finish()
+            })
+            .await
     }
 }

@@ -6,7 +6,6 @@ use futures_util::future::select_all;
 use grapevine_service::{
     Caller, RequestSource,
     access::{LimitKind, SharePermit},
-    long_read,
 };
 use serde_json::json;
 use tokio::{
@@ -18,6 +17,7 @@ use tokio::{
 
 use super::world::World;
 use crate::support::{
+    nodes::TestNode,
     redis::RedisClient,
     responses::{expect, send},
     wait::{DEADLINE, eventually},
@@ -189,23 +189,36 @@ async fn a_large_response_must_fit_into_the_share_of_its_user() {
     world.close().await;
 }
 
+/// Starts more long reads than there are permits. They end when the result is dropped.
+async fn block_long_reads(caller: &Caller) -> Vec<mpsc::Sender<()>> {
+    let mut senders = Vec::new();
+    let mut starts = Vec::new();
+    for _ in 0..1_000 {
+        let (sender, end) = mpsc::channel();
+        let (notify, start) = oneshot::channel();
+        senders.push(sender);
+        starts.push(start);
+        tokio::spawn(caller.long_read(move || Ok((notify.send(()), end.recv()))));
+    }
+    select_all(starts).await.0.expect("a read has begun");
+    senders
+}
+
+#[tokio::test]
+async fn long_reads_on_one_node_do_not_delay_another_node_in_the_same_process() {
+    let busy = TestNode::start_api().await;
+    let other = TestNode::start_api().await;
+    let senders = block_long_reads(&busy.service().admit_owner()).await;
+    assert_eq!(other.get("/v1/changes").await.status(), 200);
+    drop(senders);
+    tokio::join!(busy.shutdown(), other.shutdown());
+}
+
 #[tokio::test]
 async fn long_reads_of_one_user_do_not_delay_the_lists_of_others() {
     let world = World::set(|_| {}).await;
     let [admin, ann, bob] = tokens(&world).await;
-    let account = admit(&world, &ann).account();
-    let mut senders = Vec::new();
-    let mut starts = Vec::new();
-    for _ in 0..12 {
-        let (sender, end) = mpsc::channel::<()>();
-        let (notify, start) = oneshot::channel();
-        senders.push(sender);
-        starts.push(start);
-        tokio::spawn(long_read(account.clone(), move || {
-            Ok((notify.send(()), end.recv()))
-        }));
-    }
-    select_all(starts).await.0.expect("a read has begun");
+    let senders = block_long_reads(&admit(&world, &ann)).await;
     for token in [&admin, &bob] {
         for path in ["/v1/counters", "/v1/changes"] {
             assert_eq!(world.status(token, "GET", path).await, 200);

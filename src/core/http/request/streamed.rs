@@ -8,7 +8,7 @@ use std::{convert::Infallible, future::ready};
 
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use grapevine_service::{Caller, ServiceError, long_read};
+use grapevine_service::{Caller, ServiceError};
 use tokio::sync::mpsc;
 
 /// Returns a body of `pieces`. Making one may block, and other long reads get their turn after
@@ -17,11 +17,9 @@ pub async fn streamed<P>(caller: &Caller, pieces: P) -> Result<Body, ServiceErro
 where
     P: Iterator<Item = Result<Vec<u8>, ServiceError>> + Send + 'static,
 {
-    let account = caller.account();
+    let caller = caller.clone();
     let next = move |mut rest: P| {
-        long_read(account.clone(), move || {
-            Ok(rest.next().transpose()?.map(|chunk| (chunk, rest)))
-        })
+        caller.long_read(move || Ok(rest.next().transpose()?.map(|chunk| (chunk, rest))))
     };
     let mut pieces = stream::try_unfold(pieces, next).fuse().boxed();
     let first = pieces.try_next().await?;

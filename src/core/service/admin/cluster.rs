@@ -20,7 +20,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    Caller, Service, ServiceError, long_read,
+    Caller, Service, ServiceError,
     sharding::{count_partitions, measure_sharding, missing_copies},
 };
 
@@ -268,7 +268,8 @@ impl Service {
     /// Returns the newest entry of each store on the member list.
     pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, cluster::Member>, ServiceError> {
         let member_list = cluster::MemberList::new(self.store.clone());
-        long_read(None, move || Ok(member_list.read()?.into_stores())).await
+        self.long_read(move || Ok(member_list.read()?.into_stores()))
+            .await
     }
 
     /// Returns a channel with the shard map, which is `None` without a layout.

@@ -9,7 +9,6 @@ use serde_json::{Value, value::RawValue};
 use crate::{
     Caller, DataView, Page, PageRequest, Reader, Service, ServiceError,
     data::to_api,
-    long_read,
     schemas::{compiled::CompiledSchema, errors::MAX_REPORTED_ERRORS},
 };
 
@@ -58,7 +57,7 @@ impl Service {
         text: &str,
     ) -> Result<(), ServiceError> {
         self.require_hub_admin(caller)?;
-        let schema = compile(prefix, text).await?.definition;
+        let schema = compile(caller, prefix, text).await?.definition;
         let stored = self.schemas.get(&self.store.snapshot())?;
         if stored.prefixes().count() >= MAX_SCHEMAS
             && stored.prefixes().all(|other| *other != schema.prefix)
@@ -105,7 +104,7 @@ impl Reader {
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
         self.caller.require(Role::Admin)?;
-        let schema = compile(prefix, text).await?;
+        let schema = compile(&self.caller, prefix, text).await?;
         let prefix = schema.definition.prefix.literal_prefix().to_owned();
         let request = PageRequest { prefix, ..request };
         self.list(Collection::Maps, request, move |reader, id, entity| {
@@ -144,14 +143,19 @@ fn schema_id(prefix: &str) -> Result<EntityId, ServiceError> {
         .map_err(|InvalidSchema(reason)| ServiceError::invalid("prefix", reason))
 }
 
-async fn compile(prefix: &str, text: &str) -> Result<CompiledSchema, ServiceError> {
+async fn compile(
+    caller: &Caller,
+    prefix: &str,
+    text: &str,
+) -> Result<CompiledSchema, ServiceError> {
     let prefix = prefix.to_owned();
     let text = text.to_owned();
-    long_read(None, move || {
-        CompiledSchema::new(&prefix, &text)
-            .map_err(|InvalidSchema(reason)| ServiceError::invalid("schema", reason))
-    })
-    .await
+    caller
+        .long_read(move || {
+            CompiledSchema::new(&prefix, &text)
+                .map_err(|InvalidSchema(reason)| ServiceError::invalid("schema", reason))
+        })
+        .await
 }
 
 /// An invalid schema is listed too, so that an admin can find and replace it.

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use grapevine_api::{BlockBody, QuotaBody, UserInfo, UsersReport};
 use grapevine_model::{EntityId, Grant, GrantId, Right, Role, UserRule};
 
-use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api, long_read};
+use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api};
 
 /// Maximum length of a list that is extended by the prefixes or users with a rule.
 const MAX_ROWS: usize = 10_000;
@@ -34,7 +34,9 @@ impl Service {
 
     async fn users_by_requests(&self) -> Result<Vec<UserInfo>, ServiceError> {
         let snapshot = self.store.snapshot();
-        let blocks = long_read(None, move || Ok(user_rules(&snapshot, UserRule::Block)?)).await?;
+        let blocks = self
+            .long_read(move || Ok(user_rules(&snapshot, UserRule::Block)?))
+            .await?;
         let mut users = BTreeMap::<String, UserInfo>::new();
         for (user, since_ms) in blocks {
             users.entry(user).or_default().blocked_at = Some(to_api::time(since_ms));

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Caller, Features, NodeNames, Page, PageBuilder, PageRequest, Reader, Service, ServiceError,
-    Session, data::to_api, long_read,
+    Session, data::to_api,
 };
 
 /// Maximum number of bytes of a field's name in a cursor. The longest key and the longest name
@@ -135,18 +135,19 @@ impl Service {
         }
         let reader = self.read_entity(caller, session, &id).await?;
         let list = ConflictList::new(self, caller, after).await?;
-        long_read(caller.account(), move || {
-            let mut page = PageBuilder::new(request.limit);
-            if list
-                .add_item(&mut page, &id, &reader.entity(&id)?, reader.now_ms)
-                .is_none()
-            {
-                let detail = format!("there is no such item in {}", id.collection());
-                return Err(ServiceError::NotFound(detail));
-            }
-            page.finish()
-        })
-        .await
+        caller
+            .long_read(move || {
+                let mut page = PageBuilder::new(request.limit);
+                if list
+                    .add_item(&mut page, &id, &reader.entity(&id)?, reader.now_ms)
+                    .is_none()
+                {
+                    let detail = format!("there is no such item in {}", id.collection());
+                    return Err(ServiceError::NotFound(detail));
+                }
+                page.finish()
+            })
+            .await
     }
 }
 

@@ -9,7 +9,7 @@ use grapevine_model::{
 };
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 
-use crate::{Caller, Service, ServiceError, Session, ViewSource, long_read};
+use crate::{Caller, Service, ServiceError, Session, ViewSource};
 
 /// The parts of a file. Reading one may block.
 ///
@@ -45,24 +45,27 @@ impl Service {
             .await?;
         let views = self.view_source(needs);
         let now_ms = self.now_ms();
-        long_read(caller.account(), move || {
-            let entity = views.view()?.entity(&record)?.unwrap_or_default();
-            let info = Map::read(&entity, now_ms)
-                .and_then(|map| FileInfo::find(&map.to_json().into(), &key))
-                .filter(|info| info.sha256.len() == 2 * SHA256_OUTPUT_LEN)
-                .ok_or_else(|| {
-                    let record = record.key();
-                    ServiceError::NotFound(format!("the record {record} does not name this file"))
-                })?;
-            Ok(FileContent {
-                info,
-                views,
-                now_ms,
-                offset: 0,
-                hash: Context::new(&SHA256),
+        caller
+            .long_read(move || {
+                let entity = views.view()?.entity(&record)?.unwrap_or_default();
+                let info = Map::read(&entity, now_ms)
+                    .and_then(|map| FileInfo::find(&map.to_json().into(), &key))
+                    .filter(|info| info.sha256.len() == 2 * SHA256_OUTPUT_LEN)
+                    .ok_or_else(|| {
+                        let record = record.key();
+                        ServiceError::NotFound(format!(
+                            "the record {record} does not name this file"
+                        ))
+                    })?;
+                Ok(FileContent {
+                    info,
+                    views,
+                    now_ms,
+                    offset: 0,
+                    hash: Context::new(&SHA256),
+                })
             })
-        })
-        .await
+            .await
     }
 }
 
@@ -71,7 +74,9 @@ impl FileContent {
     pub async fn verify(&self, caller: &Caller) -> Result<(), ServiceError> {
         let mut rest = self.clone();
         while rest.offset < rest.info.size {
-            rest = long_read(caller.account(), move || rest.read_part().map(|_| rest)).await?;
+            rest = caller
+                .long_read(move || rest.read_part().map(|_| rest))
+                .await?;
         }
         rest.check_hash()
     }

@@ -22,7 +22,6 @@ use crate::{
     Caller, ChangeItem, ChangesRead, Coordinator, CutView, Features, PositionError, Positions,
     Service, ServiceError,
     data::{maps::reads::map_change, to_api, topics::listed_message},
-    long_read,
     offline::signer::VersionSigner,
     read::long_read::{begin_remote_read, replica_read},
 };
@@ -52,18 +51,19 @@ impl Service {
                     .await
             });
             let page = replica_read(caller.account(), read).await?;
-            return long_read(caller.account(), move || Ok(render(page))).await;
+            return caller.long_read(move || Ok(render(page))).await;
         }
         let positions = Arc::clone(self.checkpoints.positions());
-        long_read(caller.account(), move || {
-            Ok(render(
-                positions.read(&view, position, since, budget, &selection)?,
-            ))
-        })
-        .await
+        caller
+            .long_read(move || {
+                Ok(render(
+                    positions.read(&view, position, since, budget, &selection)?,
+                ))
+            })
+            .await
     }
 
-    /// Reads the page of changes after `since`, on the thread of a [`long_read`]. Without a
+    /// Reads the page of changes after `since`, on the thread of a long read. Without a
     /// layout, the last page ends at `position`.
     pub fn read_changes_blocking(
         &self,

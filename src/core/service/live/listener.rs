@@ -21,9 +21,7 @@ use super::{
     message_backlog::{BacklogStart, MessageBacklog},
     messages::PAGE,
 };
-use crate::{
-    Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, access, long_read,
-};
+use crate::{Caller, ChangesRead, CutView, Filter, PositionError, Service, ServiceError, access};
 
 /// The missed changes that are still to be sent.
 enum Backlog {
@@ -146,7 +144,7 @@ impl Service {
                     let start = BacklogStart::Position(positions.cut(&view, since.upto())?);
                     MessageBacklog::new(&view, &topic, start)
                 };
-                Backlog::Messages(long_read(listener.caller.account(), find).await?)
+                Backlog::Messages(listener.caller.long_read(find).await?)
             }
             (None, Some(from)) => {
                 let first = topic.message_id(&MessageId::first_at(from));
@@ -266,7 +264,7 @@ impl Listener {
                 let view = now.clone();
                 let topic = topic.clone();
                 let find = move || MessageBacklog::new(&view, &topic, BacklogStart::Sent(seen));
-                Backlog::Messages(long_read(self.caller.account(), find).await?)
+                Backlog::Messages(self.caller.long_read(find).await?)
             }
         };
         self.sent = SendCursor::at(&now, &self.subject, &self.service);

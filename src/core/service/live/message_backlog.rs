@@ -11,7 +11,7 @@ use grapevine_store::Snapshot;
 
 use super::messages::{MessageRange, PAGE, first_key, message_item, missed_ids, scan_page};
 use crate::{
-    Caller, ChangeItem, Coordinator, CutView, Service, ServiceError, long_read,
+    Caller, ChangeItem, Coordinator, CutView, Service, ServiceError,
     read::long_read::replica_read,
     sharding::{MessagesCall, require_base},
 };
@@ -91,17 +91,18 @@ impl MessageBacklog {
         match self {
             Self::Ids(ids) => {
                 let snapshot = snapshot_with_topic()?;
-                long_read(caller.account(), move || Ok(look_up(&snapshot, ids))).await
+                caller.long_read(move || Ok(look_up(&snapshot, ids))).await
             }
             Self::Scan { seen, from } => {
                 let snapshot = snapshot_with_topic()?;
-                long_read(caller.account(), move || {
-                    let range = MessageRange::after(&topic, &seen);
-                    let (items, next) = scan_page(&snapshot, range, &from.0, from.1)?;
-                    let next = next.map(|key| (key, true));
-                    Ok((items, next.map(|from| Self::Scan { seen, from })))
-                })
-                .await
+                caller
+                    .long_read(move || {
+                        let range = MessageRange::after(&topic, &seen);
+                        let (items, next) = scan_page(&snapshot, range, &from.0, from.1)?;
+                        let next = next.map(|key| (key, true));
+                        Ok((items, next.map(|from| Self::Scan { seen, from })))
+                    })
+                    .await
             }
             Self::Remote(call) => {
                 let service = service.shared().ok_or_else(ServiceError::closing)?;

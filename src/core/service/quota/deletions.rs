@@ -9,7 +9,7 @@ use grapevine_model::{EntityId, PartitionSet};
 use grapevine_store::visit_deletions;
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError, long_read};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 
 /// Admins and backends can write under a prefix beyond its limits. So its deletions count again
 /// above this multiple of them. The margin is for tombstones that are larger than their data.
@@ -36,7 +36,7 @@ impl Handler<DeletionsCall> for Service {
         let defaults = self.settings.quota;
         let snapshot = self.store.snapshot();
         snapshot.require(call.partitions)?;
-        long_read(None, move || {
+        self.long_read(move || {
             let max_exempt_bytes = |prefix: &String| {
                 // A lower quota must not turn the earlier deletions against the others.
                 let custom = prefixes.overrides.bytes.get(prefix);

@@ -7,7 +7,7 @@ use grapevine_model::{PartitionSet, Usage};
 use grapevine_store::visit_usage;
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError, long_read};
+use crate::{Call, Handler, Service, ServiceCall, ServiceError};
 
 /// A replica must respond before the call times out, so a call reads only so many partitions.
 const PARTITIONS_PER_CALL: usize = 32;
@@ -35,7 +35,7 @@ impl Handler<UsageCall> for Service {
         let defaults = self.settings.quota;
         let snapshot = self.store.snapshot();
         snapshot.require(call.partitions)?;
-        long_read(None, move || {
+        self.long_read(move || {
             let quotas = &prefixes.overrides.bytes;
             let mut totals: BTreeMap<String, Usage> = quotas
                 .keys()

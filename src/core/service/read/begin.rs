@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     Caller, Coordinator, CounterCommand, DataView, Reader, Service, ServiceError, Session,
     access::LimitKind,
-    long_read, read_set,
+    read_set,
     sharding::{ClusterRows, Commits},
     write::{Reply, Write},
 };
@@ -195,7 +195,7 @@ impl Service {
             let reader = self.reader(caller, view);
             let read = move || reader.corrected_counter(&id);
             if caller.is_user() {
-                return long_read(caller.account(), read).await;
+                return caller.long_read(read).await;
             }
             return run_blocking(read).await.map_err(ServiceError::internal)?;
         }

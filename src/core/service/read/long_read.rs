@@ -2,12 +2,12 @@
 
 use std::{
     cell::RefCell,
-    sync::{Arc, LazyLock},
-    thread::available_parallelism,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use grapevine_store::run_blocking;
+use futures_util::future::BoxFuture;
+use grapevine_store::{Erased, run_blocking};
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -15,22 +15,10 @@ use tokio::{
 
 use crate::{ServiceError, access::Account};
 
-/// Long reads run a few at a time. One core stays free for writes, peers and short requests,
-/// however many lists are requested at once.
-static LONG_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
-    let processors = available_parallelism().map_or(1, usize::from);
-    Arc::new(Semaphore::new(processors.saturating_sub(1).max(1)))
-});
-
-/// Users have their own permits, and each user takes one at a time. So a short list runs beside the
-/// long list of another user, even on a small machine.
-static USER_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
-    let cores = available_parallelism().map_or(1, usize::from);
-    Arc::new(Semaphore::new(cores.saturating_sub(1).max(4)))
-});
-
-/// Long reads that wait for other nodes use no core, so many more of them can run.
-static REMOTE_READS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(32)));
+/// Long reads that wait for other nodes use no core, so many of them can run.
+const MAX_REMOTE_READS: usize = 32;
+/// Even on a small machine, a short list runs beside the long list of another user.
+const MIN_USER_READS: usize = 4;
 
 /// The disk and the replicas also work for a long read. So its user pays for a part of its
 /// duration, beside its CPU time. The other part may be the network, or the work of other clients.
@@ -40,7 +28,14 @@ const MAX_CHARGED_WAIT: Duration = Duration::from_millis(200);
 
 thread_local! {
     /// The permit of the long read that runs on this thread.
-    static PERMIT: RefCell<Option<OwnedSemaphorePermit>> = const { RefCell::new(None) };
+    static PERMIT: RefCell<Option<ReadPermit>> = const { RefCell::new(None) };
+}
+
+/// The permit of a running read.
+struct ReadPermit {
+    current: OwnedSemaphorePermit,
+    /// Gives the permit that replaces `current` when the read begins to wait for other nodes.
+    remote: Arc<Semaphore>,
 }
 
 /// Releases the permit of this thread when it is dropped, also after a panic.
@@ -58,43 +53,82 @@ pub(crate) fn begin_remote_read(runtime: &Handle) -> Result<(), ServiceError> {
     PERMIT.with_borrow_mut(|permit| {
         let outside = || ServiceError::internal("a row of another node was not fetched in advance");
         let permit = permit.as_mut().ok_or_else(outside)?;
-        if !Arc::ptr_eq(permit.semaphore(), &REMOTE_READS) {
-            let remote = runtime.block_on(Arc::clone(&REMOTE_READS).acquire_owned());
-            *permit = remote.map_err(ServiceError::internal)?;
+        if !Arc::ptr_eq(permit.current.semaphore(), &permit.remote) {
+            let remote = runtime.block_on(Arc::clone(&permit.remote).acquire_owned());
+            permit.current = remote.map_err(ServiceError::internal)?;
         }
         Ok(())
     })
 }
 
-/// Runs `read`, which may block, once it has a permit, and returns its result. With an `account`,
-/// it first waits for the turn of that user.
-pub async fn long_read<T: Send + 'static>(
-    account: Option<Arc<Account>>,
-    read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-) -> Result<T, ServiceError> {
-    let (permits, turn) = match &account {
-        Some(account) => (&*USER_READS, Some(account.long_reads.acquire().await)),
-        None => (&*LONG_READS, None),
-    };
-    let permit = Arc::clone(permits).acquire_owned().await;
-    let permit = permit.map_err(ServiceError::internal)?;
-    let read = run_blocking(move || {
-        PERMIT.set(Some(permit));
-        let _released = PermitGuard;
-        // A client that disconnects does not end the read, so it must not end the turn.
-        let _turn = turn;
-        let Some(account) = account else {
-            return read();
-        };
-        let start = Instant::now();
-        let result = account.long_reads.measure(read);
-        charge_wait(&account, start);
-        result
-    });
-    read.await.map_err(ServiceError::internal)?
+/// The permits for the long reads of one node.
+pub(crate) struct LongReads {
+    /// For the node itself, and for clients that are no users.
+    trusted: Arc<Semaphore>,
+    /// For users. Each user takes one at a time.
+    users: Arc<Semaphore>,
+    /// For reads that wait for other nodes.
+    remote: Arc<Semaphore>,
 }
 
-/// Like [`long_read`], for a read that only calls replicas. All clients share their permits.
+impl LongReads {
+    /// One of the `cores` stays free for writes, peers and short requests, however many lists are
+    /// requested at once.
+    pub(crate) fn new(cores: usize) -> Self {
+        let spare_cores = cores.saturating_sub(1);
+        Self {
+            trusted: Arc::new(Semaphore::new(spare_cores.max(1))),
+            users: Arc::new(Semaphore::new(spare_cores.max(MIN_USER_READS))),
+            remote: Arc::new(Semaphore::new(MAX_REMOTE_READS)),
+        }
+    }
+
+    /// Runs `read`, which may block, once it has a permit, and returns its result. With an
+    /// `account`, it first waits for the turn of that user.
+    pub(crate) fn run<T: Send + 'static>(
+        self: Arc<Self>,
+        account: Option<Arc<Account>>,
+        read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, ServiceError>> {
+        let read = self.run_erased(account, Box::new(|| read().map(Erased::new)));
+        Box::pin(async { read.await.map(Erased::into_inner) })
+    }
+
+    /// The part of [`Self::run`] that is compiled once for all reads.
+    fn run_erased(
+        self: Arc<Self>,
+        account: Option<Arc<Account>>,
+        read: Box<dyn FnOnce() -> Result<Erased, ServiceError> + Send>,
+    ) -> BoxFuture<'static, Result<Erased, ServiceError>> {
+        Box::pin(async move {
+            let (permits, turn) = match &account {
+                Some(account) => (&self.users, Some(account.long_reads.acquire().await)),
+                None => (&self.trusted, None),
+            };
+            let permit = Arc::clone(permits).acquire_owned().await;
+            let permit = ReadPermit {
+                current: permit.map_err(ServiceError::internal)?,
+                remote: Arc::clone(&self.remote),
+            };
+            let read = run_blocking(move || {
+                PERMIT.set(Some(permit));
+                let _released = PermitGuard;
+                // A client that disconnects does not end the read, so it must not end the turn.
+                let _turn = turn;
+                let Some(account) = account else {
+                    return read();
+                };
+                let start = Instant::now();
+                let result = account.long_reads.measure(read);
+                charge_wait(&account, start);
+                result
+            });
+            read.await.map_err(ServiceError::internal)?
+        })
+    }
+}
+
+/// Like [`LongReads::run`], for a read that only calls replicas. All clients share their permits.
 pub(crate) async fn replica_read<T: Send + 'static>(
     account: Option<Arc<Account>>,
     read: impl Future<Output = Result<T, ServiceError>> + Send + 'static,

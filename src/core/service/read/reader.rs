@@ -6,7 +6,7 @@ use grapevine_model::{Collection, EntityId};
 use grapevine_store::break_if;
 
 use crate::{
-    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError, data::to_api, long_read,
+    Caller, DataView, Page, PageBuilder, PageRequest, ServiceError, data::to_api,
     write::idempotency::with_corrections,
 };
 
@@ -38,12 +38,14 @@ impl Reader {
         limit: usize,
         read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        long_read(self.caller.account(), move || {
-            let rows = limit.saturating_add(EXTRA_ROWS);
-            let complete = self.view.read_ahead(rows, || read(&self))?;
-            complete.unwrap_or_else(|| read(&self))
-        })
-        .await
+        let caller = self.caller.clone();
+        caller
+            .long_read(move || {
+                let rows = limit.saturating_add(EXTRA_ROWS);
+                let complete = self.view.read_ahead(rows, || read(&self))?;
+                complete.unwrap_or_else(|| read(&self))
+            })
+            .await
     }
 
     /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use grapevine_config::AuditLog;
 use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope};
 use grapevine_util::clock::WallClock;
@@ -10,6 +11,7 @@ use crate::{
     AuditEntry, RequestSource, ServiceError, WriteTracker,
     access::{AccessEnded, Account, Guard, LimitExceeded, LimitKind, Principal, SharePermit},
     audit,
+    read::long_read::LongReads,
 };
 
 /// A client that was admitted, with its rights. Every operation of the service checks them.
@@ -22,6 +24,7 @@ pub struct Caller {
     /// Streams and long responses have a clone of their caller, so they count until they end.
     pub(crate) connection: Option<Arc<SharePermit>>,
     pub(crate) guard: Arc<Guard>,
+    pub(crate) long_reads: Arc<LongReads>,
     pub(crate) clock: Arc<dyn WallClock>,
     /// The changes that the audit log records.
     pub(crate) audit: AuditLog,
@@ -55,6 +58,15 @@ impl Caller {
     #[must_use]
     pub fn account(&self) -> Option<Arc<Account>> {
         self.account.clone()
+    }
+
+    /// Runs `read`, which may block, on a thread of its own. A node runs only a few such reads at
+    /// once, and one for each user.
+    pub fn long_read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, ServiceError>> {
+        self.long_reads.clone().run(self.account(), read)
     }
 
     /// Returns an empty permit for the client's share of a budget. It limits only users.

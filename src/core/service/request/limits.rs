@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    thread::available_parallelism,
     time::{Duration, Instant},
 };
 
@@ -14,12 +15,17 @@ use tokio::sync::Semaphore;
 use crate::{
     Caller,
     access::{FairPermit, FairSemaphore},
+    read::long_read::LongReads,
 };
 
 /// The maximum number of reads that wait for counters at once.
 const MAX_WAITING_FOR_COUNTERS: usize = 2_048;
 /// The maximum number of requests that may wait at once for writes of their sessions.
 const MAX_WAITING_REQUESTS: usize = 512;
+/// The maximum number of pages of changes that a replica reads at once.
+const MAX_CHANGE_READS: usize = 4;
+/// The maximum number of threads on which a replica reads rows for other nodes.
+const MAX_ROW_READS: usize = 16;
 /// The time between two questions to the peers while requests wait.
 pub(crate) const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
 /// On a metered node, that time doubles up to this limit while the writes do not come.
@@ -39,16 +45,29 @@ pub(crate) struct Limits {
     pub(crate) bundle_imports: Semaphore,
     /// Allows one backup at a time, because each pins a snapshot.
     pub(crate) backups: Arc<Semaphore>,
+    /// For lists, and other reads that block.
+    pub(crate) long_reads: Arc<LongReads>,
+    /// For the changes that other nodes request. So long lists do not delay live streams.
+    pub(crate) change_reads: Arc<Semaphore>,
+    /// For the rows that other nodes request.
+    pub(crate) row_reads: Arc<Semaphore>,
+    /// For the threads that prepare the commands of batches: one for each core.
+    pub(crate) preparations: Arc<Semaphore>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
+        let cores = available_parallelism().map_or(1, usize::from);
         Self {
             sessions: FairSemaphore::new(MAX_WAITING_REQUESTS),
             sync_throttle: Mutex::default(),
             counters: FairSemaphore::new(MAX_WAITING_FOR_COUNTERS),
             bundle_imports: Semaphore::new(1),
             backups: Arc::new(Semaphore::new(1)),
+            long_reads: Arc::new(LongReads::new(cores)),
+            change_reads: Arc::new(Semaphore::new(MAX_CHANGE_READS)),
+            row_reads: Arc::new(Semaphore::new(MAX_ROW_READS)),
+            preparations: Arc::new(Semaphore::new(cores)),
         }
     }
 }

@@ -24,11 +24,6 @@ use crate::{Call, CallError, Handler, Service, ServiceCall, ServiceError};
 
 /// Each further round of calls for one page covers this many times more writes.
 const ROUND_GROWTH: u64 = 4;
-/// Maximum number of pages of changes that a replica reads at once.
-const MAX_CHANGE_READS: usize = 4;
-
-/// Changes have permits of their own, so that long lists do not delay live streams.
-static CHANGE_READS: Semaphore = Semaphore::const_new(MAX_CHANGE_READS);
 
 /// The start of a page: the part of a `PageCursor` that concerns the log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -139,7 +134,10 @@ impl Handler<ChangesCall> for Service {
         let snapshot = self.store.snapshot();
         let positions = Arc::clone(self.checkpoints.positions());
         let store = self.store.identity().store_id;
-        change_read(move || call.read(&snapshot, &*positions.horizon(&snapshot)?, store)).await
+        change_read(&self.limits.change_reads, move || {
+            call.read(&snapshot, &*positions.horizon(&snapshot)?, store)
+        })
+        .await
     }
 }
 
@@ -198,9 +196,10 @@ impl ChangesCall {
 
 /// Runs `read`, which may block, on a replica.
 pub(super) async fn change_read<T: Send + 'static>(
+    permits: &Arc<Semaphore>,
     read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let permit = CHANGE_READS.acquire().await;
+    let permit = Arc::clone(permits).acquire_owned().await;
     let permit = permit.map_err(ServiceError::internal)?;
     let read = run_blocking(move || (read(), permit).0);
     read.await.map_err(ServiceError::internal)?

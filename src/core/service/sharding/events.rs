@@ -65,7 +65,7 @@ impl Handler<EventsCall> for Service {
         let features = self.features.clone();
         let signer = self.signer.clone();
         let now_ms = self.now_ms();
-        change_read(move || {
+        change_read(&self.limits.change_reads, move || {
             let base = base.to_cut();
             let events = large.into_iter().filter_map(|(id, entity)| {
                 let vector = base.vector(id.partition());

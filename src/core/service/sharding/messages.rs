@@ -73,7 +73,7 @@ impl Handler<MessagesCall> for Service {
         let snapshot = self.store.snapshot();
         require_writes(&snapshot, partitions, &needs)?;
         let positions = self.checkpoints.positions().clone();
-        change_read(move || {
+        change_read(&self.limits.change_reads, move || {
             let range = MessageRange {
                 topic: &topic,
                 seen: &call.seen,

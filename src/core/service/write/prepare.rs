@@ -1,9 +1,6 @@
 //! Prepares the commands of a batch on all cores, so that the one writer thread has less to do.
 
-use std::{
-    sync::{Arc, LazyLock},
-    thread::available_parallelism,
-};
+use std::sync::Arc;
 
 use grapevine_model::Schema;
 use grapevine_store::{Snapshot, run_blocking};
@@ -16,9 +13,6 @@ use crate::{Caller, Service, ServiceError};
 const MIN_COMMANDS: usize = 16;
 /// Concurrent batches take turns after this many items.
 const ITEMS_PER_TASK: usize = 128;
-
-static CORES: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
 
 impl Service {
     /// Returns `writes` in their order, with prepared commands where possible.
@@ -44,7 +38,7 @@ impl Service {
         let context = self.context(caller)?.request;
         let snapshot = self.store.snapshot();
         let schema = self.store.schema();
-        map_in_tasks(writes, move |mut entry| {
+        map_in_tasks(&self.limits.preparations, writes, move |mut entry| {
             if let Ok(write) = &mut entry {
                 prepare(write, &snapshot, schema, &context);
             }
@@ -74,6 +68,7 @@ fn prepare(write: &mut Write, snapshot: &Snapshot, schema: &Schema, context: &Re
 
 /// Converts `items` on all cores, and returns the results in their order.
 async fn map_in_tasks<T: Send + 'static, U: Send + 'static>(
+    cores: &Arc<Semaphore>,
     items: Vec<T>,
     convert: impl Fn(T) -> U + Send + Sync + 'static,
 ) -> Result<Vec<U>, ServiceError> {
@@ -82,7 +77,8 @@ async fn map_in_tasks<T: Send + 'static, U: Send + 'static>(
     let mut items = items.into_iter();
     let mut tasks = Vec::new();
     while !items.as_slice().is_empty() {
-        let permit = CORES.acquire().await.map_err(ServiceError::internal)?;
+        let permit = Arc::clone(cores).acquire_owned().await;
+        let permit = permit.map_err(ServiceError::internal)?;
         let chunk: Vec<T> = items.by_ref().take(ITEMS_PER_TASK).collect();
         let convert = Arc::clone(&convert);
         tasks.push(run_blocking(move || {

@@ -4,9 +4,7 @@
 use grapevine_api::{ImportUndoReport, KeptContact};
 use grapevine_contacts_model::ImportId;
 use grapevine_model::{Collection, PartitionSet, Role};
-use grapevine_service::{
-    Caller, Page, PageRequest, Reply, ServiceError, Session, Write, Writes, long_read,
-};
+use grapevine_service::{Caller, Page, PageRequest, Reply, ServiceError, Session, Write, Writes};
 use uuid::Uuid;
 
 use crate::{
@@ -30,14 +28,15 @@ impl Contacts {
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let reader = self.read(caller, session).await?;
-        long_read(caller.account(), move || {
-            let after = request.after.as_deref();
-            let (imports, next) = list_imports(&reader.view, after, request.limit)?;
-            let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
-            let items = items.map_err(ServiceError::internal)?;
-            Ok(Page { items, next })
-        })
-        .await
+        caller
+            .long_read(move || {
+                let after = request.after.as_deref();
+                let (imports, next) = list_imports(&reader.view, after, request.limit)?;
+                let items: Result<_, _> = imports.iter().map(serde_json::to_vec).collect();
+                let items = items.map_err(ServiceError::internal)?;
+                Ok(Page { items, next })
+            })
+            .await
     }
 
     /// Moves the contacts that an import created to the trash, unless somebody has changed them.
@@ -60,7 +59,7 @@ impl Contacts {
             caller.check_valid()?;
             let reader = self.read(caller, &session).await?;
             let read = move || imported_contacts(&reader.view, import, &after, CONTACTS_PER_BATCH);
-            let ids = long_read(caller.account(), move || Ok(read()?)).await?;
+            let ids = caller.long_read(move || Ok(read()?)).await?;
             after = match ids.last() {
                 Some(last) => last.clone(),
                 None => break,
@@ -89,10 +88,9 @@ impl Contacts {
     ) -> Result<ImportId, ServiceError> {
         let reader = self.read(caller, session).await?;
         if let Ok(import) = Uuid::try_parse(id).map(ImportId::from)
-            && long_read(caller.account(), move || {
-                Ok(has_import(&reader.view, import)?)
-            })
-            .await?
+            && caller
+                .long_read(move || Ok(has_import(&reader.view, import)?))
+                .await?
         {
             return Ok(import);
         }

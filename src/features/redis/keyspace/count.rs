@@ -12,7 +12,7 @@ use grapevine_model::{
 use grapevine_store::{Rows, Snapshot, Table, break_if, has_key, require_intact};
 use serde::{Deserialize, Serialize};
 
-use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError, long_read};
+use grapevine_service::{Call, Caller, Handler, Service, ServiceCall, ServiceError};
 
 use super::lookup::{KeyData, KeyEntities, LookupScope};
 
@@ -45,7 +45,7 @@ impl Handler<CountKeys> for Service {
             .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
         let now_ms = self.now_ms();
-        let expired = long_read(None, move || count_expired(&snapshot, now_ms, partitions));
+        let expired = self.long_read(move || count_expired(&snapshot, now_ms, partitions));
         Ok(stored.saturating_sub(expired.await?))
     }
 }

@@ -22,7 +22,7 @@ use tokio::{
 use super::{plan, topic_cutoffs::TopicCutoffs};
 use crate::{
     Caller, Command, Features, Reader, RecoverCommand, Reply, Service, ServiceError, Session,
-    Write, Writes, data::sets::with_lifetimes, long_read,
+    Write, Writes, data::sets::with_lifetimes,
 };
 
 /// The number of rows that the search for outdated copies first fetches from other nodes.
@@ -114,9 +114,8 @@ impl Recovery<'_> {
             let retention = service.settings.retention;
             let features = service.features.clone();
             let overwrite = self.options.overwrite;
-            let planned = long_read(None, move || {
-                plan_chunk(&reader, &features, chunk, retention, overwrite)
-            });
+            let planned = service
+                .long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
             self.commit(planned.await?, &session, &mut written, &mut report)
                 .await?;
         }
@@ -194,7 +193,7 @@ impl Service {
             return Ok(());
         };
         let data = self.view()?;
-        let writes = long_read(None, move || {
+        let writes = self.long_read(move || {
             let outdated = || rules.outdated_copies(&data);
             data.read_ahead(COPIES_READ_AHEAD, outdated)?
                 .unwrap_or_else(outdated)

@@ -10,7 +10,7 @@ use grapevine_store::EntityRow;
 use super::{list_members, no_set, read_set, set_tag};
 use crate::{
     Caller, Page, PageBuilder, PageRequest, Preconditions, Reader, Service, ServiceError, Session,
-    SetCommand, Tag, Write, data::to_api, long_read,
+    SetCommand, Tag, Write, data::to_api,
 };
 
 impl Reader {
@@ -48,27 +48,28 @@ impl Reader {
         {
             return Err(ServiceError::foreign_cursor());
         }
-        long_read(self.caller.account(), move || {
-            let state = read_set(&self.view, &key, self.now_ms)?;
-            if state.size() == 0 {
-                return Ok(Page::default());
-            }
-            let mut page = PageBuilder::new(limit);
-            let mut take = |id: EntityId, row: EntityRow<'_>| {
-                page.take(id.key(), || {
-                    if row.is_hidden() {
-                        return Ok(None);
-                    }
-                    let entity = row.read()?;
-                    let member = Member::read(id.key(), &entity);
-                    let member = member.filter(|_| state.contains(&entity));
-                    member.as_ref().map(&render).transpose()
-                })
-            };
-            list_members(&self.view, &key, after.as_deref(), &mut take)?;
-            page.finish()
-        })
-        .await
+        self.caller
+            .long_read(move || {
+                let state = read_set(&self.view, &key, self.now_ms)?;
+                if state.size() == 0 {
+                    return Ok(Page::default());
+                }
+                let mut page = PageBuilder::new(limit);
+                let mut take = |id: EntityId, row: EntityRow<'_>| {
+                    page.take(id.key(), || {
+                        if row.is_hidden() {
+                            return Ok(None);
+                        }
+                        let entity = row.read()?;
+                        let member = Member::read(id.key(), &entity);
+                        let member = member.filter(|_| state.contains(&entity));
+                        member.as_ref().map(&render).transpose()
+                    })
+                };
+                list_members(&self.view, &key, after.as_deref(), &mut take)?;
+                page.finish()
+            })
+            .await
     }
 
     /// Lists the sets that have members.

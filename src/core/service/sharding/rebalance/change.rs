@@ -116,7 +116,7 @@ async fn spread(
         leaving.extend(earlier_leavers(&survey)?);
     }
     plan::check_features(&survey, &leaving)?;
-    let mut layout = plan::spread(&survey, body.replication_factor, &leaving).await?;
+    let mut layout = plan::spread(service, &survey, body.replication_factor, &leaving).await?;
     layout.accepted_loss = lost;
     let mut plan = plan::moves(&survey, &layout, lost)?;
     if body.dry_run {

@@ -7,7 +7,7 @@ use grapevine_model::{
 use uuid::Uuid;
 
 use super::survey::{Survey, layout_member, numbers, refusal};
-use crate::{Capacity, ServiceError, long_read};
+use crate::{Capacity, Service, ServiceError};
 
 const BYTES_PER_MIB: u64 = 1 << 20;
 
@@ -16,6 +16,7 @@ const BYTES_PER_MIB: u64 = 1 << 20;
 /// If owners were only removed, or one is absent, this is a *repair*: it makes the missing copies
 /// and moves nothing else.
 pub(super) async fn spread(
+    service: &Service,
     survey: &Survey,
     replication_factor: Option<u8>,
     leaving: &[Uuid],
@@ -65,13 +66,18 @@ pub(super) async fn spread(
         && previous
             .as_ref()
             .is_some_and(|layout| only_loses_owners(layout, &members));
-    long_read(None, move || {
-        Layout::compute(&members, copies, previous.as_ref(), &limits).map_err(|error| match error {
-            PlacementError::ReplicationFactor => ServiceError::invalid(FIELD, error.to_string()),
-            _ => refusal(error.to_string()),
+    service
+        .long_read(move || {
+            Layout::compute(&members, copies, previous.as_ref(), &limits).map_err(|error| {
+                match error {
+                    PlacementError::ReplicationFactor => {
+                        ServiceError::invalid(FIELD, error.to_string())
+                    }
+                    _ => refusal(error.to_string()),
+                }
+            })
         })
-    })
-    .await
+        .await
 }
 
 fn only_loses_owners(previous: &Layout, members: &[(LayoutMember, PartitionSet)]) -> bool {

@@ -7,7 +7,7 @@ use grapevine_cluster::{Member, MemberList, MemberStatus, Route};
 use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet, StoredLayout};
 use tokio::time::{Instant, sleep};
 
-use crate::{Capacity, CapacityCall, Service, ServiceError, long_read};
+use crate::{Capacity, CapacityCall, Service, ServiceError};
 
 /// The longest wait until a stored layout is on all members, or in the shard map of this node.
 pub(super) const LAYOUT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ impl Survey {
 
     async fn ask_all(service: &Service) -> Result<Self, ServiceError> {
         let member_list = MemberList::new(service.store().clone());
-        let list = long_read(None, move || Ok(member_list.read()?)).await?;
+        let list = service.long_read(move || Ok(member_list.read()?)).await?;
         if let Some(replica) = list.unreadable.first() {
             return Err(refusal(format!(
                 "the entry of the member {replica} has not arrived in full; try again later, or \

@@ -1,7 +1,7 @@
 //! The rows of the whole cluster, for one request.
 //!
 //! A read of a row that is not in the cache blocks until a replica has sent it. That is allowed
-//! only in a [`long_read`](crate::long_read()). Other code *speculates*: it runs as if such rows
+//! only in a long read (`Caller::long_read`). Other code *speculates*: it runs as if such rows
 //! did not exist, fetches all that it missed in one round of calls, and runs again.
 
 use std::{

@@ -11,7 +11,6 @@ use grapevine_store::{
     require_intact_range, require_intact_row, run_blocking,
 };
 use grapevine_util::codec;
-use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{
@@ -31,9 +30,6 @@ const MAX_RESPONSE_BYTES: usize = 4 * 1_024 * 1_024;
 const MAX_SKIPPED_ROWS: usize = 50_000;
 /// A call for at most this many single rows runs without a thread of its own.
 const MAX_INLINE_ROWS: usize = 4;
-
-/// Limits the calls that have a thread of their own.
-static REPLICA_READS: Semaphore = Semaphore::const_new(16);
 
 impl RowReplicas for Service {
     fn router(&self) -> &Router {
@@ -70,7 +66,7 @@ impl Handler<RowsCall> for Service {
         if call.queries.len() <= MAX_INLINE_ROWS && call.queries.iter().all(is_get) {
             return Ok(call.read(&self.store.snapshot(), schema)?);
         }
-        let permit = REPLICA_READS.acquire().await;
+        let permit = self.limits.row_reads.clone().acquire_owned().await;
         let snapshot = self.store.snapshot();
         let pages = run_blocking(move || {
             let _permit = permit;

@@ -11,7 +11,7 @@ use crate::{
     Call, Caller, Handler, Page, PageRequest, RequiredWrites, Service, ServiceCall, ServiceError,
     Session,
     data::{maps::reads::checked_entry, to_api},
-    read::long_read::{long_read, replica_read},
+    read::long_read::replica_read,
     sharding::wait_for_required,
 };
 
@@ -182,37 +182,38 @@ impl Service {
         let schemas = self.schemas.clone();
         let signer = self.signer.clone();
         let stats = self.query_stats.clone();
-        long_read(caller.account(), move || {
-            let snapshot = store.snapshot();
-            snapshot.require(call.partitions)?;
-            let schemas = schemas.get(&snapshot)?;
-            let intact = call.skips_damaged.then(|| snapshot.without_damaged());
-            let render = |id: &EntityId, entity: &Entity, map: &Map<'_>| {
-                if call.query.only_invalid
-                    && (!schemas.applies_to(id.key())
-                        || schemas.errors(id.key(), &map.to_json().into())?.is_empty())
-                {
-                    return Ok(None);
-                }
-                if call.is_count {
-                    return Ok(Some(Bytes::new()));
-                }
-                let entry = checked_entry(&signer, &schemas, id, entity, map);
-                to_api::json(&entry).map(|json| Some(Bytes::from(json)))
-            };
-            let search = Search {
-                snapshot: intact.as_ref().unwrap_or(&*snapshot),
-                partitions: call.partitions,
-                query: &call.query,
-                rights: call.rights.as_deref(),
-                now_ms: call.now_ms,
-                render: &render,
-                stats: &stats,
-                matches: call.page,
-                cost: 0,
-            };
-            search.run(&call.ranges)
-        })
-        .await
+        caller
+            .long_read(move || {
+                let snapshot = store.snapshot();
+                snapshot.require(call.partitions)?;
+                let schemas = schemas.get(&snapshot)?;
+                let intact = call.skips_damaged.then(|| snapshot.without_damaged());
+                let render = |id: &EntityId, entity: &Entity, map: &Map<'_>| {
+                    if call.query.only_invalid
+                        && (!schemas.applies_to(id.key())
+                            || schemas.errors(id.key(), &map.to_json().into())?.is_empty())
+                    {
+                        return Ok(None);
+                    }
+                    if call.is_count {
+                        return Ok(Some(Bytes::new()));
+                    }
+                    let entry = checked_entry(&signer, &schemas, id, entity, map);
+                    to_api::json(&entry).map(|json| Some(Bytes::from(json)))
+                };
+                let search = Search {
+                    snapshot: intact.as_ref().unwrap_or(&*snapshot),
+                    partitions: call.partitions,
+                    query: &call.query,
+                    rights: call.rights.as_deref(),
+                    now_ms: call.now_ms,
+                    render: &render,
+                    stats: &stats,
+                    matches: call.page,
+                    cost: 0,
+                };
+                search.run(&call.ranges)
+            })
+            .await
     }
 }
