@@ -15,6 +15,7 @@ COPY docs docs
 COPY clients clients
 COPY benches benches
 COPY examples examples
+COPY tests/support tests/support
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
     cargo build --release --locked --features otlp --bin grapevine \

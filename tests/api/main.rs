@@ -1,8 +1,7 @@
 //! The HTTP API of a node, over a real connection: every status, every limit, every kind of bad
 //! input, and who may do what.
 
-#[path = "../support/mod.rs"]
-mod support;
+use grapevine_test_support as support;
 
 mod access;
 mod carddav;

@@ -1,7 +1,6 @@
 //! The `grapevine` program: its settings, its commands, their output and their exit codes.
 
-#[path = "../support/mod.rs"]
-mod support;
+use grapevine_test_support as support;
 
 mod certificates;
 mod closed;

@@ -1,8 +1,7 @@
 //! Several nodes in one process: gossip, synchronization, secrets, sessions, clocks that the test
 //! controls, and peers that lie or do harm.
 
-#[path = "../support/mod.rs"]
-mod support;
+use grapevine_test_support as support;
 
 mod clients;
 mod data;

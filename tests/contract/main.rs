@@ -1,8 +1,7 @@
 //! Tests of the layers of the code, the API description and the formats of releases. They also
 //! check that no input makes a node panic.
 
-#[path = "../support/mod.rs"]
-mod support;
+use grapevine_test_support as support;
 
 mod architecture;
 mod build;

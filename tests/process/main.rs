@@ -5,8 +5,7 @@
 //! Three modules need Linux: `lock` reads `/proc`, `nemesis` uses network namespaces, and `sick`
 //! preloads a library.
 
-#[path = "../support/mod.rs"]
-mod support;
+use grapevine_test_support as support;
 
 mod balancer;
 mod crashes;

@@ -9,24 +9,24 @@ use serde_json::{Value, json};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An HTTP client that ignores the proxy variables of the person who runs the tests.
-pub(crate) fn http_client() -> Client {
+pub fn http_client() -> Client {
     let client = Client::builder().no_proxy().build();
     client.expect("the client can be built")
 }
 
 /// The reason why a request did not succeed, as a user's program would see it.
 #[derive(Debug)]
-pub(crate) struct RequestError(pub String);
+pub struct RequestError(pub String);
 
 /// A node, by its address.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeClient {
+pub struct NodeClient {
     url: String,
     http: Client,
 }
 
 impl NodeClient {
-    pub(crate) fn new(url: impl Into<String>) -> Self {
+    pub fn new(url: impl Into<String>) -> Self {
         let http = Client::builder()
             .timeout(REQUEST_TIMEOUT)
             .no_proxy()
@@ -39,7 +39,7 @@ impl NodeClient {
     }
 
     /// Sends a request and returns its response, whatever the status.
-    pub(crate) async fn send(
+    pub async fn send(
         &self,
         method: Method,
         path: &str,
@@ -56,7 +56,7 @@ impl NodeClient {
     }
 
     /// Sends a request and returns the body of a successful answer.
-    pub(crate) async fn bytes(
+    pub async fn bytes(
         &self,
         method: Method,
         path: &str,
@@ -76,7 +76,7 @@ impl NodeClient {
     }
 
     /// Sends a request with JSON and returns the JSON of a successful answer.
-    pub(crate) async fn json(
+    pub async fn json(
         &self,
         method: Method,
         path: &str,
@@ -95,11 +95,11 @@ impl NodeClient {
         serde_json::from_slice(&bytes).map_err(|error| RequestError(format!("{path}: {error}")))
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Value, RequestError> {
+    pub async fn get(&self, path: &str) -> Result<Value, RequestError> {
         self.json(Method::GET, path, None).await
     }
 
-    pub(crate) async fn put_kv(&self, key: &str, value: &str) -> Result<(), RequestError> {
+    pub async fn put_kv(&self, key: &str, value: &str) -> Result<(), RequestError> {
         let body = Some(("text/plain", value.as_bytes().to_vec()));
         self.bytes(Method::PUT, &format!("/v1/kv/{key}"), body)
             .await
@@ -107,7 +107,7 @@ impl NodeClient {
     }
 
     /// Returns `None` if the key does not exist.
-    pub(crate) async fn get_kv(&self, key: &str) -> Result<Option<String>, RequestError> {
+    pub async fn get_kv(&self, key: &str) -> Result<Option<String>, RequestError> {
         let path = format!("/v1/kv/{key}");
         let response = self.send(Method::GET, &path, None).await?;
         if response.status() == StatusCode::NOT_FOUND {
@@ -123,7 +123,7 @@ impl NodeClient {
         Ok(Some(text))
     }
 
-    pub(crate) async fn increment(&self, counter: &str, by: u64) -> Result<(), RequestError> {
+    pub async fn increment(&self, counter: &str, by: u64) -> Result<(), RequestError> {
         self.json(
             Method::POST,
             &format!("/v1/counters/{counter}/increment"),
@@ -133,7 +133,7 @@ impl NodeClient {
         .map(drop)
     }
 
-    pub(crate) async fn decrement(&self, counter: &str, by: u64) -> Result<(), RequestError> {
+    pub async fn decrement(&self, counter: &str, by: u64) -> Result<(), RequestError> {
         self.json(
             Method::POST,
             &format!("/v1/counters/{counter}/increment"),
@@ -144,7 +144,7 @@ impl NodeClient {
     }
 
     /// Increments with an idempotency key.
-    pub(crate) async fn increment_keyed(
+    pub async fn increment_keyed(
         &self,
         counter: &str,
         key: &str,
@@ -161,28 +161,23 @@ impl NodeClient {
     }
 
     /// Sets the external count of `writer`.
-    pub(crate) async fn tally(
-        &self,
-        counter: &str,
-        writer: &str,
-        value: u64,
-    ) -> Result<(), RequestError> {
+    pub async fn tally(&self, counter: &str, writer: &str, value: u64) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}/tallies/{writer}");
         let body = Some(json!({ "value": value }));
         self.json(Method::PUT, &path, body).await.map(drop)
     }
 
-    pub(crate) async fn reset(&self, counter: &str) -> Result<(), RequestError> {
+    pub async fn reset(&self, counter: &str) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}/reset");
         self.json(Method::POST, &path, None).await.map(drop)
     }
 
-    pub(crate) async fn delete_counter(&self, counter: &str) -> Result<(), RequestError> {
+    pub async fn delete_counter(&self, counter: &str) -> Result<(), RequestError> {
         let path = format!("/v1/counters/{counter}");
         self.bytes(Method::DELETE, &path, None).await.map(drop)
     }
 
-    pub(crate) async fn counter(&self, counter: &str) -> Result<i64, RequestError> {
+    pub async fn counter(&self, counter: &str) -> Result<i64, RequestError> {
         let path = format!("/v1/counters/{counter}");
         let response = self.get(&path).await?;
         response["value"]
@@ -191,7 +186,7 @@ impl NodeClient {
     }
 
     /// Creates a contact and returns its id.
-    pub(crate) async fn create_contact(&self, contact: Value) -> Result<String, RequestError> {
+    pub async fn create_contact(&self, contact: Value) -> Result<String, RequestError> {
         let response = self
             .json(Method::POST, "/v1/contacts", Some(contact))
             .await?;
@@ -201,27 +196,23 @@ impl NodeClient {
             .ok_or_else(|| RequestError(format!("no id in {response}")))
     }
 
-    pub(crate) async fn patch_contact(
-        &self,
-        id: &str,
-        patch: Value,
-    ) -> Result<Value, RequestError> {
+    pub async fn patch_contact(&self, id: &str, patch: Value) -> Result<Value, RequestError> {
         self.json(Method::PATCH, &format!("/v1/contacts/{id}"), Some(patch))
             .await
     }
 
-    pub(crate) async fn delete_contact(&self, id: &str) -> Result<(), RequestError> {
+    pub async fn delete_contact(&self, id: &str) -> Result<(), RequestError> {
         self.bytes(Method::DELETE, &format!("/v1/contacts/{id}"), None)
             .await
             .map(drop)
     }
 
-    pub(crate) async fn contact(&self, id: &str) -> Result<Value, RequestError> {
+    pub async fn contact(&self, id: &str) -> Result<Value, RequestError> {
         self.get(&format!("/v1/contacts/{id}")).await
     }
 
     /// Returns the items on all pages of a list.
-    pub(crate) async fn whole_list(&self, path: &str) -> Result<Vec<Value>, RequestError> {
+    pub async fn whole_list(&self, path: &str) -> Result<Vec<Value>, RequestError> {
         let mut items = Vec::new();
         let mut cursor: Option<String> = None;
         loop {

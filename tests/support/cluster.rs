@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Starts a node for each name, joined through the first, and waits until each sees all.
-pub(crate) async fn joined(directory: &Path, names: &[&str]) -> Vec<NodeProcess> {
+pub async fn joined(directory: &Path, names: &[&str]) -> Vec<NodeProcess> {
     let mut nodes: Vec<NodeProcess> = Vec::new();
     for name in names {
         let seeds: Vec<String> = nodes.first().map(NodeProcess::seed).into_iter().collect();
@@ -22,7 +22,7 @@ pub(crate) async fn joined(directory: &Path, names: &[&str]) -> Vec<NodeProcess>
 }
 
 /// Returns a client for each node.
-pub(crate) fn clients(nodes: &[NodeProcess]) -> Vec<NodeClient> {
+pub fn clients(nodes: &[NodeProcess]) -> Vec<NodeClient> {
     nodes
         .iter()
         .map(|node| NodeClient::new(node.url()))
@@ -30,12 +30,12 @@ pub(crate) fn clients(nodes: &[NodeProcess]) -> Vec<NodeClient> {
 }
 
 /// Returns the clients of three nodes.
-pub(crate) fn three(nodes: &[NodeProcess]) -> [NodeClient; 3] {
+pub fn three(nodes: &[NodeProcess]) -> [NodeClient; 3] {
     clients(nodes).try_into().expect("there are three")
 }
 
 /// Waits until every node has met the cluster and sees all nodes alive.
-pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
+pub async fn all_see_all(nodes: &[NodeClient]) {
     for node in nodes {
         until("all members on every node", async || {
             let cluster = node.get("/v1/cluster").await?;
@@ -50,7 +50,7 @@ pub(crate) async fn all_see_all(nodes: &[NodeClient]) {
 
 /// Waits until every node sees all others and reports that they agree. Convergence alone is not
 /// enough, because a node that sees no member agrees with all it sees.
-pub(crate) async fn all_agree(nodes: &[NodeClient]) {
+pub async fn all_agree(nodes: &[NodeClient]) {
     for node in nodes {
         until("agreement of all nodes", async || {
             node.get("/v1/cluster/convergence?wait=5s&live=true")
@@ -69,7 +69,7 @@ pub(crate) async fn all_agree(nodes: &[NodeClient]) {
 }
 
 /// Checks that all nodes give the same response to this path, byte for byte, and returns it.
-pub(crate) async fn same_bytes(nodes: &[NodeClient], path: &str) -> Vec<u8> {
+pub async fn same_bytes(nodes: &[NodeClient], path: &str) -> Vec<u8> {
     let mut responses = Vec::new();
     for node in nodes {
         let bytes = node

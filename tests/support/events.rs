@@ -7,31 +7,31 @@ use super::wait::DEADLINE;
 
 /// An event.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Event {
-    pub(crate) name: String,
-    pub(crate) data: Value,
+pub struct Event {
+    pub name: String,
+    pub data: Value,
 }
 
 /// The events of a response, and the current position.
-pub(crate) struct Events {
+pub struct Events {
     response: Response,
     /// A chunk can end within a character.
     bytes: Vec<u8>,
     /// The id that a client would send to reconnect.
-    pub(crate) last_id: Option<String>,
+    pub last_id: Option<String>,
     /// The number of comments received, such as heartbeats.
-    pub(crate) beats: usize,
+    pub beats: usize,
 }
 
 impl Events {
-    pub(crate) async fn open(request: RequestBuilder) -> Self {
+    pub async fn open(request: RequestBuilder) -> Self {
         let response = request.send().await.expect("the server answers");
         assert_eq!(response.status().as_u16(), 200);
         Self::from_response(response)
     }
 
     /// Reads events from an existing answer.
-    pub(crate) fn from_response(response: Response) -> Self {
+    pub fn from_response(response: Response) -> Self {
         let content_type = &response.headers()["content-type"];
         assert_eq!(content_type, "text/event-stream");
         Self {
@@ -43,7 +43,7 @@ impl Events {
     }
 
     /// Reads until the response sends a position.
-    pub(crate) async fn position(&mut self) -> String {
+    pub async fn position(&mut self) -> String {
         loop {
             if let Some(id) = &self.last_id {
                 return id.clone();
@@ -54,13 +54,13 @@ impl Events {
     }
 
     /// Reads one block, which must not be an event.
-    pub(crate) async fn beat(&mut self) {
+    pub async fn beat(&mut self) {
         let block = self.block().await.expect("the stream goes on");
         assert_eq!(block, None, "an event came instead of a heartbeat");
     }
 
     /// Returns the next event, or `None` if the response ends.
-    pub(crate) async fn next(&mut self) -> Option<Event> {
+    pub async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.block().await? {
                 return Some(event);
@@ -69,7 +69,7 @@ impl Events {
     }
 
     /// Returns the next event. Panics if the response ends.
-    pub(crate) async fn expect(&mut self) -> Event {
+    pub async fn expect(&mut self) -> Event {
         self.next().await.expect("the stream goes on")
     }
 

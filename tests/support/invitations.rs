@@ -14,21 +14,18 @@ use grapevine_util::clock::{SystemClock, WallClock as _};
 
 use super::nodes::{TestNode, cluster_of, secrets};
 
-pub(crate) fn registry(hub: &TestNode) -> Registry {
+pub fn registry(hub: &TestNode) -> Registry {
     let (keyring, _writer) = Keyring::new(&secrets(), &cluster_of(hub));
     Registry::new(hub.store().clone(), keyring)
 }
 
 /// Invites the leaf `name`. It gets no access token.
-pub(crate) async fn invite(hub: &TestNode, name: &str) -> Invitation {
+pub async fn invite(hub: &TestNode, name: &str) -> Invitation {
     invite_with(hub, |terms| terms.name = Some(name.to_owned())).await
 }
 
 /// Invites one leaf with any name, unless `change` says otherwise.
-pub(crate) async fn invite_with(
-    hub: &TestNode,
-    change: impl FnOnce(&mut InvitationTerms),
-) -> Invitation {
+pub async fn invite_with(hub: &TestNode, change: impl FnOnce(&mut InvitationTerms)) -> Invitation {
     let mut terms = InvitationTerms {
         kind: NodeKind::Leaf,
         name: None,
@@ -54,14 +51,14 @@ pub(crate) async fn invite_with(
 }
 
 /// Joins over TCP, and gives up at once if no seed knows the invitation.
-pub(crate) async fn join(invitation: &Invitation, key: &KeyPair) -> Result<JoinGrant, JoinError> {
+pub async fn join(invitation: &Invitation, key: &KeyPair) -> Result<JoinGrant, JoinError> {
     let name = invitation.name.as_deref().unwrap_or("shop");
     let joining = grapevine_cluster::join(&TcpConnector, invitation, key, name, Duration::ZERO);
     Box::pin(joining).await
 }
 
 /// Lets a new key join as the leaf `name`, without starting a node.
-pub(crate) async fn leaf_credential(hub: &TestNode, name: &str) -> LeafCredential {
+pub async fn leaf_credential(hub: &TestNode, name: &str) -> LeafCredential {
     let invitation = invite(hub, name).await;
     let key = KeyPair::random();
     match join(&invitation, &key).await {

@@ -21,7 +21,7 @@ const PORTS_PER_PROCESS: usize = 1_009;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Returns a loopback address on which no server listens, and that no other test gets.
-pub(crate) fn unused_address() -> SocketAddr {
+pub fn unused_address() -> SocketAddr {
     static TAKEN: AtomicUsize = AtomicUsize::new(0);
     let first = process::id() as usize * PORTS_PER_PROCESS;
     PORTS

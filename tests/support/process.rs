@@ -22,25 +22,25 @@ use super::{
 
 /// The way to start a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Start {
-    pub(crate) name: String,
+pub struct Start {
+    pub name: String,
     /// Each test has its own cluster name, so that a reused port never connects the nodes of two
     /// tests.
-    pub(crate) cluster: String,
-    pub(crate) data: PathBuf,
-    pub(crate) http: String,
-    pub(crate) peer: String,
-    pub(crate) seeds: Vec<String>,
-    pub(crate) more: Vec<OsString>,
+    pub cluster: String,
+    pub data: PathBuf,
+    pub http: String,
+    pub peer: String,
+    pub seeds: Vec<String>,
+    pub more: Vec<OsString>,
     /// Environment variables.
-    pub(crate) variables: Vec<(&'static str, OsString)>,
+    pub variables: Vec<(&'static str, OsString)>,
     /// A shell command that runs first in the node's process, to set limits. Only for Unix.
-    pub(crate) prelude: Option<String>,
+    pub prelude: Option<String>,
 }
 
 impl Start {
     /// A node on free ports with its data in `parent/name`.
-    pub(crate) fn new(name: &str, parent: &Path, seeds: &[String]) -> Self {
+    pub fn new(name: &str, parent: &Path, seeds: &[String]) -> Self {
         let cluster = parent.file_name().expect("the value has a name");
         Self {
             name: name.to_owned(),
@@ -56,7 +56,7 @@ impl Start {
     }
 
     /// The same node on other ports and without seeds.
-    pub(crate) fn alone(self) -> Self {
+    pub fn alone(self) -> Self {
         Self {
             http: unused_address().to_string(),
             peer: unused_address().to_string(),
@@ -78,24 +78,24 @@ struct Announcement {
 
 /// A running node. Dropping it kills the process, and prints its log if the test fails.
 #[derive(Debug)]
-pub(crate) struct NodeProcess {
+pub struct NodeProcess {
     start: Start,
     child: Child,
     log: PathBuf,
-    pub(crate) http: SocketAddr,
+    pub http: SocketAddr,
     peer: SocketAddr,
-    pub(crate) redis: Option<SocketAddr>,
-    lines: Receiver<String>,
+    pub redis: Option<SocketAddr>,
+    _lines: Receiver<String>,
 }
 
 impl NodeProcess {
     /// Starts a node and waits until it serves.
-    pub(crate) fn start(start: Start) -> Self {
+    pub fn start(start: Start) -> Self {
         Self::try_start(start).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
     /// Like [`Self::start`]. If the node does not start, it returns the exit status and the log.
-    pub(crate) fn try_start(start: Start) -> Result<Self, String> {
+    pub fn try_start(start: Start) -> Result<Self, String> {
         let log = log_beside(&start.data);
         let mut command = start
             .prelude
@@ -132,21 +132,21 @@ impl NodeProcess {
             http: announcement.http,
             peer: announcement.peer,
             redis: announcement.redis,
-            lines,
+            _lines: lines,
             start,
         })
     }
 
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.start.name
     }
 
-    pub(crate) fn data(&self) -> &Path {
+    pub fn data(&self) -> &Path {
         &self.start.data
     }
 
     /// Peak memory use of the process so far, in MiB. Only for Linux.
-    pub(crate) fn largest_memory_mib(&self) -> u64 {
+    pub fn largest_memory_mib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("Linux shows the status of a process");
         let mut words = status
@@ -157,22 +157,22 @@ impl NodeProcess {
     }
 
     /// The log of the node so far.
-    pub(crate) fn logged(&self) -> String {
+    pub fn logged(&self) -> String {
         fs::read_to_string(&self.log).expect("the log can be read")
     }
 
     /// The base URL, as `http://host:port`.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.http)
     }
 
     /// The peer address, which another node can use as its seed.
-    pub(crate) fn seed(&self) -> String {
+    pub fn seed(&self) -> String {
         self.peer.to_string()
     }
 
     /// Returns how to restart the node on the same ports.
-    pub(crate) fn again(&self) -> Start {
+    pub fn again(&self) -> Start {
         Start {
             http: self.http.to_string(),
             peer: self.peer.to_string(),
@@ -181,7 +181,7 @@ impl NodeProcess {
     }
 
     /// Kills the node as `kill -9` does. Returns how to restart it.
-    pub(crate) fn kill_nine(mut self) -> Start {
+    pub fn kill_nine(mut self) -> Start {
         self.child
             .kill()
             .expect("no one has waited for the process yet");
@@ -192,12 +192,12 @@ impl NodeProcess {
     }
 
     /// Sends a signal (`STOP`, `CONT`, ...).
-    pub(crate) fn signal(&self, name: &str) {
+    pub fn signal(&self, name: &str) {
         signal(self.child.id(), name);
     }
 
     /// Sends SIGTERM and waits for the end of the process. Returns how to restart the node.
-    pub(crate) fn terminate(mut self) -> Start {
+    pub fn terminate(mut self) -> Start {
         signal(self.child.id(), "TERM");
         let status = wait(&mut self.child);
         assert!(
@@ -224,7 +224,7 @@ impl Drop for NodeProcess {
 }
 
 /// Waits until a process ends, for [`DEADLINE`] at most.
-pub(crate) fn wait(child: &mut Child) -> ExitStatus {
+pub fn wait(child: &mut Child) -> ExitStatus {
     let start = Instant::now();
     loop {
         if let Some(status) = child
@@ -243,7 +243,7 @@ pub(crate) fn wait(child: &mut Child) -> ExitStatus {
 
 /// Returns the lines of a process as they arrive. A thread always reads the pipe, so that the
 /// process never blocks on it.
-pub(crate) fn lines_of(out: ChildStdout) -> Receiver<String> {
+pub fn lines_of(out: ChildStdout) -> Receiver<String> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for line in BufReader::new(out).lines().map_while(Result::ok) {
@@ -254,7 +254,7 @@ pub(crate) fn lines_of(out: ChildStdout) -> Receiver<String> {
 }
 
 /// Copies a data directory.
-pub(crate) fn copy_directory(from: &Path, to: &Path) {
+pub fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("the copy's directory can be made");
     for entry in fs::read_dir(from).expect("the directory can be read") {
         let entry = entry.expect("the directory can be read");

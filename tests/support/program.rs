@@ -5,7 +5,7 @@
 use std::{
     env, fs,
     io::Write as _,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Output, Stdio},
     sync::LazyLock,
     thread,
@@ -16,7 +16,16 @@ use serde_json::Value;
 
 use super::wait::{DEADLINE, POLL_INTERVAL};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_grapevine");
+/// Cargo names the program to a running test since version 1.94. Without that, a test in
+/// `target/debug/deps` finds it in `target/debug`.
+static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+    if let Some(path) = env::var_os("CARGO_BIN_EXE_grapevine") {
+        return path.into();
+    }
+    let test = env::current_exe().expect("the test has a file");
+    let deps = test.parent().expect("a file is in a directory");
+    deps.with_file_name(format!("grapevine{}", env::consts::EXE_SUFFIX))
+});
 
 /// The only variables that a command inherits. Windows has no sockets without `SYSTEMROOT`. The
 /// last one is for coverage tools.
@@ -32,25 +41,25 @@ const INHERITED: [&str; 5] = [
 const RESET_SIGNALS: &str = "--default-signal";
 
 /// The program under test, in the surroundings of [`shell`].
-pub(crate) fn grapevine() -> Command {
+pub fn grapevine() -> Command {
     if cfg!(windows) {
         // Windows has no `exec`, so a test would get the process of the shell.
-        isolated(PROGRAM)
+        isolated(text(&PROGRAM))
     } else {
         grapevine_behind("true")
     }
 }
 
 /// The program under test, started by a [`shell`] that runs `prelude` first. Only for Unix.
-pub(crate) fn grapevine_behind(prelude: &str) -> Command {
+pub fn grapevine_behind(prelude: &str) -> Command {
     let mut command = shell(&format!("{prelude}; exec \"$@\""));
-    command.args(["sh", PROGRAM]);
+    command.args(["sh", text(&PROGRAM)]);
     command
 }
 
 /// A shell that runs `script`, and finds `grapevine` in its `PATH`. It has no input, the usual
 /// umask, no ignored or blocked signals, and no settings, locale or proxy of the caller.
-pub(crate) fn shell(script: &str) -> Command {
+pub fn shell(script: &str) -> Command {
     // Only the `env` of GNU has this option.
     static CAN_RESET_SIGNALS: LazyLock<bool> = LazyLock::new(|| {
         let probe = Command::new("env").args([RESET_SIGNALS, "true"]).output();
@@ -64,7 +73,7 @@ pub(crate) fn shell(script: &str) -> Command {
 }
 
 fn isolated(program: &str) -> Command {
-    let mut path = vec![Path::new(PROGRAM).with_file_name("")];
+    let mut path = vec![PROGRAM.with_file_name("")];
     path.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
     let inherited = INHERITED
         .iter()
@@ -91,17 +100,17 @@ fn isolated(program: &str) -> Command {
 }
 
 /// Runs a command until it ends.
-pub(crate) fn run(command: &mut Command) -> Output {
+pub fn run(command: &mut Command) -> Output {
     command.output().expect("the program can be run")
 }
 
 /// The text on standard error.
-pub(crate) fn error_message(output: &Output) -> String {
+pub fn error_message(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Sends a signal (`INT`, `TERM`, `STOP`, ...) to a process that the test started.
-pub(crate) fn signal(pid: u32, name: &str) {
+pub fn signal(pid: u32, name: &str) {
     let status = if cfg!(windows) {
         let script = include_str!("windows_signal.py");
         Command::new("python")
@@ -129,7 +138,7 @@ fn is_running(pid: u32) -> bool {
 }
 
 /// Returns a command that uses these nodes.
-pub(crate) fn command_for(nodes: &[&str], arguments: &[&str]) -> Command {
+pub fn command_for(nodes: &[&str], arguments: &[&str]) -> Command {
     let mut command = grapevine();
     command.args(arguments);
     for node in nodes {
@@ -138,31 +147,31 @@ pub(crate) fn command_for(nodes: &[&str], arguments: &[&str]) -> Command {
     command
 }
 
-pub(crate) fn run_on(node: &str, arguments: &[&str]) -> Output {
+pub fn run_on(node: &str, arguments: &[&str]) -> Output {
     run(&mut command_for(&[node], arguments))
 }
 
 /// Runs a command that must succeed, and returns its output.
-pub(crate) fn text_of(node: &str, arguments: &[&str]) -> String {
+pub fn text_of(node: &str, arguments: &[&str]) -> String {
     stdout_of(&run_on(node, arguments))
 }
 
-pub(crate) fn stdout_of(output: &Output) -> String {
+pub fn stdout_of(output: &Output) -> String {
     assert!(output.status.success(), "{}", error_message(output));
     String::from_utf8(output.stdout.clone()).expect("the text is UTF-8")
 }
 
 /// The JSON that a command has printed, which must have succeeded.
-pub(crate) fn report(output: &Output) -> Value {
+pub fn report(output: &Output) -> Value {
     serde_json::from_str(&stdout_of(output)).expect("the output is JSON")
 }
 
-pub(crate) fn text(path: &Path) -> &str {
+pub fn text(path: &Path) -> &str {
     path.to_str().expect("the path is UTF-8")
 }
 
 /// Runs a command that must succeed with `--json`, and returns the JSON values.
-pub(crate) fn json_of(node: &str, arguments: &[&str]) -> Vec<Value> {
+pub fn json_of(node: &str, arguments: &[&str]) -> Vec<Value> {
     let arguments = [arguments, &["--json"]].concat();
     text_of(node, &arguments)
         .lines()
@@ -170,7 +179,7 @@ pub(crate) fn json_of(node: &str, arguments: &[&str]) -> Vec<Value> {
         .collect()
 }
 
-pub(crate) fn run_with_input(node: &str, arguments: &[&str], input: &[u8]) -> Output {
+pub fn run_with_input(node: &str, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = command_for(&[node], arguments);
     command
         .stdin(Stdio::piped())

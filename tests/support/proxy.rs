@@ -25,7 +25,7 @@ const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Forwards connections to one target. Dropping it stops the proxy.
 #[derive(Debug)]
-pub(crate) struct TearingProxy {
+pub struct TearingProxy {
     address: SocketAddr,
     torn: Arc<AtomicUsize>,
     _accepting: JoinSet<()>,
@@ -34,7 +34,7 @@ pub(crate) struct TearingProxy {
 impl TearingProxy {
     /// Forwards to `target`. Resets the first connection on which the target has sent `cuts[0]`
     /// bytes, then the first with `cuts[1]` bytes, and so on. After the last cut it resets nothing.
-    pub(crate) async fn start(target: String, cuts: Vec<usize>) -> Self {
+    pub async fn start(target: String, cuts: Vec<usize>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0")
             .await
             .expect("there is a free port");
@@ -59,12 +59,12 @@ impl TearingProxy {
     }
 
     /// The address on which the proxy listens.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         self.address.to_string()
     }
 
     /// The number of connections that were cut off.
-    pub(crate) fn torn(&self) -> usize {
+    pub fn torn(&self) -> usize {
         self.torn.load(Ordering::SeqCst)
     }
 }
@@ -108,11 +108,11 @@ async fn forward(client: TcpStream, target: &str, cuts: &[usize], torn: &AtomicU
 
 /// The delay and the speed of each direction of a link.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// Half of the round trip.
-    pub(crate) delay: Duration,
+    pub delay: Duration,
     /// All connections share it. `u64::MAX` is no limit.
-    pub(crate) bytes_per_second: u64,
+    pub bytes_per_second: u64,
 }
 
 /// One direction of a [`ShapedProxy`].
@@ -127,7 +127,7 @@ struct Direction {
 /// Forwards connections to one target over a slow link with a deep queue, as a satellite modem
 /// does. Dropping it stops the proxy.
 #[derive(Debug)]
-pub(crate) struct ShapedProxy {
+pub struct ShapedProxy {
     address: SocketAddr,
     directions: Arc<[Direction; 2]>,
     up: watch::Sender<bool>,
@@ -135,7 +135,7 @@ pub(crate) struct ShapedProxy {
 }
 
 impl ShapedProxy {
-    pub(crate) async fn start(target: String, shape: Shape) -> Self {
+    pub async fn start(target: String, shape: Shape) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await;
         let listener = listener.expect("there is a free port");
         let address = listener.local_addr().expect("the socket is bound");
@@ -171,18 +171,18 @@ impl ShapedProxy {
     }
 
     /// The address on which the proxy listens.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         self.address.to_string()
     }
 
     /// The number of bytes that have crossed the link, both ways.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         let delivered = |direction: &Direction| direction.delivered.load(Ordering::SeqCst);
         self.directions.iter().map(delivered).sum()
     }
 
     /// A link that is down closes all connections. The bytes in its queue are lost.
-    pub(crate) fn set_up(&self, up: bool) {
+    pub fn set_up(&self, up: bool) {
         self.up.send_replace(up);
         for direction in &*self.directions {
             *direction.idle_at.lock().expect("no holder panics") = Instant::now();

@@ -19,29 +19,24 @@ use super::{
 };
 
 /// A handmade peer, after the handshake.
-pub(crate) struct RawPeer {
-    pub(crate) replica_of_node: ReplicaId,
+pub struct RawPeer {
+    pub replica_of_node: ReplicaId,
     sender: LinkSender,
     receiver: LinkReceiver,
 }
 
 impl RawPeer {
-    pub(crate) async fn connect(node: &TestNode, name: &str, number: u8) -> Self {
+    pub async fn connect(node: &TestNode, name: &str, number: u8) -> Self {
         Self::connect_with(node, name, number, &Keyring::without_secret()).await
     }
 
     /// Connects with the keys of `keyring`.
-    pub(crate) async fn connect_with(
-        node: &TestNode,
-        name: &str,
-        number: u8,
-        keyring: &Keyring,
-    ) -> Self {
+    pub async fn connect_with(node: &TestNode, name: &str, number: u8, keyring: &Keyring) -> Self {
         Self::introduce(node, name, number, keyring, Message::Hello).await
     }
 
     /// Connects, and sends the message that `hello` makes of a valid introduction.
-    pub(crate) async fn introduce(
+    pub async fn introduce(
         node: &TestNode,
         name: &str,
         number: u8,
@@ -72,7 +67,7 @@ impl RawPeer {
     }
 
     /// Connects, but neither reads nor sends an introduction.
-    pub(crate) async fn open(node: &TestNode, keyring: &Keyring) -> Self {
+    pub async fn open(node: &TestNode, keyring: &Keyring) -> Self {
         let connection = admitted(node, keyring).await;
         let traffic = Arc::new(Traffic::default());
         let link = Link::open(connection, &LinkConfig::default(), traffic);
@@ -84,12 +79,12 @@ impl RawPeer {
     }
 
     /// Sends keep-alives often enough for every kind of link.
-    pub(crate) fn keep_alive(&self) {
+    pub fn keep_alive(&self) {
         self.sender
             .set_keep_alive_period(Duration::from_millis(200));
     }
 
-    pub(crate) fn say(&self, message: &Message) {
+    pub fn say(&self, message: &Message) {
         assert!(
             self.sender
                 .send_control(Frame::encode(message).expect("the message is small"))
@@ -97,7 +92,7 @@ impl RawPeer {
     }
 
     /// Returns the next message, or `None` once the node has closed the link.
-    pub(crate) async fn next(&mut self) -> Option<Message> {
+    pub async fn next(&mut self) -> Option<Message> {
         let received = timeout(DEADLINE, self.receiver.receive()).await;
         let received = received.expect("the node speaks or closes in time");
         received.ok().flatten().map(|received| received.message)
@@ -105,7 +100,7 @@ impl RawPeer {
 }
 
 /// Returns a connection to `node` after a successful handshake.
-pub(crate) async fn admitted(node: &TestNode, keyring: &Keyring) -> Connection {
+pub async fn admitted(node: &TestNode, keyring: &Keyring) -> Connection {
     let address = node.peer_addr().to_string();
     let connection = TcpConnector
         .connect(&address)
@@ -123,6 +118,6 @@ pub(crate) async fn admitted(node: &TestNode, keyring: &Keyring) -> Connection {
     admitted.expect("the node accepts the secret").connection
 }
 
-pub(crate) fn replica(number: u8) -> ReplicaId {
+pub fn replica(number: u8) -> ReplicaId {
     ReplicaId::from_bytes([number; 16])
 }

@@ -11,12 +11,12 @@ use tokio::{
 use super::wait::DEADLINE;
 
 /// A connection to the port for Redis clients.
-pub(crate) struct RedisClient {
+pub struct RedisClient {
     stream: BufReader<TcpStream>,
 }
 
 impl RedisClient {
-    pub(crate) async fn connect(address: SocketAddr) -> Self {
+    pub async fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).await;
         Self {
             stream: BufReader::new(stream.expect("the node listens")),
@@ -24,19 +24,19 @@ impl RedisClient {
     }
 
     /// Sends bytes as they are.
-    pub(crate) async fn send(&mut self, bytes: &[u8]) {
+    pub async fn send(&mut self, bytes: &[u8]) {
         let sent = self.stream.write_all(bytes).await;
         sent.expect("the node reads the connection");
     }
 
     /// Sends a line of words, and returns the bytes of the reply, each as one character.
-    pub(crate) async fn request(&mut self, command: &str) -> String {
+    pub async fn request(&mut self, command: &str) -> String {
         self.send(format!("{command}\r\n").as_bytes()).await;
         self.read_reply().await
     }
 
     /// Returns the next answer.
-    pub(crate) async fn read_reply(&mut self) -> String {
+    pub async fn read_reply(&mut self) -> String {
         let reply = timeout(DEADLINE, self.read());
         reply.await.expect("the node answers in time")
     }
@@ -70,7 +70,7 @@ impl RedisClient {
     }
 
     /// Waits until the node closes the connection, and returns what it sent before.
-    pub(crate) async fn closed(&mut self) -> String {
+    pub async fn closed(&mut self) -> String {
         let mut rest = Vec::new();
         let read = timeout(DEADLINE, self.stream.read_to_end(&mut rest));
         let read = read.await.expect("the node closes the connection in time");

@@ -3,10 +3,9 @@
 use std::{env, fs};
 
 /// Fails if the page is stale. With `GRAPEVINE_BLESS=1`, writes it.
-pub(crate) fn check_page(title: &str, lines: &[String]) {
-    let root = env!("CARGO_MANIFEST_DIR");
+pub fn check_page(title: &str, lines: &[String]) {
     let name = title.to_lowercase();
-    let path = format!("{root}/docs/reference/{name}.md");
+    let path = format!("docs/reference/{name}.md");
     let advice = "To update it, run `GRAPEVINE_BLESS=1 cargo test reference`.";
     let body = lines.join("\n");
     let page = format!("# {title}\n\n<!-- This page is generated. {advice} -->\n\n{body}\n");

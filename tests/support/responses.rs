@@ -3,18 +3,18 @@
 use reqwest::{RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
-pub(crate) const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
+pub const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
 
-pub(crate) async fn send(request: RequestBuilder) -> Response {
+pub async fn send(request: RequestBuilder) -> Response {
     request.send().await.expect("the server answers")
 }
 
-pub(crate) async fn body(response: Response) -> Value {
+pub async fn body(response: Response) -> Value {
     response.json().await.expect("the response is JSON")
 }
 
 /// Returns the body of a response, which must have `status`.
-pub(crate) async fn expect(response: Response, status: u16) -> Value {
+pub async fn expect(response: Response, status: u16) -> Value {
     let actual = response.status();
     let text = response.text().await.expect("the response is text");
     assert_eq!(actual.as_u16(), status, "{text}");
@@ -25,7 +25,7 @@ pub(crate) async fn expect(response: Response, status: u16) -> Value {
 }
 
 /// Checks that the response is a problem with `status` about `field`, and returns it.
-pub(crate) async fn expect_problem(response: Response, status: u16, field: Option<&str>) -> Value {
+pub async fn expect_problem(response: Response, status: u16, field: Option<&str>) -> Value {
     let content_type = response.headers().get("content-type").cloned();
     let problem = expect(response, status).await;
     assert_eq!(
@@ -45,13 +45,13 @@ pub(crate) async fn expect_problem(response: Response, status: u16, field: Optio
     problem
 }
 
-pub(crate) fn etag(response: &Response) -> String {
+pub fn etag(response: &Response) -> String {
     let tag = response.headers().get("etag").expect("a tag");
     tag.to_str().expect("a tag is ASCII").to_owned()
 }
 
 /// Returns the session token of a response.
-pub(crate) fn token(response: &Response) -> String {
+pub fn token(response: &Response) -> String {
     let token = response.headers().get("grapevine-token").expect("a token");
     token.to_str().expect("a token is ASCII").to_owned()
 }

@@ -7,13 +7,13 @@ use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet
 use super::{nodes::TestNode, wait::eventually};
 
 /// Returns true if the tests of the protocols run through a node that has no partition.
-pub(crate) fn is_sharded_run() -> bool {
+pub fn is_sharded_run() -> bool {
     std::env::var_os("GRAPEVINE_TEST_SHARDED").is_some()
 }
 
 /// Applies a layout in which `owners` take turns as primaries, and `others` own nothing. Waits
 /// until all nodes know that the partitions have moved, and that their owners are healthy.
-pub(crate) async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
+pub async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
     let member = |node: &&TestNode, weight| LayoutMember {
         store: node.store().identity().store_id,
         name: node.name().to_owned(),

@@ -9,17 +9,17 @@ use std::{
 };
 
 /// The time after which a test gives up. It is far above what a busy machine needs.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The pause between two checks of a condition.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A long wait checks less often, because each check can be a request to a node.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Calls `poll` until it returns a value, and returns that. The failure at the deadline shows the
 /// last error of `poll`.
-pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
+pub async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
     what: &str,
     mut poll: impl FnMut() -> F,
 ) -> T {
@@ -38,7 +38,7 @@ pub(crate) async fn until<T, E: Debug, F: Future<Output = Result<T, E>>>(
 }
 
 /// Calls `poll` until it returns a value, and returns that.
-pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
+pub async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut poll: impl FnMut() -> F,
 ) -> T {
@@ -51,7 +51,7 @@ pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
 
 /// Drops `future` when it wakes up from its wait number `point`, or at once if that is 0. Returns
 /// its output if it ends before.
-pub(crate) async fn cancel_at<F: Future>(mut point: u32, future: F) -> Option<F::Output> {
+pub async fn cancel_at<F: Future>(mut point: u32, future: F) -> Option<F::Output> {
     let mut future = Box::pin(future);
     poll_fn(|context| {
         if point == 0 {

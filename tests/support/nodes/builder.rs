@@ -26,15 +26,15 @@ use super::{
     network::{AnyConnector, Network},
     node::TestNode,
 };
-use crate::support::{client::http_client, ports::unused_address, shards};
+use crate::{client::http_client, ports::unused_address, shards};
 
-pub(crate) const MAX_BODY_BYTES: usize = 256 * 1_024;
+pub const MAX_BODY_BYTES: usize = 256 * 1_024;
 /// The longest time that a node waits for the writes that a session token names.
-pub(crate) const TOKEN_WAIT: Duration = Duration::from_millis(300);
+pub const TOKEN_WAIT: Duration = Duration::from_millis(300);
 
 /// Which parts of a node are real. Every kind has a store, a service and an HTTP port.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// The whole node, on free ports of the loopback interface.
     Full,
     /// No peers, and a [`FakeCluster`]. In a sharded run, the service is that of a full gateway.
@@ -57,7 +57,7 @@ pub(super) struct Shared {
 /// The settings of a node. A full node reads them from its [`NodeConfig`]. For the other kinds, set
 /// them for each part: `store`, `service`, `limits` and `driver`.
 #[must_use = "await it to start the node"]
-pub(crate) struct NodeBuilder {
+pub struct NodeBuilder {
     kind: Kind,
     shared: Shared,
     config: NodeConfig,
@@ -74,12 +74,12 @@ pub(crate) struct NodeBuilder {
 
 impl TestNode {
     /// Starts a full node with this configuration.
-    pub(crate) fn start(config: NodeConfig) -> NodeBuilder {
+    pub fn start(config: NodeConfig) -> NodeBuilder {
         NodeBuilder::new(Kind::Full, config, Shared::default())
     }
 
     /// Starts a node of [`Kind::Api`] in a directory of its own.
-    pub(crate) fn start_api() -> NodeBuilder {
+    pub fn start_api() -> NodeBuilder {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let config = config(directory.path(), "alpha");
         let shared = Shared {
@@ -120,70 +120,70 @@ impl NodeBuilder {
     }
 
     /// Gives a full node the cluster secret of [`secrets`].
-    pub(crate) fn secret(mut self) -> Self {
+    pub fn secret(mut self) -> Self {
         self.config.cluster_secrets = secrets();
         self
     }
 
     /// Lets a full node found its cluster at once. So its first link does not change its digest.
-    pub(crate) fn founder(mut self) -> Self {
+    pub fn founder(mut self) -> Self {
         self.config.new_cluster = true;
         self
     }
 
     /// Replaces the clock of a full node, or that of the service for the other kinds.
-    pub(crate) fn clock(mut self, clock: Arc<dyn WallClock>) -> Self {
+    pub fn clock(mut self, clock: Arc<dyn WallClock>) -> Self {
         self.service.clock = clock;
         self
     }
 
     /// Makes the node a gateway without partitions. `count` full nodes with the same settings own
     /// them, `copies` for each partition. Their names are `shard0`, `shard1` and so on.
-    pub(crate) fn sharded(mut self, count: usize, copies: u8) -> Self {
+    pub fn sharded(mut self, count: usize, copies: u8) -> Self {
         self.replicas = Some((count, copies));
         self
     }
 
     /// Makes the node the gateway of three replicas if `GRAPEVINE_TEST_SHARDED` is set.
-    pub(crate) fn shardable(mut self) -> Self {
+    pub fn shardable(mut self) -> Self {
         self.replicas = shards::is_sharded_run().then_some((3, 1));
         self
     }
 
-    pub(crate) fn store(mut self, change: impl FnOnce(&mut StoreOptions)) -> Self {
+    pub fn store(mut self, change: impl FnOnce(&mut StoreOptions)) -> Self {
         change(&mut self.store);
         self
     }
 
-    pub(crate) fn service(mut self, change: impl FnOnce(&mut ServiceOptions)) -> Self {
+    pub fn service(mut self, change: impl FnOnce(&mut ServiceOptions)) -> Self {
         change(&mut self.service);
         self
     }
 
-    pub(crate) fn limits(mut self, change: impl FnOnce(&mut HttpLimits)) -> Self {
+    pub fn limits(mut self, change: impl FnOnce(&mut HttpLimits)) -> Self {
         change(&mut self.limits);
         self
     }
 
-    pub(crate) fn driver(mut self, change: impl FnOnce(&mut DriverConfig)) -> Self {
+    pub fn driver(mut self, change: impl FnOnce(&mut DriverConfig)) -> Self {
         change(&mut self.driver);
         self
     }
 
     /// Lets the driver dial through `connector`. The cluster cannot cut these links.
-    pub(crate) fn connector(mut self, connector: impl Connector) -> Self {
+    pub fn connector(mut self, connector: impl Connector) -> Self {
         self.connector = AnyConnector(Arc::new(connector));
         self
     }
 
     /// Adds leases to a node of [`Kind::InMemory`].
-    pub(crate) fn leases(mut self) -> Self {
+    pub fn leases(mut self) -> Self {
         self.has_leases = true;
         self
     }
 
     /// With false, the node refuses an edit of an earlier version of a card.
-    pub(crate) fn merges_cards(mut self, merges: bool) -> Self {
+    pub fn merges_cards(mut self, merges: bool) -> Self {
         self.merges_cards = merges;
         self
     }
@@ -379,12 +379,12 @@ fn driver_config(name: &str) -> DriverConfig {
 }
 
 /// The cluster secret of these nodes. Tokens need one.
-pub(crate) fn secrets() -> Secrets {
+pub fn secrets() -> Secrets {
     Secrets::new(vec![Secret::from_bytes([7; 32])]).expect("one secret is allowed")
 }
 
 /// Gives a node these secrets in a file beside its data directory.
-pub(crate) fn with_secret_file(mut config: NodeConfig) -> NodeConfig {
+pub fn with_secret_file(mut config: NodeConfig) -> NodeConfig {
     let path = config.data.with_extension("secret");
     grapevine_secret::write_private(&path, secrets().reveal().as_bytes()).expect("it is writable");
     config.cluster_secrets = secrets();
@@ -393,7 +393,7 @@ pub(crate) fn with_secret_file(mut config: NodeConfig) -> NodeConfig {
 }
 
 /// Returns the default options of a service with the address book.
-pub(crate) fn service_options() -> ServiceOptions {
+pub fn service_options() -> ServiceOptions {
     ServiceOptions {
         features: vec![grapevine_contacts::FEATURE, grapevine_carddav::FEATURE],
         ..ServiceOptions::default()

@@ -19,20 +19,20 @@ use super::{
 const CLOCK_SKEW: Duration = Duration::from_secs(30);
 
 /// Starts nodes of one kind. Their files are deleted with the test.
-pub(crate) struct TestCluster {
+pub struct TestCluster {
     /// The nodes of [`Self::with_nodes`]. A node from [`Self::start`] belongs to the test.
-    pub(crate) nodes: Vec<TestNode>,
+    pub nodes: Vec<TestNode>,
     kind: Kind,
     shared: Shared,
 }
 
 impl TestCluster {
     /// Returns an empty cluster for full nodes.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::with_kind(Kind::Full)
     }
 
-    pub(crate) fn with_kind(kind: Kind) -> Self {
+    pub fn with_kind(kind: Kind) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let shared = Shared {
             directory: Some(Arc::new(directory)),
@@ -46,7 +46,7 @@ impl TestCluster {
     }
 
     /// Starts a node for each name, and introduces them to each other.
-    pub(crate) async fn with_nodes(kind: Kind, names: &[&str]) -> Self {
+    pub async fn with_nodes(kind: Kind, names: &[&str]) -> Self {
         let mut cluster = Self::with_kind(kind);
         for name in names {
             let seed = cluster.nodes.first().filter(|_| kind == Kind::Full);
@@ -67,7 +67,7 @@ impl TestCluster {
     }
 
     /// Starts the node `name`, with its old data if it ran before. Only full nodes have seeds.
-    pub(crate) fn start(&self, name: &str, seeds: &[&TestNode]) -> NodeBuilder {
+    pub fn start(&self, name: &str, seeds: &[&TestNode]) -> NodeBuilder {
         let node = NodeBuilder::new(self.kind, self.config(name, seeds), self.shared.clone());
         let is_first = self.nodes.first().is_none_or(|first| first.name() == name);
         if self.kind == Kind::Manual && is_first {
@@ -77,28 +77,28 @@ impl TestCluster {
     }
 
     /// Returns the configuration that [`Self::start`] uses. Change it for [`TestNode::start`].
-    pub(crate) fn config(&self, name: &str, seeds: &[&TestNode]) -> NodeConfig {
+    pub fn config(&self, name: &str, seeds: &[&TestNode]) -> NodeConfig {
         let mut config = builder::config(self.path(), name);
         let seeds = seeds.iter().map(|seed| seed.peer_addr().to_string());
         config.seeds = seeds.collect();
         config
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.shared.directory.as_ref().expect("it has one").path()
     }
 
-    pub(crate) fn data(&self, name: &str) -> PathBuf {
+    pub fn data(&self, name: &str) -> PathBuf {
         self.path().join(name)
     }
 
     /// Moves the clock for TTLs and for the age of checkpoints.
-    pub(crate) fn advance_clock(&self, by: Duration) {
+    pub fn advance_clock(&self, by: Duration) {
         self.shared.clock.advance(by);
     }
 
     /// Waits until all nodes hold the same data.
-    pub(crate) async fn settle(&self) {
+    pub async fn settle(&self) {
         all_equal(&self.nodes.iter().collect::<Vec<_>>()).await;
     }
 }
@@ -106,37 +106,37 @@ impl TestCluster {
 /// For [`Kind::InMemory`].
 impl TestCluster {
     /// Returns the network without its cuts.
-    pub(crate) fn network(&self) -> MemoryNetwork {
+    pub fn network(&self) -> MemoryNetwork {
         self.shared.network.memory.clone()
     }
 
     /// Closes the connections between two nodes. They can dial again at once.
-    pub(crate) fn disconnect(&self, one: &TestNode, other: &TestNode) {
+    pub fn disconnect(&self, one: &TestNode, other: &TestNode) {
         self.shared.network.disconnect(one.name(), other.name());
     }
 
     /// Cuts the link between two nodes until [`Self::heal`].
-    pub(crate) fn cut(&self, one: usize, other: usize) {
+    pub fn cut(&self, one: usize, other: usize) {
         let network = &self.shared.network;
         network.cut(self.nodes[one].name(), self.nodes[other].name());
     }
 
     /// Cuts a node off from all others.
-    pub(crate) fn isolate(&self, one: usize) {
+    pub fn isolate(&self, one: usize) {
         for other in (0..self.nodes.len()).filter(|other| *other != one) {
             self.cut(one, other);
         }
     }
 
     /// Removes every cut.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.shared.network.heal();
     }
 }
 
 /// For [`Kind::Manual`].
 impl TestCluster {
-    pub(crate) async fn restart(&mut self, index: usize) {
+    pub async fn restart(&mut self, index: usize) {
         let store = &self.nodes[index].store;
         let ended = store.replica().expect("the node has written");
         store.close().await;
@@ -146,7 +146,7 @@ impl TestCluster {
     }
 
     /// Gives every node all writes.
-    pub(crate) async fn sync(&self) {
+    pub async fn sync(&self) {
         for node in &self.nodes {
             for other in &self.nodes {
                 node.pull(other).await;
@@ -155,7 +155,7 @@ impl TestCluster {
     }
 
     /// Does what a healthy cluster does in `duration` without clients.
-    pub(crate) async fn pause(&self, duration: Duration) {
+    pub async fn pause(&self, duration: Duration) {
         self.sync().await;
         for node in &self.nodes {
             node.checkpoint().await;

@@ -16,14 +16,14 @@ use grapevine_model::{FeatureSet, Root};
 use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::{io::AsyncReadExt as _, task::JoinHandle};
 
-use crate::support::ports::unused_address;
+use crate::ports::unused_address;
 
 /// The system clock, shifted forward by a test.
 #[derive(Default)]
-pub(crate) struct ShiftedClock(AtomicU64);
+pub struct ShiftedClock(AtomicU64);
 
 impl ShiftedClock {
-    pub(crate) fn advance(&self, by: Duration) {
+    pub fn advance(&self, by: Duration) {
         let ms = u64::try_from(by.as_millis()).expect("tests do not take that long");
         self.0.fetch_add(ms, Ordering::SeqCst);
     }
@@ -37,15 +37,15 @@ impl WallClock for ShiftedClock {
 
 /// A cluster whose state the test sets.
 #[derive(Default)]
-pub(crate) struct FakeCluster {
-    pub(crate) replica: Option<ReplicaId>,
+pub struct FakeCluster {
+    pub replica: Option<ReplicaId>,
     /// The driver that asks the real peers, if there are any.
-    pub(crate) driver: Option<Driver>,
-    pub(crate) members: Mutex<Vec<MemberStatus>>,
-    pub(crate) health: Mutex<Health>,
+    pub driver: Option<Driver>,
+    pub members: Mutex<Vec<MemberStatus>>,
+    pub health: Mutex<Health>,
     /// How often the peers were asked for their vectors.
-    pub(crate) peer_requests: AtomicUsize,
-    pub(crate) is_leaving: AtomicBool,
+    pub peer_requests: AtomicUsize,
+    pub is_leaving: AtomicBool,
 }
 
 impl FakeCluster {
@@ -139,20 +139,20 @@ impl ClusterView for FakeCluster {
 }
 
 /// Returns a URL at which no server listens.
-pub(crate) fn nobody() -> String {
+pub fn nobody() -> String {
     format!("http://{}", unused_address())
 }
 
 /// A server that accepts requests and never answers. It closes the connection, or leaves it open if
 /// `silent`.
 #[derive(Debug)]
-pub(crate) struct UnresponsiveServer {
-    pub(crate) url: String,
+pub struct UnresponsiveServer {
+    pub url: String,
     accepting: JoinHandle<()>,
 }
 
 impl UnresponsiveServer {
-    pub(crate) async fn start(silent: bool) -> Self {
+    pub async fn start(silent: bool) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
             .await
             .expect("there is a free port");

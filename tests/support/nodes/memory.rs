@@ -20,13 +20,13 @@ type Listeners = BTreeMap<String, mpsc::Sender<Connection>>;
 
 /// A network in memory. As a [`Connector`], it reaches all its listeners.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MemoryNetwork {
+pub struct MemoryNetwork {
     listening: Arc<Mutex<Listeners>>,
 }
 
 /// Listens inside a [`MemoryNetwork`] until it is dropped.
 #[derive(Debug)]
-pub(crate) struct MemoryListener {
+pub struct MemoryListener {
     network: MemoryNetwork,
     address: String,
     incoming: mpsc::Receiver<Connection>,
@@ -34,7 +34,7 @@ pub(crate) struct MemoryListener {
 
 impl MemoryNetwork {
     /// Listens at `address`: any text that no other listener uses.
-    pub(crate) fn listen(&self, address: impl Into<String>) -> io::Result<MemoryListener> {
+    pub fn listen(&self, address: impl Into<String>) -> io::Result<MemoryListener> {
         let address = address.into();
         let mut listening = lock(&self.listening);
         if listening.contains_key(&address) {

@@ -14,8 +14,6 @@
 //! cluster.isolate(0);
 //! ```
 
-#![allow(unused_imports, reason = "each test binary uses its own part of this")]
-
 mod builder;
 mod cluster;
 mod fakes;
@@ -25,11 +23,11 @@ mod network;
 mod node;
 mod store;
 
-pub(crate) use builder::{
+pub use builder::{
     Kind, MAX_BODY_BYTES, NodeBuilder, TOKEN_WAIT, secrets, service_options, with_secret_file,
 };
-pub(crate) use cluster::TestCluster;
-pub(crate) use fakes::{FakeCluster, ShiftedClock, UnresponsiveServer, nobody};
-pub(crate) use memory::MemoryNetwork;
-pub(crate) use node::{TestNode, all_equal, close, cluster_of, root, sees_alive, url};
-pub(crate) use store::{get, invented_session, pull, put, put_many};
+pub use cluster::TestCluster;
+pub use fakes::{FakeCluster, ShiftedClock, UnresponsiveServer, nobody};
+pub use memory::MemoryNetwork;
+pub use node::{TestNode, all_equal, close, cluster_of, root, sees_alive, url};
+pub use store::{get, invented_session, pull, put, put_many};

@@ -20,27 +20,27 @@ use super::{
     http::HttpServer,
     store::{apply, pull},
 };
-use crate::support::{
+use crate::{
     responses::{send, token},
     wait::{DEADLINE, eventually},
 };
 
 /// A node in the test's process. A full node also has all methods of [`Node`].
-pub(crate) struct TestNode {
+pub struct TestNode {
     pub(super) name: String,
-    pub(crate) data: PathBuf,
+    pub data: PathBuf,
     pub(super) store: Store,
     pub(super) service: Arc<Service>,
     pub(super) driver: Option<Driver>,
-    pub(crate) leasing: Option<Leasing>,
+    pub leasing: Option<Leasing>,
     pub(super) http: Option<HttpServer>,
     pub(super) full: Option<Box<Node>>,
     /// The nodes that have the partitions, if this node was started as their gateway.
-    pub(crate) replicas: Vec<Self>,
+    pub replicas: Vec<Self>,
     /// The clock of the service, unless the test gave it another one.
-    pub(crate) clock: Arc<ShiftedClock>,
+    pub clock: Arc<ShiftedClock>,
     /// The cluster that the service sees, unless the node is full.
-    pub(crate) view: Arc<FakeCluster>,
+    pub view: Arc<FakeCluster>,
     pub(super) client: reqwest::Client,
     /// Keeps the files while the node runs, even if its cluster is dropped.
     pub(super) directory: Option<Arc<TempDir>>,
@@ -56,35 +56,35 @@ impl Deref for TestNode {
 }
 
 impl TestNode {
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 
-    pub(crate) fn store(&self) -> &Store {
+    pub fn store(&self) -> &Store {
         &self.store
     }
 
-    pub(crate) fn service(&self) -> &Arc<Service> {
+    pub fn service(&self) -> &Arc<Service> {
         &self.service
     }
 
-    pub(crate) fn driver(&self) -> &Driver {
+    pub fn driver(&self) -> &Driver {
         let driver = self.driver.as_ref();
         driver.expect("the node is of `Kind::InMemory`")
     }
 
-    pub(crate) fn http_addr(&self) -> SocketAddr {
+    pub fn http_addr(&self) -> SocketAddr {
         let http = self.http.as_ref();
         http.map_or_else(|| Node::http_addr(self), |http| http.address)
     }
 
     /// Begins an orderly shutdown of the HTTP server.
-    pub(crate) fn begin_stop(&mut self) {
+    pub fn begin_stop(&mut self) {
         self.http.as_mut().expect("the node is not full").stop = None;
     }
 
     /// Stops the node, and then its replicas.
-    pub(crate) fn shutdown(self) -> BoxFuture<'static, ()> {
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             if let Some(leasing) = self.leasing {
                 leasing.shutdown().await;
@@ -105,32 +105,32 @@ impl TestNode {
         })
     }
 
-    pub(crate) fn request(&self, method: &str, path: &str) -> RequestBuilder {
+    pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let method = method.parse().expect("a method");
         self.client.request(method, url(self) + path)
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Response {
+    pub async fn get(&self, path: &str) -> Response {
         send(self.request("GET", path)).await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Response {
+    pub async fn delete(&self, path: &str) -> Response {
         send(self.request("DELETE", path)).await
     }
 
-    pub(crate) async fn json(&self, method: &str, path: &str, body: &Value) -> Response {
+    pub async fn json(&self, method: &str, path: &str, body: &Value) -> Response {
         send(self.request(method, path).json(body)).await
     }
 
     /// Makes a write that must succeed, and returns its session token.
-    pub(crate) async fn write(&self, method: &str, path: &str, body: &str) -> String {
+    pub async fn write(&self, method: &str, path: &str, body: &str) -> String {
         let response = send(self.request(method, path).body(body.to_owned())).await;
         assert!(response.status().is_success(), "{response:?}");
         token(&response)
     }
 
     /// Returns a `GET` for each node that has data.
-    pub(crate) fn request_of_replicas(&self, path: &str) -> Vec<RequestBuilder> {
+    pub fn request_of_replicas(&self, path: &str) -> Vec<RequestBuilder> {
         if self.replicas.is_empty() {
             return vec![self.request("GET", path)];
         }
@@ -139,7 +139,7 @@ impl TestNode {
     }
 
     /// Waits until `requests` requests are under way, not counting its own.
-    pub(crate) async fn wait_for_requests(&self, requests: usize) {
+    pub async fn wait_for_requests(&self, requests: usize) {
         let under_way = format!("grapevine_http_requests_under_way {}\n", requests + 1);
         let arrived = async {
             loop {
@@ -156,7 +156,7 @@ impl TestNode {
     }
 
     /// Returns the store that has the entity `id`.
-    pub(crate) fn store_of(&self, id: &EntityId) -> &Store {
+    pub fn store_of(&self, id: &EntityId) -> &Store {
         self.store_at(id.partition())
     }
 
@@ -166,7 +166,7 @@ impl TestNode {
     }
 
     /// Returns the version vectors of the data of users. They change with every write.
-    pub(crate) fn vectors(&self) -> Vec<VersionVector> {
+    pub fn vectors(&self) -> Vec<VersionVector> {
         let vector = |partition| {
             let snapshot = self.store_at(partition).snapshot();
             snapshot.state().partition(partition).vector.clone()
@@ -176,7 +176,7 @@ impl TestNode {
 
     /// Writes `cells` as if a peer had sent them. They must be the first write of their replica to
     /// the partition.
-    pub(crate) async fn arrives(&self, id: EntityId, cells: Vec<FieldCell>, announced: Timestamp) {
+    pub async fn arrives(&self, id: EntityId, cells: Vec<FieldCell>, announced: Timestamp) {
         let dot = cells[0].cell.dot;
         let store = self.store_of(&id);
         let op = Op {
@@ -197,37 +197,33 @@ impl TestNode {
     }
 
     /// Sets the names that the driver dials.
-    pub(crate) fn knows(&self, addresses: &[&str]) {
+    pub fn knows(&self, addresses: &[&str]) {
         let addresses = addresses.iter().map(|address| (*address).to_owned());
         self.driver().set_addresses(Vec::new(), addresses.collect());
     }
 
     /// Returns the number of peers that are up.
-    pub(crate) async fn up(&self) -> usize {
+    pub async fn up(&self) -> usize {
         let reports = self.driver().peers().await;
         reports.iter().filter(|report| report.status.up).count()
     }
 
     /// Writes the checkpoint that is due, which would otherwise change the root digest later.
-    pub(crate) async fn checkpoint(&self) {
+    pub async fn checkpoint(&self) {
         let published = self.service.checkpoints().publish().await;
         published.expect("the store writes");
     }
 
     /// Receives everything that `other` has.
-    pub(crate) async fn pull(&self, other: &Self) {
+    pub async fn pull(&self, other: &Self) {
         self.pull_partitions(other, |_| true).await;
     }
 
-    pub(crate) async fn pull_partitions(
-        &self,
-        other: &Self,
-        includes: impl Fn(PartitionId) -> bool,
-    ) {
+    pub async fn pull_partitions(&self, other: &Self, includes: impl Fn(PartitionId) -> bool) {
         pull(&self.store, &other.store, includes).await;
     }
 
-    pub(crate) async fn apply(&self, op: Op, announced: Timestamp) {
+    pub async fn apply(&self, op: Op, announced: Timestamp) {
         apply(&self.store, op, announced).await;
     }
 
@@ -260,23 +256,23 @@ impl TestNode {
 }
 
 /// The name of the cluster of a node.
-pub(crate) fn cluster_of(node: &TestNode) -> String {
+pub fn cluster_of(node: &TestNode) -> String {
     node.cluster().node().cluster
 }
 
 /// The base URL of a node.
-pub(crate) fn url(node: &TestNode) -> String {
+pub fn url(node: &TestNode) -> String {
     format!("http://{}", node.http_addr())
 }
 
 /// Stops the nodes, one after another.
-pub(crate) async fn close(nodes: Vec<TestNode>) {
+pub async fn close(nodes: Vec<TestNode>) {
     for node in nodes {
         node.shutdown().await;
     }
 }
 
-pub(crate) fn root(node: &TestNode) -> Root {
+pub fn root(node: &TestNode) -> Root {
     node.store().snapshot().state().root()
 }
 
@@ -285,7 +281,7 @@ fn has_met_cluster(node: &TestNode) -> bool {
 }
 
 /// Waits until all nodes hold the same data, and all or no full nodes have met their cluster.
-pub(crate) async fn all_equal(nodes: &[&TestNode]) {
+pub async fn all_equal(nodes: &[&TestNode]) {
     eventually("equal roots", async || {
         let state = |node| (root(node), has_met_cluster(node));
         let first = state(nodes[0]);
@@ -295,7 +291,7 @@ pub(crate) async fn all_equal(nodes: &[&TestNode]) {
 }
 
 /// Waits until `node` sees exactly `names`, all alive. Unless it is alone, it has met its cluster.
-pub(crate) async fn sees_alive(node: &TestNode, names: &[&str]) -> Vec<MemberStatus> {
+pub async fn sees_alive(node: &TestNode, names: &[&str]) -> Vec<MemberStatus> {
     eventually("members that are alive", async || {
         let members = node.cluster().members().await;
         let found: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 const FIELD: &str = "value";
 
-pub(crate) async fn put(store: &Store, key: &str, value: &[u8]) {
+pub async fn put(store: &Store, key: &str, value: &[u8]) {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let value = value.to_vec();
     store
@@ -31,7 +31,7 @@ pub(crate) async fn put(store: &Store, key: &str, value: &[u8]) {
 }
 
 /// Makes many writes that share commits.
-pub(crate) async fn put_many(store: &Store, keys: impl Iterator<Item = String>, value: &[u8]) {
+pub async fn put_many(store: &Store, keys: impl Iterator<Item = String>, value: &[u8]) {
     const WRITERS: usize = 256;
     let mut writers = JoinSet::new();
     for key in keys {
@@ -49,7 +49,7 @@ pub(crate) async fn put_many(store: &Store, keys: impl Iterator<Item = String>, 
     writers.join_all().await;
 }
 
-pub(crate) fn get(store: &Store, key: &str) -> Option<Vec<u8>> {
+pub fn get(store: &Store, key: &str) -> Option<Vec<u8>> {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let entity = store.snapshot().entity(&id).expect("it can be read")?;
     let field = entity.field(&FieldKey::Register(FIELD.to_owned()))?;
@@ -57,7 +57,7 @@ pub(crate) fn get(store: &Store, key: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns a session token with a write to `key` that the node of `store` will never make.
-pub(crate) fn invented_session(store: &Store, key: &str) -> String {
+pub fn invented_session(store: &Store, key: &str) -> String {
     let id = EntityId::new(Collection::Kv, key).expect("the key is valid");
     let dot = Dot::new(
         store.replica().expect("it has written"),
@@ -69,11 +69,7 @@ pub(crate) fn invented_session(store: &Store, key: &str) -> String {
 }
 
 /// Copies what `store` lacks of some partitions. Returns the size of the deltas in bytes.
-pub(crate) async fn pull(
-    store: &Store,
-    peer: &Store,
-    includes: impl Fn(PartitionId) -> bool,
-) -> usize {
+pub async fn pull(store: &Store, peer: &Store, includes: impl Fn(PartitionId) -> bool) -> usize {
     let mut bytes = Vec::new();
     let ours = store.snapshot();
     let theirs = peer.snapshot();
