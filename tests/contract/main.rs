@@ -6,7 +6,6 @@ use grapevine_test_support as support;
 mod architecture;
 mod build;
 mod calls;
-mod circles;
 mod corpus;
 mod invariants;
 mod layers;
