@@ -121,7 +121,7 @@ async fn check_later_writes(nodes: &[TestNode], count: usize, sync: impl AsyncFn
         prop::sample::subsequence(replicas.clone(), 1..=2),
         [0..2_usize, 0..2, 0..2],
     );
-    let cases = prop::collection::vec(cases, count).new_tree(&mut TestRunner::deterministic());
+    let cases = prop::collection::vec(cases, count).new_tree(&mut TestRunner::default());
     let mut cases = cases.expect("no case is rejected").current();
     for target in 0..2 {
         cases.push((Invention::far_future(), replicas.clone(), [0, target, 1]));

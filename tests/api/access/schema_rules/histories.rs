@@ -109,7 +109,7 @@ async fn no_requests_of_users_change_or_hide_a_read_only_field() {
         .await;
     }
     cluster.sync().await;
-    let mut runner = TestRunner::deterministic();
+    let mut runner = TestRunner::default();
     let mut applied = 0;
     for round in 0..ROUNDS {
         let approval = json!({"round": round});

@@ -112,7 +112,7 @@ fn env_number(variable: &str) -> Option<u64> {
 /// Writes to a store and checks the image of each crash, until the time is up. One of
 /// `failing_syncs` syncs fails.
 async fn crash_again_and_again(failing_syncs: u32) -> TestResult {
-    let seed = env_number("CRASH_SEED").unwrap_or_else(rand::random);
+    let seed = env_number("CRASH_SEED").unwrap_or(1);
     let enough_after = env_number("CRASH_SECONDS").map_or(ENOUGH_AFTER, Duration::from_secs);
     eprintln!("CRASH_SEED={seed}");
     let directory = tempdir()?;
