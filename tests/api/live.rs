@@ -20,6 +20,7 @@ use crate::support::{
     events::Events,
     nodes::TestNode,
     responses::{NO_CONTENT, expect, expect_problem, send},
+    wait::DEADLINE,
 };
 
 async fn post(server: &TestNode, topic: &str, text: &str) -> Value {
@@ -259,7 +260,10 @@ async fn browser(server: &TestNode) -> Response {
 async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
     const MAX_LISTENERS: usize = 4;
     let server = TestNode::start_api()
-        .service(|options| options.max_listeners = MAX_LISTENERS)
+        .service(|options| {
+            options.max_listeners = MAX_LISTENERS;
+            options.heartbeat = DEADLINE;
+        })
         .await;
     let began = Instant::now();
     for _ in 0..2 {
@@ -289,8 +293,7 @@ async fn browsers_that_vanished_can_reconnect_before_the_next_heartbeat() {
             tokio::task::yield_now().await;
         }
     }
-    let heartbeat = ServiceOptions::default().heartbeat;
-    assert!(began.elapsed() < heartbeat, "{:?}", began.elapsed());
+    assert!(began.elapsed() < DEADLINE, "{:?}", began.elapsed());
     server.shutdown().await;
 }
 
@@ -404,7 +407,7 @@ async fn a_web_socket_with_an_unfinished_frame_is_closed() {
     frame.resize(5_000, 0);
     socket.write_all(&frame).await.expect("the request is sent");
     let mut rest = Vec::new();
-    let ended = tokio::time::timeout(Duration::from_secs(10), socket.read_to_end(&mut rest));
+    let ended = tokio::time::timeout(DEADLINE / 2, socket.read_to_end(&mut rest));
     let _reset_or_end = ended
         .await
         .expect("the server closes without waiting for the rest");

@@ -22,9 +22,6 @@ use crate::support::{
 
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
 
-/// How much later than promised a machine that also runs other tests may be.
-const BUSY: Duration = Duration::from_secs(5);
-
 /// Sends a request about a lease. Returns the status and the response.
 async fn post(node: &NodeClient, path: &str, body: Value) -> Result<(u16, Value), RequestError> {
     let body = Some(("application/json", body.to_string().into_bytes()));
@@ -83,6 +80,20 @@ async fn leader(node: &NodeClient) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_leader_is_killed() {
+    lose_a_holder_and_the_leader().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "measures times: see .ci/nightly leases"]
+async fn a_silent_holder_and_a_killed_leader_are_replaced_within_seconds() {
+    let (holder, leader) = lose_a_holder_and_the_leader().await;
+    assert!(holder < Duration::from_secs(9), "{holder:?}");
+    assert!(leader < Duration::from_secs(7), "{leader:?}");
+}
+
+/// Returns the time until a silent holder was replaced, and the time of the first renewal after
+/// the leader was killed.
+async fn lose_a_holder_and_the_leader() -> (Duration, Duration) {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut nodes = voting(directory.path()).await;
     let of_nodes = clients(&nodes);
@@ -107,10 +118,6 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
         requested.elapsed() > Duration::from_secs(3),
         "too early: {replaced:?}"
     );
-    assert!(
-        replaced < Duration::from_secs(4) + BUSY,
-        "too late: {replaced:?}"
-    );
 
     let lost = leader(&of_nodes[0]).await;
     let another = &of_nodes[(lost + 1) % 3];
@@ -123,12 +130,9 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
     let (status, renewed) = post(another, "/v1/leases/kept/renew", renew)
         .await
         .expect("the node answers");
-    println!(
-        "the first renewal after the leader was killed took {:?}",
-        killed.elapsed()
-    );
+    let renewal = killed.elapsed();
+    println!("the first renewal after the leader was killed took {renewal:?}");
     assert_eq!((status, &renewed["holder"]), (200, &json!("steady")));
-    assert!(killed.elapsed() < Duration::from_secs(2) + BUSY);
 
     let started = spawn_blocking(move || NodeProcess::start(start));
     let started = started.await.expect("the node starts again");
@@ -143,6 +147,7 @@ async fn a_silent_holder_is_replaced_and_a_healthy_one_keeps_its_lease_when_the_
         }
     })
     .await;
+    (replaced, renewal)
 }
 
 #[tokio::test(flavor = "multi_thread")]

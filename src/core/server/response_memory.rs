@@ -201,7 +201,10 @@ impl Drop for PendingResponse {
 
 #[cfg(test)]
 mod tests {
-    use tokio::task::JoinSet;
+    use std::{
+        pin::pin,
+        task::{Context, Poll, Waker},
+    };
 
     use super::*;
 
@@ -222,16 +225,15 @@ mod tests {
         }
         let new = CancellationToken::new();
         // As many responses may wait as are being sent, and the next one is refused at once.
-        let began = Instant::now();
-        let mut waiting = JoinSet::new();
-        for _ in 0..=MAX_TOTAL_BYTES / BYTES {
-            let memory = memory.clone();
-            let new = new.clone();
-            waiting.spawn(async move { memory.reserve(BYTES, &new).await.map(drop) });
+        let mut context = Context::from_waker(Waker::noop());
+        let mut waiting = Vec::new();
+        for _ in 0..MAX_TOTAL_BYTES / BYTES {
+            let mut response = Box::pin(reserve(&new));
+            assert!(response.as_mut().poll(&mut context).is_pending());
+            waiting.push(response);
         }
-        let refused = waiting.join_next().await.expect("some wait");
-        refused.expect("no panic").expect_err("too many wait");
-        assert!(began.elapsed() < MAX_WAIT);
+        let refused = pin!(reserve(&new)).poll(&mut context);
+        assert!(matches!(refused, Poll::Ready(Err(OutOfResponseMemory))));
         drop(waiting);
         reserve(&new).await.expect_err("all clients are reading");
         let long_ago = Instant::now().checked_sub(STALLED_AFTER);

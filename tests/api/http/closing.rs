@@ -1,6 +1,6 @@
 //! A node that stops answers the requests that wait for something.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use grapevine_crdt::raw::{Dot, ReplicaId, Seq};
 use grapevine_model::{Collection, EntityId, SessionToken};
@@ -13,6 +13,7 @@ use crate::{
     },
 };
 
+/// If the stop did not end the waits, they would end with another problem after this time.
 const LONG: Duration = Duration::from_secs(60);
 
 #[tokio::test]
@@ -32,7 +33,6 @@ async fn a_node_that_stops_sends_waiting_clients_to_another_node() {
         .header(HEADER, &token);
     let waiting = [counter, read, write].map(|request| tokio::spawn(send(request)));
     server.wait_for_requests(waiting.len()).await;
-    let began = Instant::now();
     server.begin_stop();
     for response in waiting {
         let response = response.await.expect("the task does not panic");
@@ -41,5 +41,4 @@ async fn a_node_that_stops_sends_waiting_clients_to_another_node() {
         assert_eq!(problem["type"], "urn:problem-type:grapevine:unavailable");
     }
     server.shutdown().await;
-    assert!(began.elapsed() < LONG / 6, "{:?}", began.elapsed());
 }

@@ -4,10 +4,10 @@
 
 use std::{
     fs,
+    io::ErrorKind,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use grapevine_client::{ClientError, ClientOptions};
@@ -273,7 +273,8 @@ async fn a_stranger_that_reads_no_responses_is_disconnected_before_others_lack_m
             unread.push((sender.clone(), response));
         }
     }
-    let closed = timeout(Duration::from_secs(10), connections.join_next()).await;
+    // After a minute, the node would close them because they are idle.
+    let closed = timeout(DEADLINE / 2, connections.join_next()).await;
     assert!(closed.is_ok(), "all connections are still open");
 }
 
@@ -286,10 +287,10 @@ async fn connections_without_a_handshake_do_not_keep_others_out() {
         let stream = TcpStream::connect(served.node.http_addr()).await;
         silent.push(stream.expect("the node listens"));
     }
-    // This is well before the silent connections are closed.
-    let response = timeout(Duration::from_secs(6), served.ping(&authority, &[&TLS13])).await;
-    let response = response.expect("the node answers while silent connections are open");
+    let response = served.ping(&authority, &[&TLS13]).await;
     assert!(response.expect("the node answers").ends_with("pong"));
+    let first = silent[0].try_read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(first, Err(ErrorKind::WouldBlock), "it is still open");
 }
 
 #[tokio::test]

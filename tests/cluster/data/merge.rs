@@ -1,9 +1,6 @@
 //! Nodes in one process that find each other, lose each other, and end with the same data.
 
-use std::{
-    convert::Infallible,
-    time::{Duration, Instant},
-};
+use std::{convert::Infallible, time::Instant};
 
 use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::LwwMapView;
@@ -53,24 +50,17 @@ async fn a_push_is_visible_long_before_the_next_pull() {
     let bob = TestNode::start(config).await;
     sees_alive(&ann, &["ann", "bob"]).await;
     all_equal(&[&ann, &bob]).await;
-    let mut took = Vec::new();
+    // The nodes pull once a minute, so only pushes can deliver all writes before the deadline.
+    let deadline = tokio::time::Instant::now() + DEADLINE;
     for number in 0..200 {
         let key = format!("key-{number}");
         put(ann.store(), &key, b"value").await;
-        let written = Instant::now();
         let mut commits = bob.store().changes();
         while get(bob.store(), &key).is_none() {
-            let changed = tokio::time::timeout(DEADLINE, commits.changed()).await;
+            let changed = tokio::time::timeout_at(deadline, commits.changed()).await;
             changed.expect("a push comes").expect("the store is open");
         }
-        took.push(written.elapsed());
     }
-    took.sort();
-    println!(
-        "visible after {:?} (median), {:?} (99 %)",
-        took[100], took[198]
-    );
-    assert!(took[100] < Duration::from_millis(500), "{:?}", took[100]);
     close(vec![ann, bob]).await;
 }
 

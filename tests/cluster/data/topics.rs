@@ -1,6 +1,6 @@
 //! Messages that are posted on one node arrive live at listeners on the others.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::support::{
     client::http_client,
     events::Events,
     nodes::{TestCluster, TestNode, all_equal, sees_alive},
-    wait::eventually,
+    wait::{DEADLINE, eventually},
 };
 
 fn url(node: &TestNode, path: &str) -> String {
@@ -44,9 +44,14 @@ async fn list(client: &reqwest::Client, node: &TestNode) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_reaches_listeners_on_every_node_in_one_order() {
     let site = TestCluster::new();
-    let ann = site.start("ann", &[]).await;
-    let bob = site.start("bob", &[&ann]).await;
-    let cat = site.start("cat", &[&ann]).await;
+    let start = |name, seeds: &[&TestNode]| {
+        let mut config = site.config(name, seeds);
+        config.pull_interval_ms = 3_000;
+        TestNode::start(config)
+    };
+    let ann = start("ann", &[]).await;
+    let bob = start("bob", &[&ann]).await;
+    let cat = start("cat", &[&ann]).await;
     let nodes = [&ann, &bob, &cat];
     for node in nodes {
         sees_alive(node, &["ann", "bob", "cat"]).await;
@@ -66,22 +71,15 @@ async fn a_message_reaches_listeners_on_every_node_in_one_order() {
             assert_eq!(stream.expect().await.data, message);
         }
     }
-    let mut took = Vec::new();
+    // With a pull for each message, this would take five minutes.
+    let began = Instant::now();
     for number in 0..100 {
-        let began = Instant::now();
         let message = post(&client, &ann, &number.to_string()).await;
         for stream in &mut streams[1..] {
             assert_eq!(stream.expect().await.data, message);
         }
-        took.push(began.elapsed());
+        assert!(began.elapsed() < DEADLINE, "the messages are not pushed");
     }
-    took.sort_unstable();
-    println!(
-        "from post to delivery on both others: {:?} median, {:?} at most",
-        took[50], took[99]
-    );
-    // This is far below the pull interval, so the message was pushed.
-    assert!(took[50] < Duration::from_millis(500), "{:?}", took[50]);
     // All nodes post at once, and all list the messages in the same order.
     let mut posts = tokio::task::JoinSet::new();
     for node in nodes {

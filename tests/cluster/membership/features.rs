@@ -4,7 +4,7 @@
 //! was built without them. `node/workers/trimming.rs` tests that such a node is not chosen for
 //! background work.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use grapevine_api::RebalanceBody;
 use grapevine_config::NodeConfig;
@@ -20,7 +20,7 @@ use crate::support::{
     nodes::{TestCluster, TestNode, all_equal, close, sees_alive, url},
     responses::{expect, send},
     shards,
-    wait::eventually,
+    wait::{DEADLINE, eventually},
 };
 
 fn slim(mut config: NodeConfig) -> NodeConfig {
@@ -229,8 +229,10 @@ async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
         []
     );
 
+    // A node waits 2 s for a neighbour that does not respond. That would exceed the deadline.
     let began = Instant::now();
-    for holder in ["one", "two", "three"] {
+    for number in 0..DEADLINE.as_secs() / 2 {
+        let holder = format!("holder-{number}");
         let acquire = request(&full, Method::POST, "/v1/leases/job/acquire");
         let lease: Value =
             expect(send(acquire.json(&json!({ "holder": holder }))).await, 200).await;
@@ -238,8 +240,7 @@ async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
         let released = send(release.json(&json!({ "token": lease["token"] }))).await;
         assert!(released.status().is_success(), "{released:?}");
     }
-    // A node waits 2 s for each neighbour that does not respond.
-    assert!(began.elapsed() < Duration::from_secs(6));
+    assert!(began.elapsed() < DEADLINE);
     close(vec![full, other, seed]).await;
 }
 
