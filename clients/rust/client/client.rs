@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
+use futures_util::future::BoxFuture;
 use grapevine_api::{SKIP_DAMAGED_HEADER, Ttl, WriteConcern};
 use hyper::{
     Request, Response,
@@ -248,13 +249,15 @@ impl Client {
     }
 
     /// Sends `call` until a node answers with success, and returns the response.
-    pub(super) async fn send(&self, call: Call) -> Result<BufferedResponse> {
-        let send = |call| self.in_runtime(Box::pin(self.send_with_retries(call)));
-        let without_damaged = match send(&call).await {
-            Err(error) => self.without_damaged(&call, error)?,
-            response => return response,
-        };
-        send(&without_damaged).await
+    pub(super) fn send(&self, call: Call) -> BoxFuture<'_, Result<BufferedResponse>> {
+        Box::pin(async move {
+            let send = |call| self.in_runtime(Box::pin(self.send_with_retries(call)));
+            let without_damaged = match send(&call).await {
+                Err(error) => self.without_damaged(&call, error)?,
+                response => return response,
+            };
+            send(&without_damaged).await
+        })
     }
 
     /// Returns the call that reads all but the damaged entities, if `error` is about such entities
@@ -317,7 +320,7 @@ impl Client {
     pub(super) async fn stream(&self, call: &Call) -> Result<(String, Response<Body>)> {
         let mut retry = self.retry(call);
         while let Some(node) = retry.next().await {
-            let opening = Box::pin(self.open(node, call, &retry));
+            let opening = self.open(node, call, &retry);
             match self.in_runtime(opening).await {
                 Ok(response) => {
                     self.0.failover.prefer(retry.node());
@@ -369,48 +372,51 @@ impl Client {
     }
 
     /// Sends a request to one node. Returns the response without its body, if it is a success.
-    async fn open(
-        &self,
-        node: &NodeAddress,
-        call: &Call,
-        retry: &RetryState<'_>,
-    ) -> Result<Response<Body>, Failure> {
-        let (body, bytes) = call.payload.open().await?;
-        let mut request = Request::new(body);
-        *request.method_mut() = call.method.clone();
-        *request.uri_mut() = node.uri(&call.path)?;
-        let headers = request.headers_mut();
-        headers.clone_from(&call.headers);
-        let token = self.session().and_then(|session| session.put(headers));
-        if let Some(concern) = self.1.concern.filter(|_| call.writes_user_data()) {
-            let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
-            headers.insert("grapevine-write-concern", value);
-        }
-        if let Some(lease) = self.1.lease.as_ref().filter(|_| call.writes_user_data()) {
-            headers.insert("grapevine-lease", lease.name.clone());
-            headers.insert("grapevine-fencing-token", lease.token.clone());
-        }
-        if let Some(authorization) = &self.0.options.authorization {
-            headers.insert(header::AUTHORIZATION, authorization.clone());
-        }
-        let limit = self.limit(call);
-        let failover = &self.0.failover;
-        let response = Box::pin(failover.transport.send(request, retry.is_later_round()));
-        let response = self.0.uploads.run(bytes, limit, response);
-        let may_give_up = call.is_harmless_when_late && bytes <= MAX_SMALL_BYTES;
-        let response = failover
-            .unless_frozen(retry.node(), CHECK_AFTER, may_give_up, response)
-            .await;
-        let response = response.ok_or_else(|| Failure::NoResponse("it is frozen".to_owned()))?;
-        let response = response.ok_or_else(|| Failure::timed_out(limit))??;
-        if let Some(session) = self.session() {
-            session.take(token.as_ref(), response.headers());
-        }
-        if response.status().is_success() {
-            return Ok(response);
-        }
-        let refusal = read_response(node, response, limit).await?;
-        Err(Failure::Refused(Box::new(refusal.problem())))
+    fn open<'a>(
+        &'a self,
+        node: &'a NodeAddress,
+        call: &'a Call,
+        retry: &'a RetryState<'a>,
+    ) -> BoxFuture<'a, Result<Response<Body>, Failure>> {
+        Box::pin(async move {
+            let (body, bytes) = call.payload.open().await?;
+            let mut request = Request::new(body);
+            *request.method_mut() = call.method.clone();
+            *request.uri_mut() = node.uri(&call.path)?;
+            let headers = request.headers_mut();
+            headers.clone_from(&call.headers);
+            let token = self.session().and_then(|session| session.put(headers));
+            if let Some(concern) = self.1.concern.filter(|_| call.writes_user_data()) {
+                let value = HeaderValue::try_from(concern.to_string()).expect("a concern is ASCII");
+                headers.insert("grapevine-write-concern", value);
+            }
+            if let Some(lease) = self.1.lease.as_ref().filter(|_| call.writes_user_data()) {
+                headers.insert("grapevine-lease", lease.name.clone());
+                headers.insert("grapevine-fencing-token", lease.token.clone());
+            }
+            if let Some(authorization) = &self.0.options.authorization {
+                headers.insert(header::AUTHORIZATION, authorization.clone());
+            }
+            let limit = self.limit(call);
+            let failover = &self.0.failover;
+            let response = Box::pin(failover.transport.send(request, retry.is_later_round()));
+            let response = self.0.uploads.run(bytes, limit, response);
+            let may_give_up = call.is_harmless_when_late && bytes <= MAX_SMALL_BYTES;
+            let response = failover
+                .unless_frozen(retry.node(), CHECK_AFTER, may_give_up, response)
+                .await;
+            let response =
+                response.ok_or_else(|| Failure::NoResponse("it is frozen".to_owned()))?;
+            let response = response.ok_or_else(|| Failure::timed_out(limit))??;
+            if let Some(session) = self.session() {
+                session.take(token.as_ref(), response.headers());
+            }
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            let refusal = read_response(node, response, limit).await?;
+            Err(Failure::Refused(Box::new(refusal.problem())))
+        })
     }
 }
 

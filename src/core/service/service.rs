@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
@@ -16,7 +15,10 @@ use grapevine_model::{PartitionSet, Retention, WriteConcern};
 use grapevine_secret::{Keyring, SecretFile};
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
-use grapevine_util::clock::{SystemClock, WallClock};
+use grapevine_util::{
+    clock::{SystemClock, WallClock},
+    future::BoxFuture,
+};
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio_util::sync::CancellationToken;
@@ -37,20 +39,19 @@ use crate::{
 };
 
 /// The interface of the service to the feature `lease`.
-#[async_trait::async_trait]
 pub trait LeaseHook: Send + Sync {
     /// Asks the voters whether the lease of `holder` has its token now.
-    async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError>;
+    fn is_holder<'a>(&'a self, holder: &'a Fence) -> BoxFuture<'a, Result<bool, ServiceError>>;
 
     /// Waits until this node has what earlier holders wrote to `partitions`: all that its
     /// neighbours have, and what the last release of `lease` has recorded.
-    async fn wait_for_earlier_holders(
-        &self,
-        service: &Service,
-        caller: &Caller,
+    fn wait_for_earlier_holders<'a>(
+        &'a self,
+        service: &'a Service,
+        caller: &'a Caller,
         lease: Option<String>,
         partitions: PartitionSet,
-    ) -> Result<(), ServiceError>;
+    ) -> BoxFuture<'a, Result<(), ServiceError>>;
 
     /// Adds the metrics of the leases.
     fn measure(&self, out: &mut Exposition);

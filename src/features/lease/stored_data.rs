@@ -13,7 +13,7 @@ use grapevine_lease_consensus::{
 use grapevine_model::{Origin, PartitionId, SessionToken};
 use grapevine_service::{Checkpoints, Service, check_lease_text, read_holder};
 use grapevine_store::{Store, run_blocking};
-use grapevine_util::codec;
+use grapevine_util::{codec, future::BoxFuture};
 use uuid::Uuid;
 
 use crate::{
@@ -32,48 +32,59 @@ pub(super) struct StoredData {
     pub(super) service: Weak<Service>,
 }
 
-#[async_trait::async_trait]
 impl LocalData for StoredData {
-    async fn fences(&self) -> Result<Fences, String> {
-        let store = self.store.clone();
-        let fences = run_blocking(move || floors::read(&store)).await;
-        let fences = fences.map_err(|error| error.to_string())?;
-        fences.map_err(|error| error.to_string())
+    fn fences(&self) -> BoxFuture<'_, Result<Fences, String>> {
+        Box::pin(async move {
+            let store = self.store.clone();
+            let fences = run_blocking(move || floors::read(&store)).await;
+            let fences = fences.map_err(|error| error.to_string())?;
+            fences.map_err(|error| error.to_string())
+        })
     }
 
-    async fn record_floor(&self, floor: FencingToken) -> Result<(), String> {
-        let result = floors::write(&self.store, floor).await;
-        result.map_err(|error| error.to_string())
+    fn record_floor(&self, floor: FencingToken) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let result = floors::write(&self.store, floor).await;
+            result.map_err(|error| error.to_string())
+        })
     }
 
-    async fn proposals(&self) -> Result<ProposalRecords, String> {
-        MemberRecords::PROPOSALS.read(&self.store)
+    fn proposals(&self) -> BoxFuture<'_, Result<ProposalRecords, String>> {
+        Box::pin(async move { MemberRecords::PROPOSALS.read(&self.store) })
     }
 
-    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String> {
-        let ours = vec![self.store.identity().store_id];
-        MemberRecords::PROPOSALS
-            .write(&self.store, ours, record)
-            .await
+    fn record_proposal(&self, record: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let ours = vec![self.store.identity().store_id];
+            MemberRecords::PROPOSALS
+                .write(&self.store, ours, record)
+                .await
+        })
     }
 
-    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String> {
-        let records = MemberRecords::KNOWN.read(&self.store)?;
-        Ok(records.into_iter().map(|(store, _)| store).collect())
+    fn known_members(&self) -> BoxFuture<'_, Result<BTreeSet<Uuid>, String>> {
+        Box::pin(async move {
+            let records = MemberRecords::KNOWN.read(&self.store)?;
+            Ok(records.into_iter().map(|(store, _)| store).collect())
+        })
     }
 
-    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String> {
-        let stores = Vec::from_iter(stores);
-        MemberRecords::KNOWN
-            .write(&self.store, stores, Vec::new())
-            .await
+    fn record_known_members(&self, stores: BTreeSet<Uuid>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let stores = Vec::from_iter(stores);
+            MemberRecords::KNOWN
+                .write(&self.store, stores, Vec::new())
+                .await
+        })
     }
 
-    async fn converge(&self) -> bool {
-        match self.service.upgrade() {
-            Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
-            None => false,
-        }
+    fn converge(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            match self.service.upgrade() {
+                Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
+                None => false,
+            }
+        })
     }
 
     fn verify_acquisition(&self, request: &AcquireRequest) -> Option<FencingToken> {
@@ -84,48 +95,52 @@ impl LocalData for StoredData {
         is_valid.then(|| FencingToken::new(holder.token()))
     }
 
-    async fn verify_release(
-        &self,
+    fn verify_release<'a>(
+        &'a self,
         leaf: ReplicaId,
-        session: &str,
+        session: &'a str,
         previous: Option<String>,
-    ) -> Option<String> {
-        let mut own = SessionToken::from_text(session).ok()?;
-        let writers = own.writes().map(|(_, dot)| Origin::from(dot.replica));
-        let mut others: BTreeSet<_> = writers
-            .chain(own.moments().map(|moment| moment.origin))
-            .collect();
-        others.remove(&Origin::from(leaf));
-        own.retain(|origin| !others.contains(&origin));
-        // For other members, the previous release and the data of this hub replace the claims.
-        let mut verified = last_release::parse(previous.as_deref());
-        verified.retain(|origin| others.contains(&origin));
-        if !others.is_empty() {
-            // A full disk must not stop the leases.
-            let _disk_full = self.checkpoints.cover_current_cut(&mut verified).await;
-        }
-        verified.join(&own);
-        verified.to_short_text().or_else(|| own.to_short_text())
+    ) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async move {
+            let mut own = SessionToken::from_text(session).ok()?;
+            let writers = own.writes().map(|(_, dot)| Origin::from(dot.replica));
+            let mut others: BTreeSet<_> = writers
+                .chain(own.moments().map(|moment| moment.origin))
+                .collect();
+            others.remove(&Origin::from(leaf));
+            own.retain(|origin| !others.contains(&origin));
+            // For other members, the previous release and the data of this hub replace the claims.
+            let mut verified = last_release::parse(previous.as_deref());
+            verified.retain(|origin| others.contains(&origin));
+            if !others.is_empty() {
+                // A full disk must not stop the leases.
+                let _disk_full = self.checkpoints.cover_current_cut(&mut verified).await;
+            }
+            verified.join(&own);
+            verified.to_short_text().or_else(|| own.to_short_text())
+        })
     }
 
-    async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String> {
-        let response = match codec::decode(query).map_err(|error| error.to_string())? {
-            NeighbourQuery::Vectors(hashes) => {
-                let snapshot = self.store.snapshot();
-                let vectors = hashes.into_iter().take(PartitionId::all().len());
-                let vectors = vectors.filter_map(|(partition, theirs)| {
-                    let vector = &snapshot.state().partition(partition).vector;
-                    (hash(vector) != theirs).then(|| (partition, vector.clone()))
-                });
-                codec::encode(&vectors.collect::<Vectors>())
-            }
-            NeighbourQuery::Everything => {
-                let mut token = SessionToken::default();
-                let result = self.checkpoints.cover_current_cut(&mut token).await;
-                result.map_err(|error| error.to_string())?;
-                codec::encode(&token.to_text())
-            }
-        };
-        response.map_err(|error| error.to_string())
+    fn respond<'a>(&'a self, query: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let response = match codec::decode(query).map_err(|error| error.to_string())? {
+                NeighbourQuery::Vectors(hashes) => {
+                    let snapshot = self.store.snapshot();
+                    let vectors = hashes.into_iter().take(PartitionId::all().len());
+                    let vectors = vectors.filter_map(|(partition, theirs)| {
+                        let vector = &snapshot.state().partition(partition).vector;
+                        (hash(vector) != theirs).then(|| (partition, vector.clone()))
+                    });
+                    codec::encode(&vectors.collect::<Vectors>())
+                }
+                NeighbourQuery::Everything => {
+                    let mut token = SessionToken::default();
+                    let result = self.checkpoints.cover_current_cut(&mut token).await;
+                    result.map_err(|error| error.to_string())?;
+                    codec::encode(&token.to_text())
+                }
+            };
+            response.map_err(|error| error.to_string())
+        })
     }
 }

@@ -61,43 +61,47 @@ pub fn service_hook(leasing: Leasing) -> Arc<dyn LeaseHook> {
 
 struct ServiceHook(Leasing);
 
-#[async_trait::async_trait]
 impl LeaseHook for ServiceHook {
-    async fn is_holder(&self, holder: &Fence) -> Result<bool, ServiceError> {
-        let active = self.0.get(holder.lease.clone()).await;
-        let active = active.map_err(|error| no_majority("verify the fencing token", error))?;
-        Ok(active.is_some_and(|active| active.lease.token.get() == holder.token))
+    fn is_holder<'a>(&'a self, holder: &'a Fence) -> BoxFuture<'a, Result<bool, ServiceError>> {
+        Box::pin(async move {
+            let active = self.0.get(holder.lease.clone()).await;
+            let active = active.map_err(|error| no_majority("verify the fencing token", error))?;
+            Ok(active.is_some_and(|active| active.lease.token.get() == holder.token))
+        })
     }
 
-    async fn wait_for_earlier_holders(
-        &self,
-        service: &Service,
-        caller: &Caller,
+    fn wait_for_earlier_holders<'a>(
+        &'a self,
+        service: &'a Service,
+        caller: &'a Caller,
         lease: Option<String>,
         partitions: PartitionSet,
-    ) -> Result<(), ServiceError> {
-        let leasing = &self.0;
-        if service.is_sharded() {
-            let earlier = writes_of_earlier_holders(service, caller, leasing, lease, partitions);
-            let earlier = Box::pin(earlier).await?;
-            return service
-                .wait_until(caller, |snapshot| earlier.lacking(snapshot))
-                .await;
-        }
-        let succession = Succession { service, leasing };
-        let mut earlier = succession.ask_neighbours(partitions).await;
-        if succession.has_other_members(&earlier).await {
-            let released = last_release::fetch(leasing, lease).await?;
-            earlier.released = succession
-                .without_lost_writes(released, &earlier.silent)
-                .await;
-        }
-        let earlier = earlier.all();
-        service
-            .wait_until(caller, |snapshot| {
-                service.lacking_in(&earlier, partitions, snapshot)
-            })
-            .await
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let leasing = &self.0;
+            if service.is_sharded() {
+                let earlier =
+                    writes_of_earlier_holders(service, caller, leasing, lease, partitions);
+                let earlier = Box::pin(earlier).await?;
+                return service
+                    .wait_until(caller, |snapshot| earlier.lacking(snapshot))
+                    .await;
+            }
+            let succession = Succession { service, leasing };
+            let mut earlier = succession.ask_neighbours(partitions).await;
+            if succession.has_other_members(&earlier).await {
+                let released = last_release::fetch(leasing, lease).await?;
+                earlier.released = succession
+                    .without_lost_writes(released, &earlier.silent)
+                    .await;
+            }
+            let earlier = earlier.all();
+            service
+                .wait_until(caller, |snapshot| {
+                    service.lacking_in(&earlier, partitions, snapshot)
+                })
+                .await
+        })
     }
 
     fn measure(&self, out: &mut Exposition) {
@@ -127,49 +131,52 @@ impl Succession<'_> {
 
     /// Returns a token that covers `session`, `released` and the writes of the members that
     /// respond, and the names of these members.
-    async fn gather(
-        &self,
-        caller: &Caller,
+    fn gather<'a>(
+        &'a self,
+        caller: &'a Caller,
         session: SessionToken,
-        released: &SessionToken,
-    ) -> (SessionToken, BTreeSet<String>) {
-        if self.service.is_sharded() {
-            let coordinator = Coordinator::new(self.service);
-            let responders = Box::pin(coordinator.raise_known_cut()).await;
-            let writes = unreported_writes(self.service, caller, released, &responders);
-            let mut token = Box::pin(writes).await;
-            token.join(&session);
-            return (self.with_local_writes(token).await, responders);
-        }
-
-        let mut earlier = self.ask_neighbours(PartitionSet::USER).await;
-        earlier.released = self
-            .without_lost_writes(released.clone(), &earlier.silent)
-            .await;
-        let mut token = earlier.all();
-        let arrival = self
-            .service
-            .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
-        // After a timeout, the token still names the missing writes.
-        let _timed_out = timeout(ARRIVAL_WAIT, arrival).await;
-        let responders = earlier.responders();
-        token.join(&session);
-        let token = self.with_local_writes(token).await;
-        if token.to_short_text().is_some() {
-            return (token, responders);
-        }
-        // This node lacks so many writes that a token which lists them is too long. So each
-        // neighbour that is ahead is asked for a short token that covers all its writes.
-        let mut token = earlier.released;
-        token.join(&session);
-        for (member, writes) in &earlier.neighbours {
-            if self.lacks(writes) {
-                let text = ask::<String>(self.leasing, member, &NeighbourQuery::Everything).await;
-                let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
-                token.join(theirs.as_ref().unwrap_or(writes));
+        released: &'a SessionToken,
+    ) -> BoxFuture<'a, (SessionToken, BTreeSet<String>)> {
+        Box::pin(async move {
+            if self.service.is_sharded() {
+                let coordinator = Coordinator::new(self.service);
+                let responders = Box::pin(coordinator.raise_known_cut()).await;
+                let writes = unreported_writes(self.service, caller, released, &responders);
+                let mut token = Box::pin(writes).await;
+                token.join(&session);
+                return (self.with_local_writes(token).await, responders);
             }
-        }
-        (self.with_local_writes(token).await, responders)
+
+            let mut earlier = self.ask_neighbours(PartitionSet::USER).await;
+            earlier.released = self
+                .without_lost_writes(released.clone(), &earlier.silent)
+                .await;
+            let mut token = earlier.all();
+            let arrival = self
+                .service
+                .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
+            // After a timeout, the token still names the missing writes.
+            let _timed_out = timeout(ARRIVAL_WAIT, arrival).await;
+            let responders = earlier.responders();
+            token.join(&session);
+            let token = self.with_local_writes(token).await;
+            if token.to_short_text().is_some() {
+                return (token, responders);
+            }
+            // This node lacks so many writes that a token which lists them is too long. So each
+            // neighbour that is ahead is asked for a short token that covers all its writes.
+            let mut token = earlier.released;
+            token.join(&session);
+            for (member, writes) in &earlier.neighbours {
+                if self.lacks(writes) {
+                    let text =
+                        ask::<String>(self.leasing, member, &NeighbourQuery::Everything).await;
+                    let theirs = text.and_then(|text| SessionToken::from_text(&text).ok());
+                    token.join(theirs.as_ref().unwrap_or(writes));
+                }
+            }
+            (self.with_local_writes(token).await, responders)
+        })
     }
 
     /// Returns the session token that a release records. It covers `session` and all writes that

@@ -185,6 +185,11 @@ impl<'a> LazyOrMap<'a> {
         &self,
         paths: impl IntoIterator<Item = impl Into<Path<'p>>>,
     ) -> Cow<'_, OrMapView<'a>> {
+        self.with_paths(&mut paths.into_iter().map(Into::into))
+    }
+
+    /// The part of [`Self::partial`] that is compiled once for all callers.
+    fn with_paths(&self, paths: &mut dyn Iterator<Item = Path<'_>>) -> Cow<'_, OrMapView<'a>> {
         // The first write to an absent key cancels all its fields.
         let (Some(latest), None, Some(root)) =
             (self.latest, self.whole.get(), self.entity.fields.root())
@@ -192,7 +197,7 @@ impl<'a> LazyOrMap<'a> {
             return Cow::Borrowed(self.whole());
         };
         let entity = self.entity;
-        let paths: BTreeSet<Path<'_>> = paths.into_iter().map(Into::into).collect();
+        let paths: BTreeSet<Path<'_>> = paths.collect();
         let names: BTreeSet<_> = paths.iter().map(Path::field).collect();
         let mut selection = OrMapView::selection(entity);
         let creations = entity.fields_with_prefix(MAP_CREATION_PREFIX.to_owned());

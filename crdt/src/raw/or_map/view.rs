@@ -220,27 +220,32 @@ impl<'a> OrMapView<'a> {
         {
             map.add_cell(key, cell);
         }
+        map.finish();
+        map
+    }
+
+    /// Sorts the cells that were added, and applies their lifetimes and cancellations.
+    fn finish(&mut self) {
         // The keys of ordinary values have the order of their names.
-        let mut ends = map.entries.first().into_iter().chain(map.entries.last());
+        let mut ends = self.entries.first().into_iter().chain(self.entries.last());
         if !ends.all(|entry| is_value_key(entry.key)) {
-            map.entries
+            self.entries
                 .sort_by_key(|entry| (entry.name, entry.members, entry.latest_first()));
         }
-        map.creations.sort_by_key(Entry::latest_first);
-        map.slots.sort_by_key(|stored| stored.name);
-        if !map.lifetimes.is_empty() {
-            for entry in map.entries.iter_mut().chain(&mut map.creations) {
-                entry.generation = map.lifetimes.resolve(entry.generation);
+        self.creations.sort_by_key(Entry::latest_first);
+        self.slots.sort_by_key(|stored| stored.name);
+        if !self.lifetimes.is_empty() {
+            for entry in self.entries.iter_mut().chain(&mut self.creations) {
+                entry.generation = self.lifetimes.resolve(entry.generation);
             }
         }
-        if !map.cancellations.is_empty() {
-            map.apply_cancellations();
+        if !self.cancellations.is_empty() {
+            self.apply_cancellations();
         }
-        for stored in &mut map.slots {
+        for stored in &mut self.slots {
             // A repair of the clock corrects only the time of the cell.
-            stored.resolve(&map.lifetimes, stored.cell.rank.time());
+            stored.resolve(&self.lifetimes, stored.cell.rank.time());
         }
-        map
     }
 
     fn add_cell(&mut self, key: &'a FieldKey, cell: &'a Cell) {

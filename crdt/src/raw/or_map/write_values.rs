@@ -187,8 +187,7 @@ impl<'a> OrMapWrite<'a> {
         entries: &[Entry<'_>],
         cancels: impl Fn(&Entry<'_>) -> bool,
     ) {
-        let mut entries = entries.to_vec();
-        entries.sort_by_key(|entry| entry.key);
+        let entries = sorted_by_key(entries);
         for entries in entries.chunk_by(|one, other| one.key == other.key) {
             if let Some(entry) = entries.iter().find(|entry| cancels(entry)) {
                 let seen = self.context(entry.key, entries.iter().filter(|other| !cancels(other)));
@@ -222,4 +221,10 @@ impl<'a> OrMapWrite<'a> {
             .map(|field| field.seen_except(staying))
             .unwrap_or_default()
     }
+}
+
+fn sorted_by_key<'a>(entries: &[Entry<'a>]) -> Vec<Entry<'a>> {
+    let mut entries = entries.to_vec();
+    entries.sort_by_key(|entry| entry.key);
+    entries
 }

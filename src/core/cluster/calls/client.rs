@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_util::future::BoxFuture;
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -154,11 +155,16 @@ impl CallClient {
     }
 
     /// Returns the connection to `node`. Opens one if there is none.
-    async fn connection(&self, node: Callee<'_>) -> Result<Arc<CallConnection>, String> {
-        let mut dialed = self.dial_state(node);
-        let dialed = dialed.wait_for(Option::is_some).await;
-        let dialed = dialed.map_err(|_| "the node is stopping")?;
-        dialed.clone().expect("it was waited for")
+    fn connection<'a>(
+        &'a self,
+        node: Callee<'a>,
+    ) -> BoxFuture<'a, Result<Arc<CallConnection>, String>> {
+        Box::pin(async move {
+            let mut dialed = self.dial_state(node);
+            let dialed = dialed.wait_for(Option::is_some).await;
+            let dialed = dialed.map_err(|_| "the node is stopping")?;
+            dialed.clone().expect("it was waited for")
+        })
     }
 
     async fn dial(&self, node: Callee<'_>) -> Result<Arc<CallConnection>, String> {

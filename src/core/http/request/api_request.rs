@@ -11,6 +11,7 @@ use axum::{
 use grapevine_api::SKIP_DAMAGED_HEADER;
 use grapevine_model::EntityId;
 use grapevine_service::{Caller, Command, Preconditions, Reader, ServiceError, Session, Write};
+use grapevine_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, value::RawValue};
 
@@ -107,7 +108,10 @@ impl<Q> ApiRequest<Q> {
     }
 
     /// Like [`Self::read`], for one entity.
-    pub fn read_entity(&self, id: &EntityId) -> impl Future<Output = Result<Reader, ServiceError>> {
+    pub fn read_entity<'a>(
+        &'a self,
+        id: &'a EntityId,
+    ) -> BoxFuture<'a, Result<Reader, ServiceError>> {
         self.state.read_entity(&self.caller, &self.session, id)
     }
 

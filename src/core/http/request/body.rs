@@ -12,6 +12,7 @@ use grapevine_model::Collection;
 use grapevine_server::OutOfRequestMemory;
 use grapevine_service as service;
 use grapevine_service::{AccessEnded, ServiceError, access::LimitExceeded};
+use grapevine_util::future::BoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -41,34 +42,36 @@ const JSON_PATCH: &str = "application/json-patch+json";
 const MAX_DRAINED_BYTES: usize = 64 * 1_024 * 1_024;
 
 /// Reads the whole body. Fails if it has more than `max_bytes` bytes.
-pub(crate) async fn read(mut body: Body, max_bytes: usize) -> Result<Bytes, Problem> {
-    let too_large = || {
-        Problem::too_large(format!(
-            "the body is too large; the limit is {max_bytes} bytes"
-        ))
-        .about("body")
-    };
-    let announced = HttpBody::size_hint(&body).lower();
-    if announced > max_bytes.max(MAX_DRAINED_BYTES) as u64 {
-        return Err(too_large());
-    }
-    let Some(first) = next(&mut body).await? else {
-        return Ok(Bytes::new());
-    };
-    // Most bodies come in one frame and are not copied.
-    if first.len() <= max_bytes && body.is_end_stream() {
-        return Ok(first);
-    }
-    let mut bytes = first.to_vec();
-    while bytes.len() <= max_bytes {
-        let Some(frame) = next(&mut body).await? else {
-            return Ok(bytes.into());
+pub(crate) fn read(mut body: Body, max_bytes: usize) -> BoxFuture<'static, Result<Bytes, Problem>> {
+    Box::pin(async move {
+        let too_large = || {
+            Problem::too_large(format!(
+                "the body is too large; the limit is {max_bytes} bytes"
+            ))
+            .about("body")
         };
-        bytes.extend_from_slice(&frame);
-    }
-    drop(bytes);
-    drain(&mut body).await;
-    Err(too_large())
+        let announced = HttpBody::size_hint(&body).lower();
+        if announced > max_bytes.max(MAX_DRAINED_BYTES) as u64 {
+            return Err(too_large());
+        }
+        let Some(first) = next(&mut body).await? else {
+            return Ok(Bytes::new());
+        };
+        // Most bodies come in one frame and are not copied.
+        if first.len() <= max_bytes && body.is_end_stream() {
+            return Ok(first);
+        }
+        let mut bytes = first.to_vec();
+        while bytes.len() <= max_bytes {
+            let Some(frame) = next(&mut body).await? else {
+                return Ok(bytes.into());
+            };
+            bytes.extend_from_slice(&frame);
+        }
+        drop(bytes);
+        drain(&mut body).await;
+        Err(too_large())
+    })
 }
 
 /// Reads and discards the rest of a body, up to a limit, so that the client receives the response.

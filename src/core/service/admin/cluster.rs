@@ -13,6 +13,7 @@ use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureName, Role, rfc3339};
 use grapevine_store::StoreError;
 use grapevine_telemetry::metrics::Exposition;
+use grapevine_util::future::BoxFuture;
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout_at},
@@ -160,30 +161,34 @@ impl Service {
         .await?
     }
 
-    async fn compare(&self, until: Instant) -> Result<Convergence, ServiceError> {
-        // A member that comes or goes during the comparison may have had no part in it.
-        let mut absent = self.absent_members().await;
-        let corrections = self.idempotency.corrections();
-        let mut converged = self.cluster.converged(until - Instant::now()).await;
-        // The nodes may have agreed on a sum that still has a request twice.
-        let round = self.idempotency.round(&self.store, BTreeMap::new(), 0);
-        if converged.is_ok() && round.await.is_ok() && self.idempotency.corrections() > corrections
-        {
-            converged = self.cluster.converged(until - Instant::now()).await;
-        }
-        if converged.as_ref().is_err_and(Vec::is_empty) {
-            let just_met = || "this node has only just met its cluster".to_owned();
-            return Err(ServiceError::NotConverged(
-                self.cluster.unmet().unwrap_or_else(just_met),
-            ));
-        }
-        absent.extend(self.absent_members().await);
-        let disagreeing = converged.err().unwrap_or_default();
-        let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
-        uncompared.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(Convergence {
-            disagreeing: disagreeing.into_iter().map(member).collect(),
-            uncompared,
+    fn compare(&self, until: Instant) -> BoxFuture<'_, Result<Convergence, ServiceError>> {
+        Box::pin(async move {
+            // A member that comes or goes during the comparison may have had no part in it.
+            let mut absent = self.absent_members().await;
+            let corrections = self.idempotency.corrections();
+            let mut converged = self.cluster.converged(until - Instant::now()).await;
+            // The nodes may have agreed on a sum that still has a request twice.
+            let round = self.idempotency.round(&self.store, BTreeMap::new(), 0);
+            if converged.is_ok()
+                && round.await.is_ok()
+                && self.idempotency.corrections() > corrections
+            {
+                converged = self.cluster.converged(until - Instant::now()).await;
+            }
+            if converged.as_ref().is_err_and(Vec::is_empty) {
+                let just_met = || "this node has only just met its cluster".to_owned();
+                return Err(ServiceError::NotConverged(
+                    self.cluster.unmet().unwrap_or_else(just_met),
+                ));
+            }
+            absent.extend(self.absent_members().await);
+            let disagreeing = converged.err().unwrap_or_default();
+            let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
+            uncompared.sort_by(|one, other| one.name.cmp(&other.name));
+            Ok(Convergence {
+                disagreeing: disagreeing.into_iter().map(member).collect(),
+                uncompared,
+            })
         })
     }
 

@@ -12,6 +12,7 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, PartitionId, PartitionSet, Role, set::SetKey};
 use grapevine_positions::RequiredWrites;
 use grapevine_store::{Snapshot, Store, run_blocking};
+use grapevine_util::future::BoxFuture;
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
@@ -45,35 +46,37 @@ impl Service {
 
     /// Like [`Self::read`], for the entity `id`. If that belongs to a set, the reader has its
     /// state.
-    pub async fn read_entity(
-        &self,
-        caller: &Caller,
-        session: &Session,
-        id: &EntityId,
-    ) -> Result<Reader, ServiceError> {
-        let needs = self
-            .begin_reading(caller, session, id.partition().into())
-            .await?;
-        // Hundreds of requests may have waited for the same write, and the entity may be large.
-        let _turn = match &caller.account {
-            Some(account) => Some(Box::pin(account.handlers.acquire()).await),
-            None => None,
-        };
-        let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
-        let reader = self.reader(caller, view);
-        let view = &reader.view;
-        if matches!(view, DataView::Cluster(_)) {
-            // A refused client must not learn which partitions are reachable.
-            caller.check(id)?;
-            view.resolve(|| {
-                if let Some(set) = SetKey::from_id(id) {
-                    read_set(view, &set, reader.now_ms)?;
-                }
-                Ok(view.entity(id).map(drop)?)
-            })
-            .await?;
-        }
-        Ok(reader)
+    pub fn read_entity<'a>(
+        &'a self,
+        caller: &'a Caller,
+        session: &'a Session,
+        id: &'a EntityId,
+    ) -> BoxFuture<'a, Result<Reader, ServiceError>> {
+        Box::pin(async move {
+            let needs = self
+                .begin_reading(caller, session, id.partition().into())
+                .await?;
+            // Hundreds of requests may have waited for the same write, and the entity may be large.
+            let _turn = match &caller.account {
+                Some(account) => Some(Box::pin(account.handlers.acquire()).await),
+                None => None,
+            };
+            let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
+            let reader = self.reader(caller, view);
+            let view = &reader.view;
+            if matches!(view, DataView::Cluster(_)) {
+                // A refused client must not learn which partitions are reachable.
+                caller.check(id)?;
+                view.resolve(|| {
+                    if let Some(set) = SetKey::from_id(id) {
+                        read_set(view, &set, reader.now_ms)?;
+                    }
+                    Ok(view.entity(id).map(drop)?)
+                })
+                .await?;
+            }
+            Ok(reader)
+        })
     }
 
     async fn read_partitions(
@@ -89,24 +92,27 @@ impl Service {
 
     /// Waits until this node has the writes of the session. With a layout, it returns those to
     /// `partitions` instead, and their replicas wait.
-    pub async fn begin_reading(
-        &self,
-        caller: &Caller,
-        session: &Session,
+    pub fn begin_reading<'a>(
+        &'a self,
+        caller: &'a Caller,
+        session: &'a Session,
         partitions: PartitionSet,
-    ) -> Result<Option<RequiredWrites>, ServiceError> {
-        caller.require(Role::Read)?;
-        if self.is_sharded() {
-            let coordinator = Coordinator::new(self);
-            let needs = Box::pin(coordinator.required_writes(caller, session, partitions)).await?;
-            Box::pin(coordinator.verify_writes(caller, &needs)).await?;
-            return Ok(Some(needs));
-        }
-        if let Some(token) = &session.token {
-            let lacking = |snapshot: &Snapshot| self.lacking(token, snapshot);
-            self.wait_until(caller, lacking).await?;
-        }
-        Ok(None)
+    ) -> BoxFuture<'a, Result<Option<RequiredWrites>, ServiceError>> {
+        Box::pin(async move {
+            caller.require(Role::Read)?;
+            if self.is_sharded() {
+                let coordinator = Coordinator::new(self);
+                let needs =
+                    Box::pin(coordinator.required_writes(caller, session, partitions)).await?;
+                Box::pin(coordinator.verify_writes(caller, &needs)).await?;
+                return Ok(Some(needs));
+            }
+            if let Some(token) = &session.token {
+                let lacking = |snapshot: &Snapshot| self.lacking(token, snapshot);
+                self.wait_until(caller, lacking).await?;
+            }
+            Ok(None)
+        })
     }
 
     /// Returns the data now. A replica serves it once it has the writes in `needs`.

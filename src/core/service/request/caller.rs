@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use grapevine_config::AuditLog;
 use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope};
-use grapevine_util::clock::WallClock;
+use grapevine_util::{clock::WallClock, future::BoxFuture};
 
 use crate::{
     AuditEntry, RequestSource, ServiceError, WriteTracker,

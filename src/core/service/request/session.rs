@@ -15,6 +15,7 @@ use grapevine_api::WriteConcern;
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{Moment, PartitionId, PartitionSet, Role, Scope, SessionToken};
 use grapevine_store::Snapshot;
+use grapevine_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 
 use super::limits::SYNC_REQUEST_PERIOD;
@@ -242,16 +243,17 @@ impl Service {
         }
         match token.to_short_text() {
             Some(text) => Ok(text),
-            None => Box::pin(self.shorten(caller, token)).await,
+            None => self.shorten(caller, token).await,
         }
     }
 
-    async fn shorten(
-        &self,
-        caller: &Caller,
+    fn shorten<'a>(
+        &'a self,
+        caller: &'a Caller,
         mut token: SessionToken,
-    ) -> Result<String, ServiceError> {
-        self.checkpoints
+    ) -> BoxFuture<'a, Result<String, ServiceError>> {
+        Box::pin(async move {
+            self.checkpoints
             .shorten(&mut token)
             .await
             .map_err(|error| {
@@ -259,8 +261,9 @@ impl Service {
                     "the writes have happened, but their session token cannot be stored: {error}"
                 ))
             })?;
-        // The token must survive the loss of as many disks as its writes do.
-        self.confirm_system_writes(caller, PartitionId::checkpoints());
-        Ok(token.to_text())
+            // The token must survive the loss of as many disks as its writes do.
+            self.confirm_system_writes(caller, PartitionId::checkpoints());
+            Ok(token.to_text())
+        })
     }
 }

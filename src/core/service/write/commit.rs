@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use grapevine_model::{PartitionSet, Role};
 use grapevine_store::CommitThread;
+use grapevine_util::future::BoxFuture;
 use tokio::sync::RwLockReadGuard;
 
 use super::{
@@ -148,72 +149,74 @@ impl<'a> PendingWrites<'a> {
 
     /// Runs the writes in order until the commit is full, and returns when they are durable. Those
     /// that did not fit stay pending.
-    pub async fn commit(&mut self) -> Result<CommitResult, ServiceError> {
-        let Self {
-            service, caller, ..
-        } = *self;
-        let mut writes = self.take_rest();
-        if writes.iter().all(Result::is_err) {
-            return Ok(writes
-                .into_iter()
-                .filter_map(Result::err)
-                .map(Err)
-                .collect());
-        }
-        service.check_concern(caller)?;
-        let audit_entries = begin_audit(caller, &writes);
-        let mut result = match &self.destination {
-            Destination::Local => {
-                if self.quotas.is_none() {
-                    let prefixes = service.quota_prefixes(caller, writes.iter().flatten())?;
-                    self.quotas = service.request_quotas(prefixes).await?;
+    pub fn commit(&mut self) -> BoxFuture<'_, Result<CommitResult, ServiceError>> {
+        Box::pin(async move {
+            let Self {
+                service, caller, ..
+            } = *self;
+            let mut writes = self.take_rest();
+            if writes.iter().all(Result::is_err) {
+                return Ok(writes
+                    .into_iter()
+                    .filter_map(Result::err)
+                    .map(Err)
+                    .collect());
+            }
+            service.check_concern(caller)?;
+            let audit_entries = begin_audit(caller, &writes);
+            let mut result = match &self.destination {
+                Destination::Local => {
+                    if self.quotas.is_none() {
+                        let prefixes = service.quota_prefixes(caller, writes.iter().flatten())?;
+                        self.quotas = service.request_quotas(prefixes).await?;
+                    }
+                    let quotas = self.quotas.as_ref();
+                    commit_in_turns(service, caller, writes, quotas, self.shared_commits).await?
                 }
-                let quotas = self.quotas.as_ref();
-                commit_in_turns(service, caller, writes, quotas, self.shared_commits).await?
-            }
-            Destination::Forward(required) => {
-                service.refuse_unconfirmable(caller, &mut writes);
-                let outcomes = service
-                    .forward(caller, required, writes, self.replica_commits)
-                    .await;
-                outcomes.into_iter().flatten().collect()
-            }
-        };
-        if let Some(tracker) = caller
-            .tracker()
-            .filter(|tracker| tracker.needs_confirmation())
-        {
-            tracker.add_receipts(
-                result
-                    .replies
-                    .iter()
-                    .flatten()
-                    .flat_map(|(_, receipts)| receipts),
-            );
-        }
-        for outcome in &result.replies {
-            if let Err(ServiceError::SchemaViolation { .. }) = outcome {
-                service.schema_refusals.inc();
-            }
-            if let Err(ServiceError::QuotaExceeded { is_allowance, .. }) = outcome {
-                caller.note_refusal(if *is_allowance {
-                    LimitKind::Allowance
-                } else {
-                    LimitKind::Quota
-                });
-            }
-        }
-        // A protocol redacts the error of a whole request, but not those inside a batch.
-        for reply in &mut result.replies {
-            if let Err(error) = reply
-                && caller.is_user()
+                Destination::Forward(required) => {
+                    service.refuse_unconfirmable(caller, &mut writes);
+                    let outcomes = service
+                        .forward(caller, required, writes, self.replica_commits)
+                        .await;
+                    outcomes.into_iter().flatten().collect()
+                }
+            };
+            if let Some(tracker) = caller
+                .tracker()
+                .filter(|tracker| tracker.needs_confirmation())
             {
-                error.redact();
+                tracker.add_receipts(
+                    result
+                        .replies
+                        .iter()
+                        .flatten()
+                        .flat_map(|(_, receipts)| receipts),
+                );
             }
-        }
-        end_audit(audit_entries, &result);
-        self.writes = std::mem::take(&mut result.rest);
-        Ok(result)
+            for outcome in &result.replies {
+                if let Err(ServiceError::SchemaViolation { .. }) = outcome {
+                    service.schema_refusals.inc();
+                }
+                if let Err(ServiceError::QuotaExceeded { is_allowance, .. }) = outcome {
+                    caller.note_refusal(if *is_allowance {
+                        LimitKind::Allowance
+                    } else {
+                        LimitKind::Quota
+                    });
+                }
+            }
+            // A protocol redacts the error of a whole request, but not those inside a batch.
+            for reply in &mut result.replies {
+                if let Err(error) = reply
+                    && caller.is_user()
+                {
+                    error.redact();
+                }
+            }
+            end_audit(audit_entries, &result);
+            self.writes = std::mem::take(&mut result.rest);
+            Ok(result)
+        })
     }
 
     /// Continues with further authorized writes of the request, after all others have run.

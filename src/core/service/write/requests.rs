@@ -2,6 +2,7 @@
 //! [`commit`](super::commit).
 
 use grapevine_model::{IdempotencyKey, IdempotencyRecord, PartitionSet};
+use grapevine_util::future::BoxFuture;
 
 use super::{Command, Replies, Reply, Write, WriteList, commit::Destination};
 use crate::{Caller, Service, ServiceError, Session, Writes, sharding::Commits};
@@ -24,55 +25,59 @@ impl Service {
 
     /// Makes writes in one commit, and refuses those that do not fit. Each sees the changes of
     /// those before it. Returns the replies in the same order, and the new session token.
-    pub async fn write_batch(
-        &self,
-        caller: &Caller,
+    pub fn write_batch<'a>(
+        &'a self,
+        caller: &'a Caller,
         session: Session,
         writes: WriteList,
-    ) -> Result<(Replies, String), ServiceError> {
-        let mut pending = self.begin_writes(caller, &session, writes).await?;
-        pending.replica_commits = Commits::One;
-        let hints = match pending.destination {
-            Destination::Local => {
-                pending.writes = self.prepare_commands(caller, pending.take_rest()).await?;
-                Vec::new()
+    ) -> BoxFuture<'a, Result<(Replies, String), ServiceError>> {
+        Box::pin(async move {
+            let mut pending = self.begin_writes(caller, &session, writes).await?;
+            pending.replica_commits = Commits::One;
+            let hints = match pending.destination {
+                Destination::Local => {
+                    pending.writes = self.prepare_commands(caller, pending.take_rest()).await?;
+                    Vec::new()
+                }
+                Destination::Forward(_) => self.prepare_hints(caller, &pending.writes),
+            };
+            let mut result = pending.commit().await?;
+            let mut written = Writes::default();
+            let mut replies = result.take_replies(&mut written);
+            if let Some(full) = result.full {
+                replies.extend(
+                    pending
+                        .take_rest()
+                        .into_iter()
+                        .map(|write| write.and(Err(full.error()))),
+                );
             }
-            Destination::Forward(_) => self.prepare_hints(caller, &pending.writes),
-        };
-        let mut result = pending.commit().await?;
-        let mut written = Writes::default();
-        let mut replies = result.take_replies(&mut written);
-        if let Some(full) = result.full {
-            replies.extend(
-                pending
-                    .take_rest()
-                    .into_iter()
-                    .map(|write| write.and(Err(full.error()))),
-            );
-        }
-        self.store_hints(caller, hints, &mut replies).await;
-        Ok((replies, self.token_after(caller, session, written).await?))
+            self.store_hints(caller, hints, &mut replies).await;
+            Ok((replies, self.token_after(caller, session, written).await?))
+        })
     }
 
     /// Makes all writes, in as many commits as they need. Returns the replies in the same order.
     /// Adds to `written` what the next session token must name.
-    pub async fn write_all(
-        &self,
-        caller: &Caller,
-        session: &Session,
+    pub fn write_all<'a>(
+        &'a self,
+        caller: &'a Caller,
+        session: &'a Session,
         writes: Vec<Write>,
-        written: &mut Writes,
-    ) -> Result<Replies, ServiceError> {
-        let writes = writes.into_iter().map(Ok).collect();
-        let mut pending = self.begin_writes(caller, session, writes).await?;
-        if let Destination::Local = pending.destination {
-            pending.writes = self.prepare_commands(caller, pending.take_rest()).await?;
-        }
-        let mut replies = Vec::new();
-        while !pending.is_empty() {
-            replies.extend(pending.commit().await?.take_replies(written));
-        }
-        Ok(replies)
+        written: &'a mut Writes,
+    ) -> BoxFuture<'a, Result<Replies, ServiceError>> {
+        Box::pin(async move {
+            let writes = writes.into_iter().map(Ok).collect();
+            let mut pending = self.begin_writes(caller, session, writes).await?;
+            if let Destination::Local = pending.destination {
+                pending.writes = self.prepare_commands(caller, pending.take_rest()).await?;
+            }
+            let mut replies = Vec::new();
+            while !pending.is_empty() {
+                replies.extend(pending.commit().await?.take_replies(written));
+            }
+            Ok(replies)
+        })
     }
 
     /// Like [`Self::write_all`], without a session. Stops after a chunk in which a write fails.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -20,28 +21,27 @@ const MAX_CLOCK_BEHIND_MS: u64 = 5_000;
 pub type ProposalRecords = Vec<(Uuid, Vec<u8>)>;
 
 /// The data of this node.
-#[async_trait::async_trait]
 pub trait LocalData: Send + Sync + 'static {
     /// Returns the fences in the data, or why they cannot be read.
-    async fn fences(&self) -> Result<Fences, String>;
+    fn fences(&self) -> BoxFuture<'_, Result<Fences, String>>;
 
     /// Stores a token floor in data that every member replicates, unless it is there already.
-    async fn record_floor(&self, floor: FencingToken) -> Result<(), String>;
+    fn record_floor(&self, floor: FencingToken) -> BoxFuture<'_, Result<(), String>>;
 
     /// Returns the stores that were on the list of every member at an earlier command.
-    async fn known_members(&self) -> Result<BTreeSet<Uuid>, String>;
+    fn known_members(&self) -> BoxFuture<'_, Result<BTreeSet<Uuid>, String>>;
 
     /// Adds to these stores, in data that every member replicates.
-    async fn record_known_members(&self, stores: BTreeSet<Uuid>) -> Result<(), String>;
+    fn record_known_members(&self, stores: BTreeSet<Uuid>) -> BoxFuture<'_, Result<(), String>>;
 
     /// Returns the last proposal of each member.
-    async fn proposals(&self) -> Result<ProposalRecords, String>;
+    fn proposals(&self) -> BoxFuture<'_, Result<ProposalRecords, String>>;
 
     /// Stores the proposal of this node in data that every member replicates.
-    async fn record_proposal(&self, record: Vec<u8>) -> Result<(), String>;
+    fn record_proposal(&self, record: Vec<u8>) -> BoxFuture<'_, Result<(), String>>;
 
     /// Waits until all live members have the same data as this node. Returns false after a timeout.
-    async fn converge(&self) -> bool;
+    fn converge(&self) -> BoxFuture<'_, bool>;
 
     /// Checks the request of a leaf like that of a client. Returns the fence of its lease in the
     /// data of this node, because an invented fence could use up the tokens.
@@ -49,15 +49,15 @@ pub trait LocalData: Send + Sync + 'static {
 
     /// Returns the session token to record for a release through `leaf`, after the release that has
     /// recorded `previous`. Later holders would wait for ever for invented writes of a live member.
-    async fn verify_release(
-        &self,
+    fn verify_release<'a>(
+        &'a self,
         leaf: ReplicaId,
-        session: &str,
+        session: &'a str,
         previous: Option<String>,
-    ) -> Option<String>;
+    ) -> BoxFuture<'a, Option<String>>;
 
     /// Responds to a query that another node has sent with [`Leasing::ask`](super::Leasing::ask).
-    async fn respond(&self, query: &[u8]) -> Result<Vec<u8>, String>;
+    fn respond<'a>(&'a self, query: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, String>>;
 }
 
 /// A summary of the fences and token floors in the data. New voters use it to begin above all

@@ -19,7 +19,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use grapevine_util::mutex::lock;
+use grapevine_util::{future::BoxFuture, mutex::lock};
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -327,18 +327,23 @@ impl Participant {
         }
     }
 
-    async fn start_voter(&self, storage: &Storage) -> Result<(), LeaseFileError> {
-        if let (Storage::Open(file), Some(seat)) = (storage, self.record().state.active_seat())
+    fn start_voter<'a>(
+        &'a self,
+        storage: &'a Storage,
+    ) -> BoxFuture<'a, Result<(), LeaseFileError>> {
+        Box::pin(async move {
+            if let (Storage::Open(file), Some(seat)) = (storage, self.record().state.active_seat())
             && self.voter.load().is_none()
             // A voter that has become metered counts as down.
             && !self.context.peers.is_metered()
-        {
-            let file = file.clone();
-            let context = self.context.clone();
-            let voter = RunningVoter::start(seat, file, self.changes(), context).await?;
-            self.voter.store(Some(voter));
-        }
-        Ok(())
+            {
+                let file = file.clone();
+                let context = self.context.clone();
+                let voter = RunningVoter::start(seat, file, self.changes(), context).await?;
+                self.voter.store(Some(voter));
+            }
+            Ok(())
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use grapevine_sync::{
     EndpointId, Message, PeerInfo,
     engine::{MAX_HELLO_TEXT_BYTES, Now, Refusal, check_hello},
 };
+use grapevine_util::future::BoxFuture;
 use tokio::{
     io::{self, AsyncReadExt as _},
     sync::OwnedSemaphorePermit,
@@ -93,39 +94,41 @@ pub(crate) enum Counterpart {
 
 /// Does both parts of the handshake: the admission, and the introductions. The side that dials
 /// decides the purpose.
-pub(crate) async fn establish(
+pub(crate) fn establish(
     shared: &Shared,
     connection: Connection,
     role: Role,
     purpose: Purpose,
-) -> Result<Counterpart, HandshakeError> {
-    let config = &shared.config;
-    let began = Instant::now();
-    let keyring = &config.keyring;
-    let cluster = &config.local.cluster;
-    let admission = admit(connection, role, keyring, cluster, config.versions);
-    let mut admitted = timeout(config.handshake_timeout, admission)
-        .await
-        .map_err(|_| HandshakeError::Silent)??;
-    if let PeerIdentity::Applicant(key) = admitted.identity {
-        let reading = read_request(&mut admitted.connection);
-        let request = timeout(config.handshake_timeout, reading)
+) -> BoxFuture<'_, Result<Counterpart, HandshakeError>> {
+    Box::pin(async move {
+        let config = &shared.config;
+        let began = Instant::now();
+        let keyring = &config.keyring;
+        let cluster = &config.local.cluster;
+        let admission = admit(connection, role, keyring, cluster, config.versions);
+        let mut admitted = timeout(config.handshake_timeout, admission)
             .await
-            .map_err(|_| HandshakeError::Silent)?;
-        return Ok(Counterpart::Applicant(Applicant {
-            key,
-            request: request.map_err(AdmissionError::from)?,
-            connection: admitted.connection,
-        }));
-    }
-    if let PeerIdentity::Leaf(key) = admitted.identity
-        && let Err(error) = credentials::leaf_name(shared, &key)
-    {
-        refuse_key(shared, admitted.connection, &error).await;
-        return Err(HandshakeError::Credential(error));
-    }
-    let handshake = introduce(shared, admitted, role, purpose, began).await?;
-    Ok(Counterpart::Peer(Box::new(handshake)))
+            .map_err(|_| HandshakeError::Silent)??;
+        if let PeerIdentity::Applicant(key) = admitted.identity {
+            let reading = read_request(&mut admitted.connection);
+            let request = timeout(config.handshake_timeout, reading)
+                .await
+                .map_err(|_| HandshakeError::Silent)?;
+            return Ok(Counterpart::Applicant(Applicant {
+                key,
+                request: request.map_err(AdmissionError::from)?,
+                connection: admitted.connection,
+            }));
+        }
+        if let PeerIdentity::Leaf(key) = admitted.identity
+            && let Err(error) = credentials::leaf_name(shared, &key)
+        {
+            refuse_key(shared, admitted.connection, &error).await;
+            return Err(HandshakeError::Credential(error));
+        }
+        let handshake = introduce(shared, admitted, role, purpose, began).await?;
+        Ok(Counterpart::Peer(Box::new(handshake)))
+    })
 }
 
 /// Exchanges and checks the introductions. The admission has begun at `began`.

@@ -11,6 +11,7 @@ use std::{
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_sync::{Message, PeerInfo, engine::Refusal};
+use grapevine_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -62,60 +63,62 @@ pub(crate) enum SessionEnd {
 
 /// Runs `connection` until it ends. `waiting` is the permit of an accepted connection, held until
 /// it has passed the handshake.
-pub(crate) async fn run(
+pub(crate) fn run(
     shared: &Shared,
     connection: Connection,
     role: Role,
     waiting: Option<HandshakePermit>,
-) -> SessionEnd {
-    let remote = connection.remote.clone();
-    let address = visible_address(&remote, role);
-    let displaced = waiting.as_ref().map(|permit| permit.displaced.clone());
-    let displaced = displaced.unwrap_or_default();
-    let handshake = tokio::select! {
-        () = shared.stopping.cancelled() => return SessionEnd::Refused,
-        () = displaced.cancelled() => Err(HandshakeError::Displaced),
-        handshake = establish(shared, connection, role, Purpose::Data) => handshake,
-    };
-    drop(waiting);
-    let mut handshake = match handshake {
-        Ok(Counterpart::Peer(handshake)) => *handshake,
-        Ok(Counterpart::Applicant(applicant)) => {
-            let serving = Box::pin(applicant.serve(shared, address));
-            shared.stopping.run_until_cancelled(serving).await;
-            return SessionEnd::Refused;
+) -> BoxFuture<'_, SessionEnd> {
+    Box::pin(async move {
+        let remote = connection.remote.clone();
+        let address = visible_address(&remote, role);
+        let displaced = waiting.as_ref().map(|permit| permit.displaced.clone());
+        let displaced = displaced.unwrap_or_default();
+        let handshake = tokio::select! {
+            () = shared.stopping.cancelled() => return SessionEnd::Refused,
+            () = displaced.cancelled() => Err(HandshakeError::Displaced),
+            handshake = establish(shared, connection, role, Purpose::Data) => handshake,
+        };
+        drop(waiting);
+        let mut handshake = match handshake {
+            Ok(Counterpart::Peer(handshake)) => *handshake,
+            Ok(Counterpart::Applicant(applicant)) => {
+                let serving = Box::pin(applicant.serve(shared, address));
+                shared.stopping.run_until_cancelled(serving).await;
+                return SessionEnd::Refused;
+            }
+            Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
+            Err(error) => {
+                refuse(shared, address, &error);
+                return SessionEnd::Refused;
+            }
+        };
+        let _permit = handshake.permit.take();
+        let peer = handshake.theirs.replica;
+        let identity = handshake.identity;
+        let sender = handshake.link.sender.clone();
+        let since = Instant::now();
+        let mut least = Duration::ZERO;
+        if let Purpose::Calls(channel) = handshake.purpose {
+            let link = Box::pin(call_links::hand_over(shared, handshake, channel));
+            credentials::guard(shared, identity, &sender, link).await;
+        } else {
+            if shared.store.snapshot().state().is_standalone()
+                && let Err(error) = found_cluster(&shared.store).await
+            {
+                shared.warn(&format!("cannot found the cluster: {error}"));
+                return SessionEnd::Refused;
+            }
+            let link = Box::pin(run_data_link(shared, handshake, role));
+            credentials::guard(shared, identity, &sender, link).await;
+            // A link that a change of the secret has ended was good, however short: no backoff.
+            if !credentials::is_accepted(shared, identity) {
+                least = GOOD_AFTER;
+            }
         }
-        Err(HandshakeError::Refused(Refusal::Ourselves)) => return SessionEnd::Ourselves,
-        Err(error) => {
-            refuse(shared, address, &error);
-            return SessionEnd::Refused;
-        }
-    };
-    let _permit = handshake.permit.take();
-    let peer = handshake.theirs.replica;
-    let identity = handshake.identity;
-    let sender = handshake.link.sender.clone();
-    let since = Instant::now();
-    let mut least = Duration::ZERO;
-    if let Purpose::Calls(channel) = handshake.purpose {
-        let link = Box::pin(call_links::hand_over(shared, handshake, channel));
-        credentials::guard(shared, identity, &sender, link).await;
-    } else {
-        if shared.store.snapshot().state().is_standalone()
-            && let Err(error) = found_cluster(&shared.store).await
-        {
-            shared.warn(&format!("cannot found the cluster: {error}"));
-            return SessionEnd::Refused;
-        }
-        let link = Box::pin(run_data_link(shared, handshake, role));
-        credentials::guard(shared, identity, &sender, link).await;
-        // A link that a change of the secret has ended was good, however short: no backoff.
-        if !credentials::is_accepted(shared, identity) {
-            least = GOOD_AFTER;
-        }
-    }
-    let lasted = since.elapsed().max(least);
-    SessionEnd::Closed { peer, lasted }
+        let lasted = since.elapsed().max(least);
+        SessionEnd::Closed { peer, lasted }
+    })
 }
 
 /// Gives a link to the event loop, and returns when it has ended.

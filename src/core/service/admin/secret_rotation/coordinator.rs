@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use grapevine_api::{RotationBlocker, RotationBody, RotationProgress};
 use grapevine_model::Role;
 use grapevine_secret::{Rotation, RotationState, Secret, SecretProof};
+use grapevine_util::future::BoxFuture;
 use uuid::Uuid;
 
 use super::{
@@ -84,39 +85,45 @@ impl<'a> Hubs<'a> {
     }
 
     /// Sends the calls, and notes the reports. Fails if some hubs need a change by the operator.
-    async fn send(&mut self, calls: Vec<(Uuid, RotationCall)>) -> Result<(), ServiceError> {
-        let service = self.service;
-        let mut responses = Vec::new();
-        for (store, call) in calls {
-            responses.push(async move { (store, service.call(store, call, CALL_TIMEOUT).await) });
-        }
-        let mut refusals = Vec::new();
-        for (store, response) in join_all(responses).await {
-            let name = self.names[&store].clone();
-            match response {
-                Ok(report) => self.add_report(store, report),
-                Err(CallError::Failed(error @ ServiceError::Conflict { .. })) => {
-                    refusals.push(format!("The hub {name} cannot change its secret: {error}."));
-                }
-                Err(CallError::Failed(error)) => {
-                    self.blockers.insert(name, error.to_string());
-                }
-                Err(CallError::NotRun(cause) | CallError::NoResponse(cause)) => {
-                    let cause = cause
-                        .split_once(": ")
-                        .map_or(&*cause, |(_name, cause)| cause);
-                    let reason = format!(
-                        "it does not respond at its peer address ({cause}); start it, or run \
+    fn send(
+        &mut self,
+        calls: Vec<(Uuid, RotationCall)>,
+    ) -> BoxFuture<'_, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let service = self.service;
+            let mut responses = Vec::new();
+            for (store, call) in calls {
+                responses
+                    .push(async move { (store, service.call(store, call, CALL_TIMEOUT).await) });
+            }
+            let mut refusals = Vec::new();
+            for (store, response) in join_all(responses).await {
+                let name = self.names[&store].clone();
+                match response {
+                    Ok(report) => self.add_report(store, report),
+                    Err(CallError::Failed(error @ ServiceError::Conflict { .. })) => {
+                        refusals.push(format!("The hub {name} cannot change its secret: {error}."));
+                    }
+                    Err(CallError::Failed(error)) => {
+                        self.blockers.insert(name, error.to_string());
+                    }
+                    Err(CallError::NotRun(cause) | CallError::NoResponse(cause)) => {
+                        let cause = cause
+                            .split_once(": ")
+                            .map_or(&*cause, |(_name, cause)| cause);
+                        let reason = format!(
+                            "it does not respond at its peer address ({cause}); start it, or run \
                          `grapevine cluster forget {name}` if it will not come back"
-                    );
-                    self.blockers.insert(name, reason);
+                        );
+                        self.blockers.insert(name, reason);
+                    }
                 }
             }
-        }
-        if refusals.is_empty() {
-            return Ok(());
-        }
-        Err(ServiceError::conflict(None, refusals.join(" ")))
+            if refusals.is_empty() {
+                return Ok(());
+            }
+            Err(ServiceError::conflict(None, refusals.join(" ")))
+        })
     }
 
     fn add_report(&mut self, store: Uuid, report: HubReport) {

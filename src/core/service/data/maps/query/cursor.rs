@@ -79,7 +79,7 @@ impl Service {
         } = parse(query, bytes).ok_or_else(ServiceError::foreign_cursor)?;
         if let Some(long_tail) = long_tail {
             let id = EntityId::new(Collection::Maps, position.key.as_str())?;
-            let reader = Box::pin(self.read_entity(caller, session, &id)).await?;
+            let reader = self.read_entity(caller, session, &id).await?;
             let entity = reader.entity(&id)?;
             let current =
                 Map::read(&entity, reader.now_ms).map(|map| query.sort_key(id.key(), &map));
