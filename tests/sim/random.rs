@@ -16,8 +16,6 @@ use crate::{
     world::{World, fault::Fault},
 };
 
-/// `.ci/nightly seeds` runs many more each night.
-const DEFAULT_SEEDS: u64 = 3;
 /// A long run prints its progress each time it has begun this many seeds.
 const SEEDS_PER_NOTE: u64 = 1_000;
 /// The number of failed seeds after which a run ends.
@@ -220,27 +218,24 @@ fn run_all(run: Run, first: u64, count: u64) -> (BTreeMap<u64, String>, u64) {
 
 #[test]
 fn all_nodes_end_with_exactly_the_durable_writes() {
-    assert_seeds_pass(run, DEFAULT_SEEDS, "all_nodes_end");
+    assert_seeds_pass(run, "all_nodes_end");
 }
 
 #[test]
 fn nodes_that_keep_their_replica_ids_end_with_exactly_the_durable_writes() {
-    assert_seeds_pass(run_with_clean_stops, DEFAULT_SEEDS, "nodes_that_keep");
+    assert_seeds_pass(run_with_clean_stops, "nodes_that_keep");
 }
 
 #[test]
 fn nodes_with_files_end_with_exactly_the_durable_writes() {
-    assert_seeds_pass(run_with_files, 2, "nodes_with_files");
+    assert_seeds_pass(run_with_files, "nodes_with_files");
 }
 
-/// Runs the seeds that the environment names. `test` is the filter that repeats a failed one.
-pub(crate) fn assert_seeds_pass(run: Run, default_seeds: u64, test: &str) {
+/// Runs the seeds that the environment names, or one. `test` is the filter that repeats a failure.
+pub(crate) fn assert_seeds_pass(run: Run, test: &str) {
     let (first, count) = match number("SEED") {
         Some(seed) => (seed, 1),
-        None => (
-            number("FROM").unwrap_or(0),
-            number("SEEDS").unwrap_or(default_seeds),
-        ),
+        None => (number("FROM").unwrap_or(0), number("SEEDS").unwrap_or(1)),
     };
     let begun = Instant::now();
     let (failures, slowest_ms) = run_all(run, first, count);

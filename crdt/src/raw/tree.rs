@@ -247,8 +247,6 @@ mod tests {
     use super::Tree;
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
-
         #[test]
         fn each_version_has_the_entries_of_a_plain_map(
             length in 0..600_u32,

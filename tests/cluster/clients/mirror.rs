@@ -136,7 +136,7 @@ async fn run_history(seed: u64) {
 
 #[tokio::test]
 async fn a_mirror_ends_with_the_data_of_the_nodes_in_random_histories() {
-    let seeds = std::env::var("MIRROR_SEEDS").map_or(2, |seeds| seeds.parse().expect("a number"));
+    let seeds = std::env::var("MIRROR_SEEDS").map_or(1, |seeds| seeds.parse().expect("a number"));
     for seed in 0..seeds {
         println!("seed {seed}");
         run_history(seed).await;

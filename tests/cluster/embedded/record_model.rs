@@ -7,14 +7,13 @@ use std::{fmt::Debug, fs};
 
 use anyhow::Result;
 use grapevine::{ClientError, Condition, Node, Record, Table};
+use proptest::prelude::ProptestConfig;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::builder;
 use crate::support::nodes::TestCluster;
-
-const CASES: u64 = 60;
 
 pub(super) trait Shape: Serialize + DeserializeOwned + PartialEq + Debug + 'static {}
 impl<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static> Shape for T {}
@@ -171,7 +170,7 @@ pub(super) async fn check_programs<New: Shape, Old: Shape>(
 ) -> Result<()> {
     let site = TestCluster::new();
     let nodes = start_apart(&site).await?;
-    let cases: Vec<_> = (0..CASES)
+    let cases: Vec<_> = (0..u64::from(ProptestConfig::default().cases))
         .map(|seed| Case::random(seed, parts, known))
         .collect();
     for (index, case) in cases.iter().enumerate() {

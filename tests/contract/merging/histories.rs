@@ -245,8 +245,6 @@ macro_rules! histories {
             }
 
             proptest! {
-                #![proptest_config(ProptestConfig::with_cases(64))]
-
                 #[test]
                 fn random_histories_of_three_nodes_match_the_model(
                     steps in vec(random_step($data_type), 0..60),
@@ -289,8 +287,6 @@ fn retrying_step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
     #[test]
     fn a_repeated_count_counts_once_between_resets_and_deletions(mut steps in vec(retrying_step(), 0..80)) {
         // The clients go on to new requests, in both directions.

@@ -74,8 +74,6 @@ fn an_offline_patch_that_creates_the_map_keeps_the_counts_of_other_fields() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
     #[test]
     fn random_histories_match_the_model(steps in vec(random_step(&[]), 0..60)) {
         check_random_history(DataType::Map, &steps);

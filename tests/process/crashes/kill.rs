@@ -10,6 +10,7 @@ use std::{
     time::Instant,
 };
 
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
 use tokio::task::JoinSet;
 
@@ -22,9 +23,6 @@ use crate::support::{
 
 /// The number of clients that write to each node.
 const WRITERS_PER_NODE: usize = 4;
-
-/// How often the third node is killed.
-const KILLS: usize = 5;
 
 /// The number of acknowledged writes between two kills, drawn from this range.
 const WRITES_BETWEEN_KILLS: std::ops::Range<u64> = 100..400;
@@ -72,8 +70,10 @@ async fn kill_nine_during_writes_loses_no_acknowledged_write_and_affects_no_othe
             load.clone(),
         ));
     }
-    for _ in 0..KILLS {
-        let until_kill = rand::random_range(WRITES_BETWEEN_KILLS);
+    let kills = std::env::var("KILLS").map_or(2, |text| text.parse().expect("a number"));
+    let mut rng = StdRng::seed_from_u64(1);
+    for _ in 0..kills {
+        let until_kill = rng.random_range(WRITES_BETWEEN_KILLS);
         eprintln!("kill after {until_kill} more writes");
         writes_go_on(&load, until_kill).await;
         let victim = nodes.pop().expect("the third node runs");

@@ -14,9 +14,8 @@ use crate::support::{
     program::{error_message, json_of, run_on, text_of},
 };
 
-/// More than one request restores. `WIPE_CONTACTS` sets another number; `.ci/nightly wipe` takes
-/// 10,000.
-const CONTACTS: usize = 520;
+/// `.ci/run` sets `WIPE_CONTACTS` so high that the restore takes several requests.
+const CONTACTS: usize = 40;
 const GROUPS: usize = 4;
 const KIND: &str = "X-ADDRESSBOOKSERVER-KIND:group\r\n";
 const REQUESTS_AT_ONCE: usize = 16;

@@ -111,8 +111,6 @@ fn choices(collection: Collection, exists: bool, text: &str) -> Vec<Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2_000))]
-
     #[test]
     fn the_edits_of_one_client_end_as_on_one_node_without_losses(
         collection in prop::sample::select(

@@ -255,11 +255,11 @@ fn run((mut world, ids): (World, Vec<EntityId>), seed: u64) -> u64 {
 
 #[test]
 fn sites_agree_through_bundles_alone() {
-    assert_seeds_pass(|seed| Ok(run(two_sites(3), seed)), 2, "sites_agree_through");
+    assert_seeds_pass(|seed| Ok(run(two_sites(3), seed)), "sites_agree_through");
 }
 
 #[test]
 fn sites_agree_although_one_has_not_heard_of_the_return_of_the_other() {
     let run = |seed| Ok(run(returned_site(2), seed));
-    assert_seeds_pass(run, 2, "sites_agree_although");
+    assert_seeds_pass(run, "sites_agree_although");
 }

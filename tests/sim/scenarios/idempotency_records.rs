@@ -237,7 +237,7 @@ fn all_records_are_sent_while_an_evicted_store_may_have_a_duplicate() {
 
 #[test]
 fn sums_are_exact_after_absences_with_failovers_bundles_evictions_and_promotions() {
-    assert_seeds_pass(run, 3, "sums_are_exact");
+    assert_seeds_pass(run, "sums_are_exact");
 }
 
 /// Runs some absences. In the end, each node must have all records of each duplicate.

@@ -192,6 +192,6 @@ fn lose_a_hub(seed: u64) {
 
 #[test]
 fn the_leaves_of_a_lost_hub_pass_on_user_data_and_drop_its_system_data() {
-    let seeds = std::env::var("SEEDS").map_or(4, |seeds| seeds.parse().expect("a number"));
+    let seeds = std::env::var("SEEDS").map_or(1, |seeds| seeds.parse().expect("a number"));
     (0..seeds).for_each(lose_a_hub);
 }

@@ -11,9 +11,6 @@ use crate::{
     world::{World, settings::Settings},
 };
 
-/// `.ci/nightly sharding` runs many more each night.
-const DEFAULT_SEEDS: u64 = 1;
-
 /// The longest time in which all partitions must be on their owners once the faults are over.
 const MAX_HEALING_MS: u64 = 240_000;
 
@@ -86,7 +83,7 @@ fn run(seed: u64) -> Result<u64, String> {
 
 #[test]
 fn each_partition_ends_on_its_owners_with_exactly_the_durable_writes() {
-    assert_seeds_pass(run, DEFAULT_SEEDS, "each_partition_ends");
+    assert_seeds_pass(run, "each_partition_ends");
 }
 
 #[test]

@@ -307,8 +307,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(32))]
-
         #[test]
         fn a_partial_view_reads_and_writes_like_the_whole_one(
             steps in prop::collection::vec((0..2_usize, 0..7_u8, 0..NAMES.len()), 1..30),

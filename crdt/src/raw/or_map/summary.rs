@@ -307,8 +307,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(48))]
-
         #[test]
         fn a_view_with_sums_reads_and_writes_like_one_without(
             isolated_from in 0..STARTS,

@@ -532,7 +532,7 @@ fn a_garbage_collected_field_does_not_return_with_its_write() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn members_that_collect_at_different_times_end_alike(steps in steps(60)) {

@@ -358,8 +358,6 @@ fn compare(nodes: &[Node], oracle: &BTreeMap<EntityId, Entity>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
-
     #[test]
     fn replicas_with_the_same_writes_are_equal(
         steps in proptest::collection::vec(step(), 1..90),

@@ -284,8 +284,6 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
     #[test]
     fn each_version_has_the_row_and_the_hash_of_its_entity(
         steps in prop::collection::vec((0..400_u32, 1..90_u32, 0..7_usize), 1..20),

@@ -208,7 +208,7 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn a_reader_cannot_tell_where_a_row_is_stored(

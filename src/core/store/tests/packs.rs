@@ -68,8 +68,6 @@ fn the_packs_of_the_log_are_rewritten_only_after_many_deletions() -> TestResult 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
-
     #[test]
     fn readers_of_the_log_see_no_deleted_row(batches in prop::collection::vec(log_changes(), 1..10)) {
         let directory = tempdir().expect("a temporary directory can be made");

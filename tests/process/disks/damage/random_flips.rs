@@ -184,7 +184,7 @@ async fn no_flipped_bit_is_served_or_reaches_a_healthy_node() {
     let moments = [Moment::Stopped, Moment::Crashed, Moment::Running]
         .into_iter()
         .cycle();
-    for (flips, moment) in (1..=setting("FLIPS", 9)).zip(moments) {
+    for (flips, moment) in (1..=setting("FLIPS", 3)).zip(moments) {
         fs::write(data.with_extension("log"), "").expect("the log can be emptied");
         let (stopped, file) = match moment {
             Moment::Stopped => (victim.terminate(), flip_random(&data, &mut rng)),

@@ -130,8 +130,6 @@ fn nodes() -> impl Strategy<Value = Vec<(u8, u16)>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
-
     #[test]
     fn owners_have_a_weight_and_are_in_as_many_zones_as_possible(
         before in nodes(), after in nodes(), old_copies in 1..=3_u8, copies in 1..=3_u8,

@@ -94,8 +94,6 @@ fn a_reading_costs_what_the_client_has_or_what_has_changed() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
     #[test]
     fn the_keys_give_the_same_changes_as_the_log(
         steps in prop::collection::vec(step(), 1..60),

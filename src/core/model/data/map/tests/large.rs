@@ -164,8 +164,6 @@ fn a_repeated_offline_edit_does_not_bring_back_a_compacted_map() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
     #[test]
     fn a_large_map_gets_the_cells_results_and_versions_of_a_small_one(
         steps in vec((0..2_u8, 0..25_u8, 0..NAMES.len(), 0..8_usize), 1..30),
