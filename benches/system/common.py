@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.system.support.nodes import ENVIRONMENT, Node, retry
 
-RELEASE_PROGRAM = "target/release/grapevine"
+RELEASE_PROGRAM = "target/production/grapevine"
 WRK_SCRIPTS = Path(__file__).with_name("wrk")
 TOKEN_HEADER = "Grapevine-Token"
 SESSION_WRITES = 200

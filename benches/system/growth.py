@@ -2,7 +2,7 @@
 
     python3 -m benches.system.growth            about 12 minutes, and 8 GB of disk
     python3 -m benches.system.growth --keys 10000,100000,1000000 --seconds 5
-    python3 -m benches.system.growth --only entities ../old/grapevine target/release/grapevine
+    python3 -m benches.system.growth --only entities ../old/grapevine target/production/grapevine
 
 Each program gets its own columns. The first table needs wrk. Its row with a slow disk needs root
 and the blkio controller of cgroup v1, and says SKIPPED without them.

@@ -653,7 +653,9 @@ def parse_options():
         if not any(word in (name, name.split("-")[0]) for name in ROWS):
             parser.error(f"there is no row {word}; the rows are {', '.join(ROWS)}")
     if not os.access(options.program, os.X_OK):
-        parser.error(f"{options.program} is not a program; build it with `cargo build --release`")
+        parser.error(
+            f"{options.program} is not a program; build it with `cargo build --profile production`"
+        )
     words = set(options.rows or ROWS)
     options.rows = [name for name in ROWS if {name, name.split("-")[0]} & words]
     return options

@@ -18,8 +18,8 @@ COPY examples examples
 COPY tests/support tests/support
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target \
-    cargo build --release --locked --features otlp --bin grapevine \
-    && strip -o /grapevine target/release/grapevine
+    cargo build --profile production --locked --features otlp --bin grapevine \
+    && strip -o /grapevine target/production/grapevine
 
 FROM build AS notices
 RUN apt-get update && apt-get install --no-install-recommends --yes npm python3

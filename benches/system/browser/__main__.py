@@ -3,7 +3,7 @@
     apt-get install chromium
     micromamba create -p /opt/peers -c conda-forge couchdb
     npm ci --ignore-scripts --prefix benches/system/browser
-    cargo build --release
+    cargo build --profile production
     PATH=$PATH:/opt/peers/bin python3 -m benches.system.browser
 
 Each run has a new server and a new browser profile, both on a disk. No server asks for a login.

@@ -2,7 +2,7 @@
 
     apt-get install wrk redis-server redis-tools etcd-server
     micromamba create -p /opt/peers -c conda-forge couchdb kvrocks
-    cargo build --release
+    cargo build --profile production
     PATH=$PATH:/opt/peers/bin python3 -m benches.system.peers --save
 
 Nothing else should run meanwhile. All programs use the same disk, one after the other, so only the

@@ -157,8 +157,8 @@ def read_logs(cluster):
 def release_program():
     if path := os.environ.get("SOAK_GRAPEVINE"):
         return Path(path).resolve()
-    run("cargo", "build", "--release", "--locked")
-    return TARGET / "release/grapevine"
+    run("cargo", "build", "--profile", "production", "--locked")
+    return TARGET / "production/grapevine"
 
 
 @pytest.fixture(scope="module")

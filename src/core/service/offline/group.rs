@@ -20,6 +20,7 @@ pub(super) const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
 const MAX_GROUP_BYTES: usize = 64 * 1_024 * 1_024;
 /// Each edit adds this to the CPU time of a user's command, so a full group fits on a slow node.
 /// Edits of one key take longest, because each reads the traces of the earlier ones.
+/// `.ci/nightly groups` tests the limit of an optimized build.
 const TIME_PER_EDIT: Duration = Duration::from_millis(if cfg!(debug_assertions) { 20 } else { 2 });
 /// The result of each edit repeats the reason, which can quote the request.
 const MAX_REASON_CHARS: usize = 300;

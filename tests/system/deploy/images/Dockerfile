@@ -15,7 +15,7 @@ CMD ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.ts
 FROM $BASE AS rust
 COPY grapevine /opt/
 RUN cd /usr/local/bin \
-    && echo 'mkdir -p target/release && ln -sf /opt/grapevine target/release/' >cargo \
+    && echo 'mkdir -p target/production && ln -sf /opt/grapevine target/production/' >cargo \
     && echo 'cp "$3" "$2"' >strip \
     && echo 'test -f "$1"' >python3 \
     && touch apt-get \
