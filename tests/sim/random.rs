@@ -46,6 +46,7 @@ fn a_rejoin_does_not_clear_the_winner_of_a_register() {
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn an_offline_addition_to_a_set_is_later_than_all_that_its_client_had_read() {
     assert_eq!(run(45).err(), None);
 }
@@ -56,21 +57,25 @@ fn an_offline_client_replaces_both_copies_of_its_repeated_edit() {
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn an_offline_edit_is_later_than_both_copies_of_an_edit_that_its_client_had_read() {
     assert_eq!(run(335).err(), None);
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn an_offline_edit_is_later_than_a_copy_that_its_causal_context_cannot_cover() {
     assert_eq!(run(206).err(), None);
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn a_position_from_a_node_that_was_catching_up_stays_valid() {
     assert_eq!(run_with_clean_stops(420).err(), None);
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn distant_hubs_accept_the_reports_of_a_node_that_restarts_with_an_earlier_clock() {
     assert_eq!(run_with_clean_stops(523).err(), None);
 }

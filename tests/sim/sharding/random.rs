@@ -97,6 +97,7 @@ fn a_revived_contact_keeps_the_times_of_its_fields_and_the_nodes_agree() {
 }
 
 #[test]
+#[ignore = "this seed takes long: .ci/run runs it"]
 fn an_evicted_node_returns_after_it_collected_checkpoints_alone() {
     assert_eq!(run(945).err(), None);
 }
