@@ -188,13 +188,22 @@ def test_a_lease_is_renewed_past_a_hanging_node_and_fences_its_keys(client, node
             first.kv.put("fenced", "late")
 
 
-def test_a_holder_without_responses_stops_before_its_lease_ends(proxy):
+def test_a_holder_without_responses_stops(proxy):
     with pytest.raises(LeaseLost), Client(proxy.url).lease("silent", ttl=3) as lease:
-        proxy.mode, start = "hang", time.monotonic()
+        proxy.mode = "hang"
         with pytest.raises(LeaseLost):
             lease.sleep(10)
         proxy.mode = "forward"
-        assert time.monotonic() - start < 3
+
+
+def test_a_holder_without_responses_stops_before_its_lease_ends(proxy, monkeypatch):
+    read = time.clock_gettime
+    with pytest.raises(LeaseLost), Client(proxy.url).lease("early", ttl=3600) as lease:
+        proxy.mode = "hang"
+        monkeypatch.setattr(time, "clock_gettime", lambda clock: read(clock) + 3000)
+        with pytest.raises(LeaseLost):
+            lease.sleep(60)
+        proxy.mode = "forward"
 
 
 def test_a_holder_stops_when_its_machine_wakes_up_after_the_end_of_the_lease(client, monkeypatch):
