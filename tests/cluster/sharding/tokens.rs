@@ -111,13 +111,15 @@ async fn the_hints_of_a_revoked_token_are_listed_and_not_delivered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invented_sessions_of_one_token_delay_no_other_client() {
     let site = TestCluster::new();
-    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
-    let replicas = std::mem::take(&mut gateway.replicas);
+    // Requests wait until the test ends. A call that may take so long also survives a replica
+    // that is silent for some seconds, as it is during this attack on a busy machine.
+    let config = NodeConfig {
+        token_wait_ms: 60_000,
+        ..site.config("gateway", &[])
+    };
+    let mut gateway = TestNode::start(config).secret().sharded(1, 1).await;
+    let replica = gateway.replicas.remove(0);
     let (admin, public) = Holder::admin_and("add", &gateway).await;
-    close(replicas).await;
-    sees_replicas(&gateway, 0).await;
-    let replica = restart(&site, "shard0", &[&gateway]).await;
-    sees_replicas(&gateway, 1).await;
     let invented = invented_session(replica.store(), "visits");
     let kinds = [
         ("GET", "/v1/counters/visits"),

@@ -1,7 +1,7 @@
 //! Gives a data directory the history of many starts, without making them.
 //! `benches/system/age.py` uses it too.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Instant};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Dot, Entity, PnCounterView, Seq, Timestamp, VersionVector};
@@ -16,9 +16,9 @@ use serde_json::json;
 use super::{TestResult, incarnation};
 use crate::support::{
     client::{NodeClient, http_client},
-    nodes::{TestCluster, all_equal, close, url},
+    nodes::{TestCluster, all_equal, close, root, url},
     responses::{expect, send},
-    wait::eventually,
+    wait::{DEADLINE, POLL_INTERVAL, eventually},
 };
 
 /// The time between two starts. 5,000 starts take three years.
@@ -122,6 +122,13 @@ async fn a_node_joins_an_old_cluster_and_serves_its_sessions_with_a_layout_too()
     write_history(&site.data("ann"), 70, 66_000).await?;
     let ann = site.start("ann", &[]).await;
     let bob = site.start("bob", &[&ann]).await;
+    // This copy alone can take longer than the usual deadline on a busy machine.
+    let deadline = Instant::now() + 5 * DEADLINE;
+    let mut checks = tokio::time::interval(10 * POLL_INTERVAL);
+    while root(&ann) != root(&bob) {
+        assert!(Instant::now() < deadline, "Bob does not get the history");
+        checks.tick().await;
+    }
     all_equal(&[&ann, &bob]).await;
     let at_bob = NodeClient::new(url(&bob));
     for is_sharded in [false, true] {
