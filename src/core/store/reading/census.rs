@@ -39,6 +39,8 @@ pub struct CensusPage {
 
 /// Counts the first `limit` entities of `partition` after `after`. An unreadable row counts too, by
 /// its key and its length.
+// `benches/system/instructions.py` finds this function by its name.
+#[inline(never)]
 pub fn count_entities(
     rows: &dyn Rows,
     partition: PartitionId,
