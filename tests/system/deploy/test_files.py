@@ -74,10 +74,13 @@ def test_the_kubernetes_manifests_match_their_schemas():
 def test_the_dockerfile_copies_the_folders_of_all_crates():
     manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
     paths = manifest["workspace"]["members"] + manifest["package"]["include"]
-    for folder in {path.lstrip("/").split("/")[0] for path in paths}:
-        if (ROOT / folder).is_dir():
-            assert f"\nCOPY {folder} {folder}\n" in (DEPLOY / "docker/Dockerfile").read_text()
-            assert f"\n!{folder}\n" in (ROOT / ".dockerignore").read_text()
+    lines = [line.split() for line in (DEPLOY / "docker/Dockerfile").read_text().splitlines()]
+    copied = [words[1] for words in lines if len(words) == 3 and words[0] == "COPY" and words[1] == words[2]]
+    for path in (Path(path.lstrip("/")) for path in paths):
+        if (ROOT / path.parts[0]).is_dir():
+            assert any(path.is_relative_to(folder) for folder in copied), path
+    for folder in copied:
+        assert f"\n!{folder}\n" in (ROOT / ".dockerignore").read_text()
 
 
 def test_the_compose_file_has_three_nodes(compose):
