@@ -4,7 +4,10 @@ use std::convert::Infallible;
 
 use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet};
 
-use super::{nodes::TestNode, wait::eventually};
+use super::{
+    nodes::TestNode,
+    wait::{eventually, until},
+};
 
 /// Returns true if the tests of the protocols run through a node that has no partition.
 pub fn is_sharded_run() -> bool {
@@ -56,11 +59,12 @@ pub async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
     write.await.expect("the layout is stored");
     for node in owners.iter().chain(others) {
         let shards = node.cluster().driver().expect("a node has one").shards();
-        eventually("the partitions on their owners", async || {
+        until("the partitions on their owners", async || {
             let map = shards
                 .borrow()
                 .clone()
-                .filter(|map| *map.layout == layout)?;
+                .filter(|map| *map.layout == layout)
+                .ok_or_else(|| format!("{} lacks the layout", node.name()))?;
             let is_settled = |member: &LayoutMember| {
                 let owned = layout.partitions_of(member.store);
                 let node = map.nodes.get(&member.store);
@@ -71,7 +75,15 @@ pub async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
                         && (owned.is_empty() || node.condition == Condition::Healthy)
                 })
             };
-            layout.members.iter().all(is_settled).then_some(())
+            match layout.members.iter().find(|member| !is_settled(member)) {
+                None => Ok(()),
+                Some(member) => Err(format!(
+                    "{} sees {} as {:?}",
+                    node.name(),
+                    member.name,
+                    map.nodes.get(&member.store)
+                )),
+            }
         })
         .await;
     }
