@@ -5,7 +5,6 @@ pub(crate) mod health;
 mod hints;
 mod invitations;
 mod layout;
-pub(crate) mod ping;
 mod status;
 
 use std::time::Duration;
@@ -38,7 +37,7 @@ pub(super) enum Action {
         after_help = "Examples:\n  grapevine cluster status\n  grapevine cluster status --watch --every 5"
     )]
     Status(Status),
-    /// List the members
+    /// List the members, with their addresses, clocks and secrets
     #[command(after_help = "Example:\n  grapevine cluster members --json")]
     Members,
     /// Create the string with which a machine joins, and print it once

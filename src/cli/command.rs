@@ -20,7 +20,7 @@ use crate::{
         dump::{self, load},
         recover, restore,
     },
-    cluster::{health, ping},
+    cluster::health,
     data::{batch, counter, file, kv, map, schema, set, topic, watch},
     help::{completions, man},
 };
@@ -60,8 +60,8 @@ const ALIASES: &[(&str, &[&str])] = &[
 #[command(
     name = "grapevine",
     version,
-    after_help = format!("To try it, run `grapevine dev`. Then, in a second terminal:\n  \
-        grapevine kv put greeting hello\n  grapevine kv get greeting\n\n{}", failure::EXIT_CODES)
+    after_help = format!("To try it, run `grapevine dev`, and beside it `grapevine kv put greeting hi`.\n\
+        `grapevine COMMAND --help` explains a command.\n\n{}", failure::EXIT_CODES)
 )]
 struct Cli {
     #[command(subcommand)]
@@ -88,7 +88,6 @@ enum CliCommand {
     Lock(lock::Lock),
     Lease(ClientCommand<lease::Action>),
     Cluster(ClientCommand<cluster::Action>),
-    Ping(ping::Ping),
     Health(health::Health),
     Stress(stress::Stress),
     #[command(subcommand)]
@@ -169,7 +168,6 @@ fn run_command() -> ExitCode {
             CliCommand::Batch(batch) => batch.run().await,
             CliCommand::Watch(watch) => watch.run().await,
             CliCommand::Cluster(cluster) => cluster.run(cluster::Action::run).await,
-            CliCommand::Ping(ping) => ping.run().await,
             CliCommand::Health(health) => health.run().await,
             CliCommand::Stress(stress) => stress.run().await,
             CliCommand::Verify(verify) => verify.run(),
@@ -255,7 +253,7 @@ mod tests {
                 .collect();
             assert!(!examples.is_empty(), "no example in `{path} --help`");
             for example in examples {
-                let parsed = Cli::command().try_get_matches_from(words(example));
+                let parsed = super::command().try_get_matches_from(words(example));
                 assert!(parsed.is_ok(), "{example}: {:?}", parsed.err());
             }
         }

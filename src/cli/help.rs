@@ -23,22 +23,34 @@ const GROUPS: [(&str, &str); 8] = [
     ("completions", "Set up your shell"),
 ];
 
+/// The later groups list only the names of their commands, so that the help fits a screen.
+const DESCRIBED_GROUPS: usize = 2;
+
 /// Lists the subcommands in groups, which clap cannot do.
 pub(super) fn with_groups(command: Command) -> Command {
     let styles = command.get_styles();
     let header = styles.get_header();
     let literal = styles.get_literal();
     let mut list = String::new();
+    let mut is_described = true;
     for subcommand in command.get_subcommands() {
         let name = subcommand.get_name();
-        if let Some((_, heading)) = GROUPS.iter().find(|(first, _)| *first == name) {
-            let _infallible = writeln!(list, "\n{header}{heading}:{header:#}");
+        if let Some(index) = GROUPS.iter().position(|(first, _)| *first == name) {
+            let gap = if is_described { "\n" } else { "" };
+            is_described = index < DESCRIBED_GROUPS;
+            let width = if is_described { 0 } else { 22 };
+            let heading = format!("{}:", GROUPS[index].1);
+            let _infallible = write!(list, "{gap}\n{header}{heading:width$}{header:#}");
         }
         let about = subcommand.get_about().cloned().unwrap_or_default();
-        let _infallible = writeln!(list, "  {literal}{name:14}{literal:#}{about}");
+        let _infallible = if is_described {
+            write!(list, "\n  {literal}{name:10}{literal:#}{about}")
+        } else {
+            write!(list, "  {literal}{name}{literal:#}")
+        };
     }
     let template = format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n{list}\n\
+        "{{about}}\n\n{{usage-heading}} {{usage}}{list}\n\n\
          {header}Options:{header:#}\n{{options}}{{after-help}}"
     );
     command.help_template(template)
@@ -50,6 +62,8 @@ pub(super) fn with_tip(mut error: clap::Error) -> clap::Error {
     let word = word.or_else(|| error.get(ContextKind::InvalidArg));
     let tip = match word.map(ToString::to_string).unwrap_or_default().as_str() {
         "status" | "info" | "nodes" | "peers" => "`grapevine cluster status` shows the nodes",
+        "ping" => "`grapevine health` checks which nodes respond",
+        "decr" | "decrement" => "`incr` with a negative amount counts down",
         "start" | "run" | "up" => {
             "`grapevine serve` runs a node, and `grapevine dev` runs a cluster to try things out"
         }

@@ -125,6 +125,10 @@ impl NodeArgs {
         Ok(self.options()?.connect()?.new_session(session.as_deref()))
     }
 
+    pub(super) const fn names_node(&self) -> bool {
+        !self.node.is_empty()
+    }
+
     /// Returns the client options, for commands that change them.
     pub(super) fn options(&self) -> anyhow::Result<ClientOptions> {
         let mut options = ClientOptions::default();

@@ -56,6 +56,7 @@ impl Serve {
         let layers = local_node::with_setup_as_owner(self.settings.layers()?)?;
         let mut config = layers.node()?;
         logging::start(&layers.log()?, "info");
+        layers.warn_of_removed();
         use_small_pages();
         let mut stop = Stop::catch()?;
         if config.join.is_some() || config.join_file.is_some() {

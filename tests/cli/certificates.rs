@@ -27,7 +27,7 @@ async fn check(host: &str, change: fn(&mut CertificateParams), message: &str, wa
     let node = NodeProcess::start(start);
     let output = run_on(
         &format!("https://{}", node.http),
-        &["ping", "--ca", text(&file)],
+        &["health", "--ca", text(&file)],
     );
     let printed = error_message(&output) + &String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains(message), "{printed}");

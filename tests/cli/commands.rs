@@ -173,7 +173,7 @@ async fn a_count_with_a_key_takes_effect_once() {
     assert_eq!(text_of(&node, &["counter", "get", "visits"]), "0\n");
     assert_eq!(text_of(&node, &["counter", "incr", "visits"]), "1\n");
     assert_eq!(text_of(&node, &["counter", "incr", "visits", "41"]), "42\n");
-    assert_eq!(text_of(&node, &["counter", "decr", "visits", "2"]), "40\n");
+    assert_eq!(text_of(&node, &["counter", "incr", "visits", "-2"]), "40\n");
     for _ in 0..2 {
         let arguments = [
             "counter",
@@ -268,10 +268,10 @@ async fn a_command_skips_a_node_that_is_down() {
         .env("GRAPEVINE_NODE", both)
         .args(["counter", "get", "visits"]));
     assert_eq!(stdout_of(&by_variable), "1\n");
-    let pinged = run(&mut command_for(&[&down, &up], &["ping"]));
+    let pinged = run(&mut command_for(&[&down, &up], &["health"]));
     assert_eq!(pinged.status.code(), Some(3));
     assert_eq!(String::from_utf8_lossy(&pinged.stdout).lines().count(), 2);
-    assert!(text_of(&up, &["ping"]).contains("answered"));
+    assert!(text_of(&up, &["health"]).contains("responded"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

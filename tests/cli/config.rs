@@ -55,8 +55,13 @@ const WRONG: &[InvalidSetting] = &[
         ..FINE
     },
     InvalidSetting {
-        args: &["--seed", "one.example:7901", "--seed", "two.example"],
-        message: &["`seeds`", "`two.example`", "--seed", "host:port"],
+        args: &["--seed", "one.example:7901", "--seed", "two.example:"],
+        message: &["`seeds`", "`two.example:`", "--seed", "host:port"],
+        ..FINE
+    },
+    InvalidSetting {
+        args: &["--seed", "http://127.0.0.1:7801"],
+        message: &["`seeds`", "peer port", "HOST:7901"],
         ..FINE
     },
     InvalidSetting {
@@ -80,12 +85,8 @@ const WRONG: &[InvalidSetting] = &[
         ..FINE
     },
     InvalidSetting {
-        args: &["--pull-interval-ms", "99999999999999999999"],
-        message: &[
-            "`pull_interval_ms`",
-            "`99999999999999999999`",
-            "50 to 60000",
-        ],
+        args: &["--heartbeat-ms", "99999999999999999999"],
+        message: &["`heartbeat_ms`", "`99999999999999999999`", "100 to 600000"],
         ..FINE
     },
     InvalidSetting {
@@ -108,13 +109,13 @@ const WRONG: &[InvalidSetting] = &[
         ..FINE
     },
     InvalidSetting {
-        variables: &[("GRAPEVINE_COMPACT_AT_START", "yes")],
-        message: &["`compact_at_start`", "`yes`", "true or false"],
+        variables: &[("GRAPEVINE_REDIS_ALLOW_FLUSH", "yes")],
+        message: &["`redis_allow_flush`", "`yes`", "true or false"],
         ..FINE
     },
     InvalidSetting {
-        file: Some("compact_at_start = \"true\""),
-        message: &["`compact_at_start`", "`true`", "without quotes"],
+        file: Some("redis_allow_flush = \"true\""),
+        message: &["`redis_allow_flush`", "`true`", "without quotes"],
         ..FINE
     },
     InvalidSetting {
@@ -128,22 +129,22 @@ const WRONG: &[InvalidSetting] = &[
         ..FINE
     },
     InvalidSetting {
-        variables: &[("GRAPEVINE_GOSSIP_INTERVAL_MS", "fast")],
+        variables: &[("GRAPEVINE_HEARTBEAT_MS", "fast")],
         message: &[
-            "`gossip_interval_ms`",
+            "`heartbeat_ms`",
             "`fast`",
-            "GRAPEVINE_GOSSIP_INTERVAL_MS",
-            "50 to 60000 milliseconds",
+            "GRAPEVINE_HEARTBEAT_MS",
+            "100 to 600000 milliseconds",
         ],
         ..FINE
     },
     InvalidSetting {
-        variables: &[("GRAPEVINE_GOSIP_INTERVAL_MS", "200")],
+        variables: &[("GRAPEVINE_HARTBEAT_MS", "200")],
         message: &[
-            "`GRAPEVINE_GOSIP_INTERVAL_MS`",
+            "`GRAPEVINE_HARTBEAT_MS`",
             "`200`",
             "environment",
-            "GRAPEVINE_GOSSIP_INTERVAL_MS",
+            "GRAPEVINE_HEARTBEAT_MS",
         ],
         ..FINE
     },
@@ -153,13 +154,8 @@ const WRONG: &[InvalidSetting] = &[
         ..FINE
     },
     InvalidSetting {
-        file: Some("gossip_interval = 200"),
-        message: &[
-            "`gossip_interval`",
-            "`200`",
-            "settings.toml",
-            "gossip_interval_ms",
-        ],
+        file: Some("heartbeat = 200"),
+        message: &["`heartbeat`", "`200`", "settings.toml", "heartbeat_ms"],
         ..FINE
     },
     InvalidSetting {
@@ -258,7 +254,7 @@ fn flags_override_the_environment_which_overrides_the_file_and_the_defaults() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let file = file(
         directory.path(),
-        "name = \"file\"\ndata = \"file\"\ncompact_at_start = true\nadvertise_peer = \"192.0.2.7:0\"\ncache_mib = 10\npull_interval_ms = 110\nseeds = [\"file:1\"]",
+        "name = \"file\"\ndata = \"file\"\nredis_allow_flush = true\nadvertise_peer = \"192.0.2.7:0\"\ncache_mib = 10\nheartbeat_ms = 110\nseeds = [\"file:1\"]",
     );
     let environment = [
         ("GRAPEVINE_CACHE_MIB", "20"),
@@ -273,12 +269,12 @@ fn flags_override_the_environment_which_overrides_the_file_and_the_defaults() {
     assert_eq!(config.name, "file");
     assert_eq!(config.data, Path::new("flag"));
     assert_eq!(config.cache_mib, 20);
-    assert!(config.compact_at_start);
+    assert!(config.redis_allow_flush);
     assert_eq!(config.advertise_peer, "192.0.2.7:0".parse().ok());
     assert_eq!(config.advertise_http, None);
-    assert_eq!(config.pull_interval_ms, 110);
+    assert_eq!(config.heartbeat_ms, 110);
     assert_eq!(config.seeds, ["one:1", "two:2"]);
-    assert_eq!(config.gossip_interval_ms, 10_000);
+    assert_eq!(config.drain_timeout_ms, 10_000);
     assert_eq!(
         config.http,
         "127.0.0.1:7801".parse().expect("the address is valid")
@@ -517,8 +513,7 @@ fn good_value(setting: &Setting, secret: &str) -> String {
         "join" => return invitation().reveal().to_string(),
         "seeds" => "db.example:7901",
         "cluster_secret_file" => secret,
-        "compact_at_start"
-        | "ephemeral"
+        "ephemeral"
         | "insecure"
         | "require_token"
         | "new_cluster"

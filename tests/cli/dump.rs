@@ -332,7 +332,11 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
         .expect("a part fits");
     let node = NodeClient::new(from.url());
     let object = json!({"inner": null});
-    let put = node.json(Method::PUT, "/v1/maps/m/fields/c%2F", Some(object.clone()));
+    let put = node.json(
+        Method::PATCH,
+        "/v1/maps/m",
+        Some(json!({"c/": {"$replace": object}, "d": {"$replace": null}})),
+    );
     put.await.expect("the write is acknowledged");
     let [first, second] = ["first", "second"].map(|name| directory.path().join(name));
     dump(&from, &first);
@@ -341,5 +345,5 @@ async fn counters_beyond_63_bits_and_maps_beyond_one_request_are_loaded_and_dump
     let items = items(&second);
     assert_eq!(items[0]["counter"]["value"], "-18446744073709551615");
     assert_eq!(items[1]["counter"]["value"], u64::MAX);
-    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many, "c/": object}));
+    assert!(items[2]["map"]["fields"] == json!({"a": many, "b": many, "c/": object, "d": null}));
 }

@@ -10,6 +10,7 @@ use crate::support::{
 fn the_words_of_other_programs_get_a_tip() {
     for (line, tip) in [
         ("status", "cluster status"),
+        ("ping", "grapevine health"),
         ("start", "grapevine serve"),
         ("serve --join ann", "--seed"),
         ("", "Run nodes:\n  serve"),
@@ -65,7 +66,7 @@ fn shared_flags_can_precede_the_command_and_numbers_can_be_negative() {
     let node = NodeProcess::start(Start::new("ann", directory.path(), &[]));
     for (line, expected) in [
         ("--node URL counter incr visits -5", "-5"),
-        ("--timeout 60 --node=URL counters decr visits -7", "2"),
+        ("--timeout 60 --node=URL counters incr visits 7", "2"),
         ("--json kv --node URL incr -1 -3", r#""value":-3"#),
         ("--node URL map incr m f -4", "-4"),
         ("--node URL set add s -1.5", ""),
@@ -80,4 +81,48 @@ fn shared_flags_can_precede_the_command_and_numbers_can_be_negative() {
     }
     let refused = run(grapevine().args(["--node", "ann", "secret", "new"]));
     assert_eq!(refused.status.code(), Some(2));
+}
+
+#[test]
+fn the_help_fits_a_screen_and_names_every_command() {
+    let help = stdout_of(&run(grapevine().arg("--help")));
+    assert!(help.lines().count() <= 40, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    for command in grapevine_cli::command().get_subcommands() {
+        assert!(
+            help.contains(&format!("  {}", command.get_name())),
+            "{help}"
+        );
+    }
+}
+
+#[test]
+fn a_seed_without_a_port_has_the_default_one() {
+    for (seed, expected) in [
+        ("ann.example", Some("ann.example:7901")),
+        ("192.0.2.7", Some("192.0.2.7:7901")),
+        ("::1", Some("[::1]:7901")),
+        ("[::1]", Some("[::1]:7901")),
+        ("ann:1", Some("ann:1")),
+        ("7901", None),
+    ] {
+        assert_eq!(grapevine_config::parse_seed(seed).as_deref(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_setting_in_a_file_is_only_a_warning() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("old.toml");
+    std::fs::write(&file, "gossip_interval_ms = 500").expect("the file can be written");
+    let mut start = Start::new("ann", directory.path(), &[]);
+    start.more = vec!["--config".into(), file.into()];
+    let node = NodeProcess::start(start);
+    until("the warning", async || {
+        let log = node.logged();
+        let is_warning =
+            |line: &str| line.contains("was removed") && line.contains("gossip_interval_ms");
+        log.lines().any(is_warning).then_some(()).ok_or(log)
+    })
+    .await;
 }

@@ -18,6 +18,7 @@ mod join;
 #[cfg(unix)]
 mod man;
 mod manual;
+mod map_files;
 mod reference;
 mod serve;
 #[cfg(unix)]

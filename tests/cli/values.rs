@@ -314,8 +314,6 @@ async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
             let response = request(&node, method, path, &**body).await;
             expect_problem(response, 422, Some(&format!("{field}{inner}"))).await;
         }
-        let response = request(&node, Method::PUT, "/v1/maps/m/fields/f", value).await;
-        expect(response, 422).await;
 
         let head = r#"{"grapevine_dump":1,"id":"x"}"#;
         let end = r#"{"end":{"map":1}}"#;
@@ -330,7 +328,7 @@ async fn json_that_would_change_is_refused_on_every_way_in() -> Result<()> {
             assert!(message.contains(&format!("f{inner} is a")), "{message}");
         }
     }
-    let response = request(&node, Method::PUT, "/v1/maps/m/fields/f", "1e400").await;
+    let response = request(&node, Method::PUT, "/v1/maps/m", r#"{"f": 1e400}"#).await;
     expect(response, 400).await;
     let patch = Map::from_iter([("f".to_owned(), json!([{RESERVED: "1"}]))]);
     assert!(

@@ -2,8 +2,8 @@
 
 use ciborium::{Value, cbor};
 use grapevine_api::Counter;
-use grapevine_contacts::{ContactCommand, ContactReply, SCHEMA};
-use grapevine_model::{Collection, EntityId, Schema};
+use grapevine_contacts::{ContactCommand, ContactReply};
+use grapevine_model::{Collection, EntityId};
 use grapevine_redis::keyspace::{KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
     Command, Features, KvCommand, Lifetime, Preconditions, Reply, Write, cbor,
@@ -17,7 +17,7 @@ fn all_features() -> Features {
         grapevine_carddav::FEATURE,
         grapevine_redis::FEATURE,
     ];
-    Features::new(SCHEMA, &all)
+    Features::new(&all)
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -122,7 +122,7 @@ fn a_reply_keeps_counts_beyond_64_bits() {
 fn a_node_without_the_feature_refuses_its_command() {
     let write = Write::new(id(), ContactCommand::Delete);
     let encoded = EncodedWrite::new(write).expect("it can be encoded");
-    let decoded = encoded.decode(&Features::new(Schema::CORE, &[]));
+    let decoded = encoded.decode(&Features::new(&[]));
     let error = decoded.expect_err("no feature knows it").to_string();
     assert!(
         error.contains("no feature knows this Contacts command"),

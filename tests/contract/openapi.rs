@@ -419,7 +419,18 @@ async fn the_documentation_page_works_without_a_network() {
         assert_eq!(file.status(), 200, "{path}");
         files += &file.text().await.expect("the response is complete");
     }
-    assert!(files.contains(r#""url": "./openapi.json""#));
+    let mut sections = Vec::new();
+    for link in files.split(r#""url": "./docs/"#).skip(1) {
+        let (file, _) = link.split_once('"').expect("the string ends");
+        let response = get(&client, &http, &format!("/docs/{file}")).await;
+        sections.push(response.json::<Value>().await.expect("a description"));
+    }
+    let count = |description| operations(description).len();
+    let data = &sections[0];
+    assert!(count(data) <= 30);
+    assert!(data["paths"]["/v1/changes"].is_object() && data["paths"]["/v1/merge"].is_object());
+    let whole = described(&client, &http).await;
+    assert_eq!(sections.iter().map(count).sum::<usize>(), count(&whole));
     let index = get(&client, &http, "/docs/index.html").await;
     assert_eq!(index.url().path(), "/docs");
     here.shutdown().await;

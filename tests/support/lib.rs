@@ -15,6 +15,7 @@
 
 pub mod client;
 pub mod cluster;
+pub mod edits;
 pub mod events;
 pub mod invitations;
 pub mod nodes;

@@ -163,7 +163,8 @@ def write_all(cluster, name, later):
     home.call("DELETE", deleted_counter)
     for node in home, ship:
         node.call("POST", f"{kv}-number/increment", {"by": 2})
-        node.call("POST", f"/v1/maps/{name}/fields/visits/increment", {"by": 3})
+        count = {"collection": "maps", "key": name, "op": "increment", "field": "visits", "by": 3}
+        node.call("POST", "/v1/batch", {"writes": [count]})
         node.call("POST", f"{counter}/increment", {"by": -1})
         node.call("POST", f"{topic}/messages", {"author": node.name, "body": "hello"})
     external_count = ("PUT", f"{counter}/tallies/kiosk", {"value": 40})

@@ -87,8 +87,7 @@ class Attacker(User):
         start = base64.urlsafe_b64decode(change["value"]["version"] + "==")[:8]
         future = future_time(random.choice([55_000, 3_600_000]))
         version = token_text(start + long_integer(2**63) + bytes(3) + future)
-        operation = "delete" if collection == "kv" else "remove"
-        status = self.merge(edit | {"op": operation, "version": version})[0]["status"]
+        status = self.merge(edit | {"op": "delete", "version": version})[0]["status"]
         # After a failure, the removal may still run, and rightly remove a later write.
         self.victims.put((path_of(collection, edit["key"]), self.session))
         return status

@@ -9,7 +9,7 @@ export const API_TYPES = new URL("../src/api.ts", import.meta.url);
 const LARGE_INTEGERS = {
   AddBody: ["by"],
   Counter: ["value"],
-  FieldNumber: ["value"],
+  EditBody: ["by"],
   Number: ["value"],
   Tally: ["value", "counted"],
   TallyBody: ["value"],

@@ -176,12 +176,12 @@ export interface Schemas {
   DuplicateReason: DuplicateReason;
   Duplicates: Duplicates;
   Duration: Duration;
+  EditBody: EditBody;
   Email: Email;
   EmailBody: EmailBody;
   EntityClock: EntityClock;
   ExportBody: ExportBody;
   FieldChange: FieldChange;
-  FieldNumber: FieldNumber;
   FieldVersion: FieldVersion;
   GarbageCollection: GarbageCollection;
   GroupRename: GroupRename;
@@ -1149,12 +1149,11 @@ export interface ContactPatch {
           label?: string | null;
         } | null;
       };
-  /**
-   * The names of the groups. A name has 1 to 128 characters.
-   *
-   * @maxItems 100
-   */
-  groups?: string[] | null;
+  groups?:
+    | (string[] | null)
+    | {
+        [k: string]: boolean | null;
+      };
   /**
    * The id, which never changes.
    */
@@ -1328,6 +1327,114 @@ export interface Duplicates {
   value: string;
 }
 /**
+ * An offline edit: a write of a batch, with its id, its time and the version that was read.
+ */
+export interface EditBody {
+  /**
+   * The time of the edit by the client's clock: RFC 3339, or milliseconds since 1970.
+   */
+  at: unknown;
+  /**
+   * For a patch of a contact: the changed entries and `name_parts`, as the client had read them.
+   */
+  base?: unknown;
+  /**
+   * The value to store, as base64.
+   */
+  base64?: string;
+  /**
+   * The amount to add, which may be negative. The default is 1.
+   */
+  by?: number | bigint;
+  /**
+   * The collection.
+   */
+  collection: string;
+  /**
+   * The contact, for `create` and `put`.
+   */
+  contact?: {
+    [k: string]: unknown;
+  };
+  /**
+   * The media type of the value.
+   */
+  content_type?: string;
+  /**
+   * For a patch of a map: the paths of the objects that the client did not have. The empty path
+   * is the map.
+   */
+  creates?: string[][] | null;
+  /**
+   * The field of a map to count in.
+   */
+  field?: string;
+  /**
+   * The fields of the map, for `put`.
+   */
+  fields?: {
+    [k: string]: unknown;
+  };
+  /**
+   * The id of an earlier edit of the item, which the node must have.
+   */
+  follows?: string | null;
+  /**
+   * Edits that follow each other and have the same group are stored together, or not at all.
+   */
+  group?: string | null;
+  /**
+   * A new UUID for each edit. An edit takes effect once, however often it is sent.
+   */
+  id: string;
+  /**
+   * Same as the header `If-Match`.
+   */
+  if_match?: string;
+  /**
+   * Same as the header `If-None-Match`.
+   */
+  if_none_match?: string;
+  initial_ttl?: Duration | null;
+  /**
+   * The key of the entity. With `create`, the node chooses one if it is missing.
+   */
+  key?: string;
+  /**
+   * The members of the set, for `put`.
+   */
+  members?: unknown[];
+  /**
+   * The message, for `post`.
+   */
+  message?: MessageBody;
+  /**
+   * The client's estimate of `at` by the clocks of the nodes.
+   */
+  not_after?: unknown;
+  /**
+   * The operation. Kv and maps: `put`, `patch`, `increment`, `delete`. Counters: `increment`,
+   * `patch`, `reset`, `delete`. Sets: `put`, `patch`, `delete`. Topics: `post`. Contacts:
+   * `create`, `put`, `patch`, `delete`.
+   */
+  op: string;
+  /**
+   * For `patch`: a merge patch (RFC 7396), or the lists `add` and `remove` of a set.
+   */
+  patch?: {
+    [k: string]: unknown;
+  };
+  /**
+   * The value to store, as text. Give either this or `base64`.
+   */
+  text?: string;
+  ttl?: Duration | null;
+  /**
+   * The version of the item that the client had read.
+   */
+  version?: string | null;
+}
+/**
  * An e-mail address of a contact.
  */
 export interface Email {
@@ -1415,23 +1522,6 @@ export interface FieldChange {
    * id of the other contact as the element and its name as the value.
    */
   field: string;
-}
-/**
- * The number in a field.
- */
-export interface FieldNumber {
-  /**
-   * The field.
-   */
-  field: string;
-  /**
-   * The key of the map.
-   */
-  key: string;
-  /**
-   * The number.
-   */
-  value: number | bigint;
 }
 /**
  * One write to a field of a map or a contact.
@@ -1898,6 +1988,10 @@ export interface KeyEntry {
    * The time of the last write (RFC 3339).
    */
   updated_at: string;
+  /**
+   * The version, for offline edits.
+   */
+  version: string;
 }
 /**
  * The nodes that store a key.
@@ -2366,13 +2460,11 @@ export interface MembersBody {
  */
 export interface MergeBody {
   /**
-   * At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that
-   * operation. `version` is the version that the client had read. Edits that follow each other
-   * and have the same string as `group` are stored together, or not at all.
+   * The edits. One that does not match the schema gets the status `rejected`.
    *
    * @maxItems 1000
    */
-  edits: unknown[];
+  edits: EditBody[];
   /**
    * The time of the client's clock: RFC 3339, or milliseconds since 1970.
    */
@@ -3940,7 +4032,7 @@ export interface WinningEdit {
   value: unknown;
 }
 /**
- * One write of a batch. The other fields depend on `op`.
+ * One write of a batch or of an offline edit. The other fields depend on `op`.
  */
 export interface WriteBody {
   /**
@@ -3985,7 +4077,7 @@ export interface WriteBody {
   if_none_match?: string;
   initial_ttl?: Duration | null;
   /**
-   * The key of the entity. Not allowed with `create`.
+   * The key of the entity. With `create`, the node chooses one if it is missing.
    */
   key?: string;
   /**

@@ -1,12 +1,15 @@
 // The operations on counters, key-values, maps, sets and topics.
+import { problemError } from "./error.js";
 import { idempotent, ifFound, LONE_SURROGATE, path, setBounded } from "./util.js";
 
 /** @import { Grapevine } from "./grapevine.js" */
 /** @import { Conflict, Counter, Fields, KeyEntry, Lifetime } from "./types.js" */
 /** @import { MapEntry, Message, Page, Paging, Retention } from "./types.js" */
 /** @import { SetChange, SetMember, SubscriptionOptions, Tally, TopicSettings } from "./types.js" */
-/** @import { MapQuery, Schemas, Ttl } from "./types.js" */
+/** @import { MapQuery, Problem, Schemas, Ttl } from "./types.js" */
 /** @import { SharedStream } from "./shared_stream.js" */
+
+/** @typedef {{ key: string, field: string, value: number | bigint }} FieldNumber */
 
 /** Counters that every node can change at any time. */
 export class Counters {
@@ -230,32 +233,29 @@ export class Maps {
     });
   }
   /**
-   * Sets one field, and settles its conflicts.
-   * @param {string} key
-   * @param {string} field
-   * @param {unknown} value
-   * @param {Lifetime} [lifetime]
-   * @returns {Promise<unknown>}
-   */
-  set(key, field, value, lifetime) {
-    return this.#client.request("PUT", path("maps", key, "fields", field), {
-      json: value,
-      query: lifetimeQuery(lifetime),
-    });
-  }
-  /**
    * Adds to a field that is a whole number. `by` may be negative. The client sends this once.
    * @param {string} key
    * @param {string} field
    * @param {number | bigint} [by]
    * @param {Lifetime} [lifetime]
-   * @returns {Promise<Schemas["FieldNumber"]>}
+   * @returns {Promise<FieldNumber>}
    */
   async add(key, field, by = 1, lifetime) {
-    return this.#client.request("POST", path("maps", key, "fields", field, "increment"), {
-      json: { by: BigInt(by) },
-      query: lifetimeQuery(lifetime),
+    const write = {
+      collection: "maps",
+      op: "increment",
+      key,
+      field,
+      by: BigInt(by),
+      ...lifetimeQuery(lifetime),
+    };
+    /** @type {{ results: { value: FieldNumber, problem?: Problem }[] }} */
+    const { results } = await this.#client.request("POST", "/v1/batch", {
+      json: { writes: [write] },
     });
+    const [{ value, problem }] = results;
+    if (problem) throw problemError(undefined, problem);
+    return value;
   }
   /**
    * Changes only the lifetime. Fails with the kind `not-found` if the item is missing.

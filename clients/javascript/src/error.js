@@ -77,7 +77,7 @@ export async function readProblem(node, response) {
   return error;
 }
 
-/** @param {string} node @param {Problem} problem */
+/** @param {string | undefined} node @param {Problem} problem */
 export function problemError(node, problem) {
   const { type = "", status, title, detail, field } = problem;
   const kind = String(type).split(":").at(-1) || "unknown";

@@ -154,13 +154,13 @@
  * @property {string} key
  * @property {string} op
  * @property {Partial<Contact>} [contact]
- * @property {Fields} [patch] In a map, `{ $replace: value }` stores a value as a whole.
+ * @property {Fields} [patch] In a map, `{ $replace: value }` stores a value as a whole. In a set,
+ *   `add` or `remove` lists one member.
  * @property {Fields} [fields]
  * @property {number} [by]
  * @property {string} [text]
  * @property {string} [base64]
  * @property {string} [content_type]
- * @property {SetMember} [member]
  */
 /**
  * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,

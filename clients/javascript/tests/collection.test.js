@@ -222,3 +222,31 @@ test("one copy follows several prefixes, with counters", async (context) => {
   await until(async () => visits.getSnapshot() === 12 && String(await ids()) === "x/1,y/1", "all changes arrive");
   assert.throws(() => copy.collection("z/"), RangeError);
 });
+
+test("each way to save a record keeps a null", async (context) => {
+  const { copy, prefix, key, draft } = await openNote(context);
+  const notes = copy.collection(prefix);
+  await notes.put({ ...draft, text: null, due: null });
+  await notes.put("2", { due: null });
+  assert.equal((await notes.get("2"))?.due, null);
+  await copy.sync();
+  assert.deepEqual(await bob.maps.get(key), { title: "old", text: null, due: null });
+  assert.deepEqual(await bob.maps.get(`${prefix}2`), { due: null });
+});
+
+test("a device follows two teams and a tag, and sorts titles for people", async (context) => {
+  const prefix = `${uuid()}/`;
+  const titles = ["air filter", "Check oil", "Ölwechsel", "Wipers"];
+  for (const [index, title] of titles.entries())
+    await bob.maps.put(prefix + title, { title, team: index % 2, tags: ["x", "red"] });
+  await bob.maps.put(`${prefix}other team`, { team: 2, tags: ["red"] });
+  await bob.maps.put(`${prefix}other tag`, { team: 1, tags: ["blue"] });
+  const where = { [prefix]: { team: { in: [0, 1] }, tags: { contains: "red" } } };
+  const { copy } = await openDevice(context, cluster.nodes[0], { prefix, name: prefix, where });
+  const notes = copy.collection(prefix, { indexes: ["team"] });
+  await notes.indexesReady();
+  const list = async (where = {}) => (await notes.list({ where, order: "title" })).map(({ title }) => title);
+  assert.deepEqual(await list({ team: { in: [7, 1, 1] } }), ["Check oil", "Wipers"]);
+  assert.deepEqual(await list(), titles);
+  assert.deepEqual(await list({ title: { lt: "a" } }), ["Check oil", "Wipers"]);
+});

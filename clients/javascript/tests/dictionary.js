@@ -52,9 +52,10 @@ export class Dictionary {
   }
 
   /** @param {any} edit */
-  apply({ op, member, by, contact, fields, patch, text }) {
-    if (member) this.value = unlessEmpty(patched(this.value, { [member]: op === "add" || null }));
-    else if (by) this.value = (this.value ?? 0) + (op === "increment" ? by : -by) || undefined;
+  apply({ by, contact, fields, patch, text }) {
+    const [member] = patch?.add ?? patch?.remove ?? [];
+    if (member) this.value = unlessEmpty(patched(this.value, { [member]: "add" in patch || null }));
+    else if (by) this.value = (this.value ?? 0) + by || undefined;
     else if (contact) this.value = { ...contact, phones: {}, groups: {} };
     else if (patch) this.value = unlessEmpty(patched(this.value, patch));
     else this.value = fields ?? text;
@@ -65,11 +66,11 @@ export class Dictionary {
     const text = choose(["one", "two", "three", "four"]);
     switch (this.collection) {
       case "counters":
-        return { op: choose(["increment", "decrement"]), by: choose([1, 10, 100]) };
+        return { op: "increment", by: choose([1, -1]) * choose([1, 10, 100]) };
       case "kv":
         return choose([{ op: "put", text }, { op: "put", text }, { op: "delete" }]);
       case "sets":
-        return { op: choose(["add", "remove"]), member: choose(["a", "b"]) };
+        return { op: "patch", patch: { [choose(["add", "remove"])]: [choose(["a", "b"])] } };
       case "maps": {
         /** @type {(depth: number) => object} */
         const patch = (depth) => {
@@ -77,7 +78,7 @@ export class Dictionary {
           return { [choose(["a", "b"])]: depth ? patch(depth - 1) : leaf };
         };
         const patches = [0, 0, 1, 1, 1, 2].map((depth) => ({ op: "patch", patch: patch(depth) }));
-        return choose([...patches, { op: "remove" }, { op: "put", fields: { a: { a: text, b: text } } }]);
+        return choose([...patches, { op: "delete" }, { op: "put", fields: { a: { a: text, b: text } } }]);
       }
       default: {
         if (!this.value) return { op: "create", contact: choose([{ name: text }, { name: text, note: text }]) };
@@ -85,7 +86,7 @@ export class Dictionary {
         const phones = { p: this.value.phones.p ? choose([number, { label: text }, null]) : number };
         const groups = { crew: choose([true, null]) };
         const patches = [{ name: text }, { note: text }, { note: null }, { phones }, { phones }, { groups }];
-        return choose([...patches.map((patch) => ({ op: "patch", patch })), { op: "remove" }]);
+        return choose([...patches.map((patch) => ({ op: "patch", patch })), { op: "delete" }]);
       }
     }
   }

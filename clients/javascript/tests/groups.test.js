@@ -153,7 +153,7 @@ test("a group of 1,000 edits behind another edit goes into one request", async (
   await notes.put("single", { text: "single" });
   await copy.batch((batch) => {
     for (let id = 0; id < 999; id++) batch.collection(notes).put(`${id}`, { text: "x".repeat(300) });
-    batch.edit({ collection: "maps", key: "forbidden/1", op: "remove" });
+    batch.edit({ collection: "maps", key: "forbidden/1", op: "delete" });
   });
   link.set("open");
   await untilSynced(copy);

@@ -103,7 +103,7 @@ test("requests and streams wait after a 429", async () => {
   await cluster.nodes[0].start(["--user-requests-per-s=1"]);
   const client = new Grapevine({ nodes: admin.nodes, token, rounds: 1 });
   // Ten requests can come at once.
-  for (let count = 0; count < 12; count++) await client.request("POST", "/v1/maps/rate/fields/n/increment");
+  for (let count = 0; count < 12; count++) await client.maps.add("rate", "n");
   await (await client.open("GET", "/v1/watch?collection=maps&prefix=rate")).body?.cancel();
   assert.deepEqual(await admin.maps.get("rate"), { n: 12 });
 });

@@ -114,8 +114,8 @@ test("maps and sets are changed without a network, field by field and member by 
   disconnect();
   await copy.edit({ collection: "maps", key: "profile", op: "patch", patch: { theme: "light", lang: null } });
   await copy.edit({ collection: "maps", key: "new", op: "patch", patch: { size: { width: 3 } } });
-  await copy.edit({ collection: "sets", key: "online", op: "add", member: "joan" });
-  await copy.edit({ collection: "sets", key: "online", op: "remove", member: "grace" });
+  await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { add: ["joan"] } });
+  await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { remove: ["grace"] } });
   assert.deepEqual((await copy.get("maps", "profile"))?.fields, { theme: "light" });
   assert.deepEqual(await copy.list("sets"), [{ key: "online", value: { key: "online", members: ["ada", "joan"] } }]);
 

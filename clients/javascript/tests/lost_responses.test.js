@@ -172,7 +172,7 @@ for (const layout of [[], ["--replication-factor", "2"]])
       for (let number = 0; number < 520; number++) await device.edit({ op: "patch", patch: { [number % 70]: number } });
       await device.sync(cluster.urls[0], "lost response");
       await device.reload();
-      await device.edit({ op: "remove" });
+      await device.edit({ op: "delete" });
       await finish([device]);
     });
 

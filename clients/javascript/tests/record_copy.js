@@ -21,7 +21,7 @@ await copy.edit({ collection: "contacts", key: "joan", op: "create", contact: { 
 await copy.edit({ collection: "kv", key, op: "put", text: "offline" });
 await copy.edit({ collection: "counters", key, op: "increment", by: 7 });
 await copy.edit({ collection: "maps", key, op: "patch", patch: { offline: true } });
-await copy.edit({ collection: "sets", key, op: "remove", member: "b" });
+await copy.edit({ collection: "sets", key, op: "patch", patch: { remove: ["b"] } });
 await copy.saveDraft({ collection: "kv", key, op: "put", text: "unfinished" });
 await copy.sync().catch(() => {});
 copy.close();

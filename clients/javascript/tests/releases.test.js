@@ -51,7 +51,9 @@ for (const name of readdirSync(RELEASES))
     context.after(() => copy.close());
     await assert.rejects(copy.sync());
     // `tests/contract/releases.rs` shows that a node applies these edits.
-    assert.deepEqual(sent, recorded.request.edits);
+    const current = (/** @type {any} */ { member, ...edit }) =>
+      member ? { ...edit, op: "patch", patch: { remove: [member] } } : edit;
+    assert.deepEqual(sent, recorded.request.edits.map(current));
     const { nickname, title } = (await copy.get("contacts", "logged")) ?? assert.fail();
     assert.deepEqual([nickname, title], ["offline", "Captain"]);
     assert.deepEqual([copy.state.waiting, copy.state.failed], [6, 1]);

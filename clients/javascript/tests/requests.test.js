@@ -108,7 +108,7 @@ test("maps and sets are read and changed", async () => {
   assert.equal(await maps.get("ada"), undefined);
   await maps.put("ada", { theme: "dark", visits: 7, draft: "…" });
   assert.deepEqual(await maps.patch("ada", { draft: null }), { theme: "dark", visits: 7 });
-  await maps.set("ada", "lang", "vi");
+  await maps.patch("ada", { lang: "vi" });
   assert.equal((await maps.add("ada", "visits", 2)).value, 9);
   assert.deepEqual(await maps.get("ada"), { lang: "vi", theme: "dark", visits: 9 });
   await maps.delete("ada");

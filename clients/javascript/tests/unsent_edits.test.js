@@ -156,7 +156,7 @@ test("a value comes back as it was sent, directly and as an offline edit", async
   const texts = ["\u00017", "\u0001x", "\\", '"value":12345678901234567890,'];
   const fields = { value: integers[0], nested: { integers, doubles, texts } };
   assert.deepEqual(await direct.maps.put("exact", fields), fields);
-  for (const value of [...integers, ...doubles]) assert.equal(await direct.maps.set("exact", "one", value), value);
+  for (const value of [...integers, ...doubles]) assert.equal((await direct.maps.patch("exact", { one: value })).one, value);
   assert.equal((await direct.maps.add("exact", "sum", -0)).value, 0);
   await copy.edit({ collection: "maps", key: "exact offline", op: "patch", patch: fields });
   await copy.sync();
@@ -187,10 +187,10 @@ test("values that cannot be stored are refused at the call", async () => {
   }
   /** @type {any[]} */
   const edits = [
-    ...[2n ** 64n, 1.5, 0, "1"].map((by) => ({ collection: "counters", key: "c", op: "increment", by })),
+    ...[2n ** 64n, 1.5, "1"].map((by) => ({ collection: "counters", key: "c", op: "increment", by })),
     { collection: "kv", key: "k", op: "put", text: 1 },
     { collection: "kv", key: 1, op: "delete" },
-    { collection: "sets", key: "s", op: "add" },
+    { collection: "sets", key: "s", op: "patch", patch: { add: [] } },
     { collection: "maps", key: "m", op: "put" },
     undefined,
   ];

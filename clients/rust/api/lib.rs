@@ -71,7 +71,9 @@ pub use data::leases::{
 };
 pub use data::live::{Change, ChangesPage, EntityClock, PathWrite};
 pub use data::maps::{FieldNumber, MapEntry, MapPage};
-pub use data::offline::{MergeBody, MergeResult, MergeResults, WinningEdit};
+pub use data::offline::{
+    EditBody, EditOptions, MergeBody, MergeResult, MergeResults, VERSION_HEADER, WinningEdit,
+};
 pub use data::sets::{MAX_MEMBERS_PER_WRITE, MembersBody, SetChange, SetEntry, SetPatch};
 pub use data::topics::{Message, MessageBody, MessageOrder, RetentionBody, TopicSettings};
 pub use duration::{ApiDuration, InvalidDuration, Ttl};

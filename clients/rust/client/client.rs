@@ -187,6 +187,11 @@ impl Client {
         }
     }
 
+    /// Returns `ttl` or `initial_ttl` with its value, if the writes of this client have one.
+    pub(super) fn lifetime_parameter(&self) -> Option<(&'static str, Ttl)> {
+        self.1.lifetime
+    }
+
     /// Returns a client of the same session for exports from a damaged node. If no node has an
     /// intact copy of some entities, it calls `on_damage` with the problem that names them, and
     /// reads the rest.

@@ -63,22 +63,24 @@ pub use data::files::Files;
 pub use data::kv::{KeyEntry, KeyValues, Number, Value};
 pub use data::leases::{Leadership, Lease, LeaseState, Leases, Voters, VotersBody};
 pub use data::maps::{FieldNumber, Fields, MapEntry, MapQuery, Maps, Operator, Where};
+pub use data::offline::{ChangesQuery, edit_group};
 pub use data::sets::{SetChange, SetEntry, Sets};
 pub use data::topics::{Change, Message, MessageBody, TopicSettings, Topics};
 pub use error::ClientError;
 pub use feed::Feed;
 pub use grapevine_api::{
     AccessRight, ApiDuration, BackupStatus, BoundKey, BundleCounts, BundleImported, CardReport,
-    CardStatus, ClusterLayout, ClusterStatus, ContactName, DuplicateReason, Duplicates,
-    ExportFormat, FileInfo, Hint, Hinted, HintsSummary, ImportColumn, ImportCounts, ImportFile,
-    ImportFileFormat, ImportInfo, ImportReport, ImportUndoReport, IndexStatus, InvalidRecord,
-    InvitationDraft, InvitationInfo, InvitedNode, KeptContact, KeyLocation, KeyReplica,
-    LayoutBlock, LockOutReport, Member, MemberMoves, MemberPartitions, NewInvitation, NewToken,
-    NodeStatus, PartitionSize, PrefixInfo, PruneFilesBody, PruneFilesReport, PurgeBody,
-    PurgeReport, RebalanceBody, RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions,
-    RecoveryOutcome, RecoveryReport, RejectedProperty, Replacement, RestoreResult, Route,
-    SchemaEntry, SchemaError, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl,
-    UnbindBody, UnbindReport, UserInfo, UsersReport, WriteConcern,
+    CardStatus, ChangesPage, ClusterLayout, ClusterStatus, ContactName, DuplicateReason,
+    Duplicates, EditBody, EditOptions, ExportFormat, FileInfo, Hint, Hinted, HintsSummary,
+    ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo, ImportReport,
+    ImportUndoReport, IndexStatus, InvalidRecord, InvitationDraft, InvitationInfo, InvitedNode,
+    KeptContact, KeyLocation, KeyReplica, LayoutBlock, LockOutReport, Member, MemberMoves,
+    MemberPartitions, MergeResult, NewInvitation, NewToken, NodeStatus, PartitionSize, PrefixInfo,
+    PruneFilesBody, PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody, RebalancePlan,
+    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+    RejectedProperty, Replacement, RestoreResult, Route, SchemaEntry, SchemaError, ShardingStatus,
+    TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, UserInfo,
+    UsersReport, WinningEdit, WriteBody, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use grapevine_api::RefusedPeer;
 use grapevine_client::{ClusterStatus, Member, Route};
 use grapevine_util::network::is_url;
-use indicatif::DecimalBytes;
 
 use super::layout;
 use crate::terminal::{Column, counted, or_dash, printable, table, yes_no};
@@ -35,12 +34,7 @@ pub(super) fn status_text(status: &ClusterStatus, all: bool) -> String {
         lines.extend(group.iter().map(|line| printable(line)));
     }
     let mut sections = vec![title, lines.join("\n")];
-    if all || status.members.len() <= MAX_MEMBERS {
-        sections.push(members(&status.members));
-        sections.extend((status.members.len() > 1).then(|| transfers(&status.members)));
-    } else {
-        sections.push(most_urgent(&status.members));
-    }
+    sections.push(overview(&status.members, all));
     sections.extend(status.sharding.as_ref().map(layout::sharding_text));
     sections.retain(|section| !section.is_empty());
     sections.join("\n\n")
@@ -149,9 +143,9 @@ fn problem(member: &Member) -> Option<String> {
         .or_else(|| member.stalled.then(|| "stalled".to_owned()))
 }
 
-/// Returns a table of a few members. Those with a problem come first, and among them the hubs. Leaves
-/// that are only away come after the sick ones, because many may be switched off.
-fn most_urgent(members: &[Member]) -> String {
+/// Returns the table of the members. Those with a problem come first, and among them the hubs.
+/// Leaves that are only away come after the sick ones, because many may be switched off.
+fn overview(members: &[Member], all: bool) -> String {
     let mut sorted: Vec<&Member> = members.iter().collect();
     sorted.sort_by_cached_key(|member| {
         let time_ms = member
@@ -162,26 +156,54 @@ fn most_urgent(members: &[Member]) -> String {
             problem(member).is_none(),
             member.leaf,
             !member.alive,
-            Reverse(time_ms),
+            Reverse(problem(member).map(|_| time_ms)),
         )
     });
-    let hidden = sorted.split_off(MAX_MEMBERS);
+    let max_rows = if all { usize::MAX } else { MAX_MEMBERS };
+    let hidden = sorted.split_off(max_rows.min(members.len()));
     let columns: &[Column<Member>] = &[
         ("NAME", |member| member.name.clone()),
         ("KIND", kind),
         ("STATE", |member| {
             problem(member).unwrap_or_else(|| "ok".to_owned())
         }),
+        ("DATA", sync_progress),
         ("ROUTE", route),
-        ("LAG", |member| or_dash(member.lag)),
         ("VERSION", |member| member.version.clone()),
     ];
+    if hidden.is_empty() {
+        return table(sorted, columns);
+    }
     let problems = hidden.iter().copied().filter_map(problem).count();
     format!(
         "{}\n  and {} more, {problems} with a problem; --all shows them",
         table(sorted, columns),
         hidden.len()
     )
+}
+
+/// Compares the data of a member with that of the responding node.
+fn sync_progress(member: &Member) -> String {
+    let mut parts = Vec::new();
+    for (writes, direction) in [(member.lag, "send"), (member.missing, "receive")] {
+        if let Some(writes @ 1..) = writes {
+            parts.push(format!(
+                "{} to {direction}",
+                counted(writes, "write", "writes")
+            ));
+        }
+    }
+    if parts.is_empty() {
+        return match (member.alive, member.agrees) {
+            (true, true) => "in sync",
+            (true, false) => "syncing",
+            (false, _) => "unknown",
+        }
+        .to_owned();
+    }
+    let remaining_ms = member.remaining_ms.filter(|ms| *ms > 0 && !member.stalled);
+    parts.extend(remaining_ms.map(|ms| format!("{} left", duration(ms))));
+    parts.join(", ")
 }
 
 fn kind(member: &Member) -> String {
@@ -225,26 +247,6 @@ pub(super) fn members(members: &[Member]) -> String {
     table(members, columns)
 }
 
-/// Returns the table of the routes to the other members, and of the progress of sync.
-fn transfers(members: &[Member]) -> String {
-    let columns: &[Column<Member>] = &[
-        ("NAME", |member| member.name.clone()),
-        ("ROUTE", route),
-        ("LAG", |member| or_dash(member.lag)),
-        ("MISSING", |member| or_dash(member.missing)),
-        ("LEFT", |member| {
-            let left = member.remaining_ms.filter(|ms| *ms > 0).map(duration);
-            or_dash(member.stalled.then(|| "stalled".to_owned()).or(left))
-        }),
-        ("RECEIVED", |member| {
-            DecimalBytes(member.received_bytes).to_string()
-        }),
-        ("SENT", |member| DecimalBytes(member.sent_bytes).to_string()),
-    ];
-    let others = members.iter().filter(|member| member.route != Route::Local);
-    table(others, columns)
-}
-
 fn duration(ms: u64) -> String {
     match ms / 1_000 {
         0 => format!("{ms} ms"),
@@ -282,7 +284,7 @@ mod tests {
         members[50].alive = false;
         members[70].behind_ms = Some(300_000);
         members[199].alive = false;
-        let text = most_urgent(&members);
+        let text = overview(&members, false);
         let names = text
             .lines()
             .filter_map(|line| line.split_whitespace().next());
@@ -295,18 +297,20 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_transfers_shows_the_relays_the_backlog_and_the_time_left() {
-        let text = transfers(&[
-            member("here", "local", &[], false),
-            member("home", "direct", &[], false),
-            member("ship", "relayed", &["home", "port"], true),
-        ]);
+    fn the_table_shows_the_relays_the_backlog_and_the_time_left() {
+        let text = overview(
+            &[
+                member("home", "direct", &[], false),
+                member("ship", "relayed", &["home", "port"], true),
+            ],
+            false,
+        );
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(
             text.lines().skip(1).map(words).collect::<Vec<_>>(),
             [
-                "home direct 3 700 2 min 1.50 MB 20 B",
-                "ship via home, port 3 700 stalled 1.50 MB 20 B"
+                "ship hub stalled 3 writes to send, 700 writes to receive via home, port",
+                "home hub ok 3 writes to send, 700 writes to receive, 2 min left direct"
             ]
         );
     }

@@ -76,7 +76,9 @@ impl PhotoOf {
 
 async fn get(client: &Client, output: &mut Output, id: &str, file: &Path) -> anyhow::Result<()> {
     let id = &id_of(client, id).await?;
-    let Tagged { value: photo, tag } = client.contacts().photo(id).await?;
+    let Tagged {
+        value: photo, tag, ..
+    } = client.contacts().photo(id).await?;
     let is_piped = file == Path::new("-");
     if is_piped && !output.is_json() {
         return output.bytes(&photo.bytes);

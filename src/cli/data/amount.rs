@@ -1,11 +1,11 @@
-//! The amount by which `incr` and `decr` change a number.
+//! The amount by which `incr` changes a number.
 
 /// Parses the amount for a counter.
 pub(super) fn for_counter(text: &str) -> Result<i128, String> {
     parse(text, u64::MAX)
 }
 
-/// Parses the amount for a key-value or a field. The result can be negated.
+/// Parses the amount for a key-value or a field.
 pub(super) fn for_number(text: &str) -> Result<i64, String> {
     parse(text, i64::MAX.unsigned_abs())
 }

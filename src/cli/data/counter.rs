@@ -18,11 +18,8 @@ pub(crate) enum Action {
     },
     /// Increment a counter and print its new value
     #[command(after_help = "Examples:\n  grapevine counter incr visits\n  \
-            grapevine counter incr sold 5 --key order-1017")]
+            grapevine counter incr stock -2 --key order-1017")]
     Incr(Count),
-    /// Decrement a counter and print its new value
-    #[command(after_help = "Example:\n  grapevine counter decr stock 2 --key order-1017")]
-    Decr(Count),
     /// Reset a counter to 0; counts that the node has not received yet are kept
     #[command(after_help = "Example:\n  grapevine counter reset visits")]
     Reset {
@@ -63,7 +60,7 @@ pub(crate) enum Action {
 pub(crate) struct Count {
     /// Name of the counter
     name: String,
-    /// Amount; a negative one counts in the other direction
+    /// Amount; a negative one counts down
     #[arg(default_value_t = 1, value_parser = super::amount::for_counter)]
     by: i128,
     /// Idempotency key: the same request with the same key counts only once [default: a new
@@ -75,12 +72,12 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    async fn run(self, sign: i128, client: &Client) -> anyhow::Result<Counter> {
+    async fn run(self, client: &Client) -> anyhow::Result<Counter> {
         let client = self.lifetime.apply(client);
         let counters = client.counters();
         let key = self.key.unwrap_or_else(|| Uuid::now_v7().to_string());
         let by = u64::try_from(self.by.unsigned_abs())?;
-        Ok(if sign * self.by > 0 {
+        Ok(if self.by > 0 {
             counters.increment_once(&self.name, by, &key).await?
         } else {
             counters.decrement_once(&self.name, by, &key).await?
@@ -93,8 +90,7 @@ impl Action {
     pub(crate) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let counter = match self {
             Self::Get { name } => client.counters().get(&name).await?.value,
-            Self::Incr(count) => count.run(1, client).await?,
-            Self::Decr(count) => count.run(-1, client).await?,
+            Self::Incr(count) => count.run(client).await?,
             Self::Reset { name } => client.counters().reset(&name, &Condition::None).await?,
             Self::Expire(expire) => client.counters().expire(&expire.key, expire.ttl).await?,
             Self::Delete { names } => {

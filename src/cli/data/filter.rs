@@ -9,7 +9,10 @@ use grapevine_model::check_exact_json;
 use serde_json::Value;
 
 /// A sign comes before the shorter signs that it begins with.
-const SIGNS: [(&str, Operator); 7] = [
+const SIGNS: [(&str, Operator); 10] = [
+    ("in ", Operator::In),
+    ("contains ", Operator::Contains),
+    ("<>", Operator::Ne),
     ("!=", Operator::Ne),
     ("<=", Operator::Lte),
     (">=", Operator::Gte),
@@ -19,12 +22,16 @@ const SIGNS: [(&str, Operator); 7] = [
     (">", Operator::Gt),
 ];
 
+const UNCLEAR_VALUE: &str = "put the value in quotes if it is a text. For several comparisons, \
+    repeat --where; for several values, write 'team in red,blue'";
+
 type Comparison = (String, Operator, Value);
 
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct WhereArgs {
-    /// Only maps with such a field, as in 'status=open' or 'floor>=2'; may be repeated. The signs
-    /// are = != < <= > >=. Quote a text that looks like a number, as in 'zip="10115"'
+    /// Only maps with such a field, as in 'status=open', 'team in red,blue' or 'tags contains red';
+    /// may be repeated. The signs are = != < <= > >=. Quote a name with spaces, and a text that
+    /// looks like a number, as in 'zip="10115"'
     #[arg(long = "where", value_name = "COMPARISON", value_parser = parse)]
     comparisons: Vec<Comparison>,
 }
@@ -45,20 +52,82 @@ impl WhereArgs {
     }
 }
 
+/// Refuses what may be the syntax of another language, because it would silently match nothing.
 fn parse(text: &str) -> Result<Comparison, String> {
-    let signs = SIGNS
-        .iter()
-        .filter_map(|(sign, operator)| Some((text.split_once(sign)?, *operator)));
-    let ((field, value), operator) = signs
-        .min_by_key(|((field, _), _)| field.len())
-        .filter(|((field, _), _)| !field.trim().is_empty())
-        .ok_or("write a field, a sign and a value, such as 'status=open' or 'floor>=2'")?;
-    let json = serde_json::from_str::<Value>(value).ok();
-    let scalar = json.filter(|json| {
-        !json.is_array() && !json.is_object() && check_exact_json(value.as_bytes()).is_ok()
+    let usage = "write a field, a sign and a value, such as 'status=open', 'floor>=2', \
+                 'team in red,blue' or 'tags contains red'; quote a field with spaces or signs";
+    let text = text.trim();
+    let is_in_name = |letter: char| !letter.is_whitespace() && !"=<>!~^*'\"(".contains(letter);
+    let (field, rest) = split_quoted(text).unwrap_or_else(|| {
+        let rest = text.trim_start_matches(is_in_name);
+        (text[..text.len() - rest.len()].to_owned(), rest)
     });
-    let value = scalar.unwrap_or_else(|| value.trim().into());
-    Ok((field.trim().to_owned(), operator, value))
+    let rest = rest.trim_start();
+    let (sign, operator) = SIGNS
+        .into_iter()
+        .find(|(sign, _)| rest.to_ascii_lowercase().starts_with(sign))
+        .filter(|_| !field.is_empty())
+        .ok_or(usage)?;
+    let rest = rest[sign.len()..].trim();
+    if operator != Operator::In {
+        return Ok((field, operator, parse_values(rest, &[])?.remove(0)));
+    }
+    if rest.contains(' ') && !rest.contains([',', '\'', '"']) {
+        return Err(UNCLEAR_VALUE.to_owned());
+    }
+    let list = rest
+        .strip_prefix(['(', '['])
+        .and_then(|list| list.strip_suffix([')', ']']));
+    Ok((
+        field,
+        operator,
+        parse_values(list.unwrap_or(rest), &[','])?.into(),
+    ))
+}
+
+/// Parses one value, or several with `separators` between them.
+fn parse_values(mut text: &str, separators: &[char]) -> Result<Vec<Value>, String> {
+    let mut values = Vec::new();
+    loop {
+        text = text.trim();
+        let rest = if let Some((value, rest)) = split_quoted(text) {
+            values.push(value.into());
+            rest.trim()
+        } else {
+            let (value, rest) = text.split_at(text.find(separators).unwrap_or(text.len()));
+            values.push(parse_unquoted(value.trim())?);
+            rest
+        };
+        if rest.is_empty() {
+            return Ok(values);
+        }
+        text = rest.strip_prefix(separators).ok_or(UNCLEAR_VALUE)?;
+    }
+}
+
+fn parse_unquoted(text: &str) -> Result<Value, String> {
+    let is_conjunction = |word: &str| ["and", "or", "&&"].contains(&word.to_lowercase().as_str());
+    if text.is_empty()
+        || text.starts_with(['\'', '"', '`', '“', '‘', '~', '!', '(', '[', '{'])
+        || text.contains(['=', '<', '>', '|', '*'])
+        || text.split(' ').skip(1).any(is_conjunction)
+    {
+        return Err(UNCLEAR_VALUE.to_owned());
+    }
+    let json = serde_json::from_str(text).ok();
+    Ok(json
+        .filter(|_| check_exact_json(text.as_bytes()).is_ok())
+        .unwrap_or_else(|| text.into()))
+}
+
+/// Splits a JSON string, or a text in single quotes, from the start of `text`.
+fn split_quoted(text: &str) -> Option<(String, &str)> {
+    if let Some(rest) = text.strip_prefix('\'') {
+        let (quoted, rest) = rest.split_once('\'')?;
+        return Some((quoted.to_owned(), rest));
+    }
+    let mut strings = serde_json::Deserializer::from_str(text).into_iter();
+    Some((strings.next()?.ok()?, &text[strings.byte_offset()..]))
 }
 
 #[cfg(test)]
@@ -68,16 +137,47 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_sign_splits_a_comparison_and_a_value_is_json_or_text() {
+    fn a_comparison_has_a_field_a_sign_and_a_value() {
         for (text, operator, value) in [
-            ("a=x<=y", Operator::Eq, json!("x<=y")),
+            ("a='x<=y'", Operator::Eq, json!("x<=y")),
             ("a >= 2", Operator::Gte, json!(2)),
             ("a<2027-01-01", Operator::Lt, json!("2027-01-01")),
             ("a!=null", Operator::Ne, json!(null)),
             (r#"a=="2""#, Operator::Eq, json!("2")),
+            (r#""a"='Japan'"#, Operator::Eq, json!("Japan")),
+            ("a<>Japan", Operator::Ne, json!("Japan")),
+            ("a=O'Neil in Rome", Operator::Eq, json!("O'Neil in Rome")),
+            ("a in red, 2", Operator::In, json!(["red", 2])),
+            ("a IN ('x,y', 'z')", Operator::In, json!(["x,y", "z"])),
+            (r#"a in ["x",null]"#, Operator::In, json!(["x", null])),
+            ("a contains red", Operator::Contains, json!("red")),
         ] {
             assert_eq!(parse(text), Ok(("a".to_owned(), operator, value)));
         }
-        assert!(parse("a").is_err() && parse("=1").is_err());
+    }
+
+    #[test]
+    fn the_syntax_of_other_languages_is_refused() {
+        for text in [
+            "a",
+            "=1",
+            "a=",
+            "a=>1",
+            "a===1",
+            "a=~x",
+            "a~=x",
+            "a='x",
+            "a=[1]",
+            "a=x*",
+            "a=x or y",
+            "a=1,b=2",
+            "a='x' AND b='y'",
+            "a not in x",
+            "not a=1",
+            "a like x",
+            "a in x y",
+        ] {
+            assert!(parse(text).is_err(), "{text}");
+        }
     }
 }

@@ -39,12 +39,9 @@ pub(crate) enum Action {
     Put(Put),
     /// Increment the number under a key and print its new value; a missing key is 0
     #[command(
-        after_help = "Examples:\n  grapevine kv incr stock/apples\n  grapevine kv incr stock/apples 12"
+        after_help = "Examples:\n  grapevine kv incr stock/apples\n  grapevine kv incr stock/apples -3"
     )]
     Incr(Count),
-    /// Decrement the number under a key and print its new value
-    #[command(after_help = "Example:\n  grapevine kv decr stock/apples 3")]
-    Decr(Count),
     /// Set the lifetime of a key
     #[command(after_help = "Example:\n  grapevine kv expire greetings/en 2h")]
     Expire(Expire),
@@ -82,7 +79,7 @@ pub(crate) enum Action {
 pub(crate) struct Count {
     /// Key
     key: String,
-    /// Amount; a negative one counts in the other direction
+    /// Amount; a negative one counts down
     #[arg(default_value_t = 1, value_parser = super::amount::for_number)]
     by: i64,
     #[command(flatten)]
@@ -136,11 +133,6 @@ impl Action {
             Self::Incr(Count { key, by, lifetime }) => {
                 let client = lifetime.apply(client);
                 let number = client.kv().add(&key, by).await?;
-                output.emit(&number, |number| number.value.to_string())?;
-            }
-            Self::Decr(Count { key, by, lifetime }) => {
-                let client = lifetime.apply(client);
-                let number = client.kv().add(&key, -by).await?;
                 output.emit(&number, |number| number.value.to_string())?;
             }
             Self::Expire(expire) => {
@@ -200,7 +192,7 @@ async fn delete_prefix(client: &Client, output: &mut Output, prefix: &str) -> an
 }
 
 async fn get(client: &Client, output: &mut Output, key: &str) -> anyhow::Result<()> {
-    let Some(Tagged { value, tag }) = client.kv().get(key).await? else {
+    let Some(Tagged { value, tag, .. }) = client.kv().get(key).await? else {
         bail!("the key {} does not exist", printable(key));
     };
     if !output.is_json() {

@@ -1,5 +1,10 @@
 //! `grapevine map`: reads and changes maps.
 
+mod export;
+mod format;
+mod import;
+mod reader;
+
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use grapevine_client::{Client, Condition, Conflict, Fields, MapEntry, MapQuery};
@@ -12,7 +17,7 @@ use super::{
 };
 use crate::terminal::{Column, ListLimit, Output, input, printable, unquoted};
 
-/// Read and change maps: JSON objects whose fields merge one by one
+/// Read and change maps: JSON records whose fields merge
 #[derive(Debug, Subcommand)]
 pub(crate) enum Action {
     /// Print a map, or one of its fields
@@ -52,9 +57,6 @@ pub(crate) enum Action {
     /// Increment the number in a field and print its new value; a missing field is 0
     #[command(after_help = "Example:\n  grapevine map incr settings/ada visits")]
     Incr(Count),
-    /// Decrement the number in a field and print its new value
-    #[command(after_help = "Example:\n  grapevine map decr settings/ada credits 5")]
-    Decr(Count),
     /// Set the lifetime of a map
     #[command(after_help = "Example:\n  grapevine map expire settings/ada 7d")]
     Expire(Expire),
@@ -70,6 +72,8 @@ pub(crate) enum Action {
         after_help = "Examples:\n  grapevine map list settings/\n  grapevine map list settings/ --where theme=dark --where 'visits>5'"
     )]
     List(ListArgs),
+    Import(import::Import),
+    Export(export::Export),
     /// List conflicts: values that lost against a later change of the same field
     #[command(after_help = "Example:\n  grapevine map conflicts settings/ada")]
     Conflicts {
@@ -159,7 +163,7 @@ pub(crate) struct Count {
     key: String,
     /// Field
     field: String,
-    /// Amount; a negative one counts in the other direction
+    /// Amount; a negative one counts down
     #[arg(default_value_t = 1, value_parser = super::amount::for_number)]
     by: i64,
     #[command(flatten)]
@@ -167,10 +171,9 @@ pub(crate) struct Count {
 }
 
 impl Count {
-    async fn run(self, sign: i64, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+    async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let client = self.lifetime.apply(client);
-        let by = sign * self.by;
-        let number = client.maps().add(&self.key, &self.field, by).await?;
+        let number = client.maps().add(&self.key, &self.field, self.by).await?;
         output.emit(&number, |number| number.value.to_string())
     }
 }
@@ -245,8 +248,7 @@ impl Action {
                     .await?;
                 output.emit(&stored.value, print)?;
             }
-            Self::Incr(count) => count.run(1, client, output).await?,
-            Self::Decr(count) => count.run(-1, client, output).await?,
+            Self::Incr(count) => count.run(client, output).await?,
             Self::Expire(expire) => {
                 maps.expire(&expire.key, expire.ttl).await?;
                 expire.report(output)?;
@@ -258,6 +260,8 @@ impl Action {
                 }
             }
             Self::List(list) => list.run(client, output).await?,
+            Self::Import(import) => import.run(client, output).await?,
+            Self::Export(export) => export.run(client).await?,
             Self::Conflicts { key, prefix, limit } => {
                 let list = match key {
                     Some(key) => maps.conflicts(&key),

@@ -47,7 +47,7 @@ pub(super) struct DevOptions {
     #[arg(long, default_value_t = 7701, value_name = "PORT")]
     redis_port: u16,
     #[command(flatten)]
-    settings: SettingFlags<false>,
+    pub(super) settings: SettingFlags<false>,
 }
 
 impl DevOptions {

@@ -9,9 +9,8 @@ use grapevine_node::NodeError;
 use super::output::{ReaderGone, printable};
 
 /// The exit codes, for the help text.
-pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success, or stopped by the user; 1 the command failed, or a node answered with an error \
-    (also \"not found\"); 2 wrong command line or setting; 3 no node could be reached, or no node answered a read; 4 no answer to \
-    a write, so it may or may not have happened, or too few replicas confirmed it; 75 `lock` has lost its lease.";
+pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success; 1 failure, or not found; 2 wrong command line or setting;\n\
+    3 no node responded; 4 a write may or may not have happened; 75 lease lost.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.
 pub(crate) const FAILED: u8 = 1;

@@ -16,11 +16,11 @@ pub(crate) use destination::Destination;
 pub(crate) use download::{Sink, download};
 pub(crate) use failure::Exit;
 pub(crate) use list_limit::ListLimit;
-pub(crate) use output::{
-    Column, Output, Summary, announce, counted, escape_lines, or_dash, printable, table, unquoted,
-    yes_no,
-};
 #[cfg(feature = "contacts")]
-pub(crate) use output::{ReaderGone, render_table};
+pub(crate) use output::render_table;
+pub(crate) use output::{
+    Column, Output, ReaderGone, Summary, announce, counted, escape_lines, or_dash, printable,
+    table, unquoted, yes_no,
+};
 pub(crate) use prompt::{Confirmation, prompt};
 pub(crate) use stop::Stop;

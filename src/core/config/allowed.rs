@@ -20,6 +20,9 @@ pub(crate) const MAX_NAME_CHARS: usize = 63;
 /// Maximum number of values of a setting that is a list.
 pub const MAX_LIST_VALUES: usize = 64;
 
+/// The port of a seed that names none.
+const DEFAULT_PEER_PORT: u16 = 7901;
+
 /// Maximum number of characters of the path in the URL of a seed.
 const MAX_URL_PATH_CHARS: usize = 128;
 
@@ -162,13 +165,25 @@ pub(super) fn reachable_host() -> CheckedParser<String> {
 pub(super) fn seed() -> CheckedParser<String> {
     let description = format!(
         "up to {MAX_LIST_VALUES} addresses host:port, with an IP address or a DNS name and a port \
-         from 1 to 65535, or URLs such as https://office.example/"
+         from 1 to 65535 ({DEFAULT_PEER_PORT} if it is left out), or URLs such as https://office.example/"
     );
     allowed(description, |text| {
-        let text =
-            socket_address(text).map_or_else(|| text.to_owned(), |address| address.to_string());
+        let text = with_peer_port(text);
+        let text = socket_address(&text).map_or(text, |address| address.to_string());
         (is_host_and_port(&text) || is_hub_url(&text)).then_some(text)
     })
+}
+
+/// Adds the default port if `text` is only a host. A number is a port without its host, and a
+/// secret must not be sent to a DNS server.
+fn with_peer_port(text: &str) -> String {
+    if let Ok(ip) = text.trim_matches(['[', ']']).parse() {
+        SocketAddr::new(ip, DEFAULT_PEER_PORT).to_string()
+    } else if is_dns_name(text) && text.parse::<u64>().is_err() && !is_secret(text) {
+        format!("{text}:{DEFAULT_PEER_PORT}")
+    } else {
+        text.to_owned()
+    }
 }
 
 /// One of several origins of web pages, as a browser sends them.

@@ -40,6 +40,9 @@ const CLIENT_VARIABLES: [&str; 7] = [
     "GRAPEVINE_SESSION",
 ];
 
+/// Settings that 0.5.0 had. In a file or a variable, they do not stop a node.
+const REMOVED: [&str; 3] = ["compact_at_start", "gossip_interval_ms", "pull_interval_ms"];
+
 /// All settings.
 pub static SETTINGS: LazyLock<Vec<Setting>> =
     LazyLock::new(|| [NodeConfig::settings(), LogConfig::settings()].concat());
@@ -65,6 +68,8 @@ pub struct Layers {
     given: BTreeMap<&'static str, SourcedValue>,
     /// The secrets in the environment variable.
     secrets: Option<Secrets>,
+    /// The names of the given settings that no longer exist.
+    removed: Vec<String>,
 }
 
 impl Layers {
@@ -88,6 +93,8 @@ impl Layers {
                 let text = value.to_str().ok_or(SecretError::Shape);
                 let secrets = text.and_then(Secrets::parse);
                 layers.secrets = Some(secrets.map_err(ConfigError::SecretVariable)?);
+            } else if REMOVED.contains(&name[PREFIX.len()..].to_lowercase().as_str()) {
+                layers.removed.push(name);
             } else if name != FILE_VARIABLE && !CLIENT_VARIABLES.contains(&name.as_str()) {
                 layers.variable(name, &value)?;
             }
@@ -154,8 +161,7 @@ impl Layers {
         let flags = SETTINGS.iter().filter_map(|setting| {
             let given = self.given.get(setting.key)?;
             let is_saved = match setting.key {
-                "join" | "join_file" | "offline" | "setup_dir" | "new_cluster"
-                | "compact_at_start" => false,
+                "join" | "join_file" | "offline" | "setup_dir" | "new_cluster" => false,
                 "data" => self.path("setup_dir").is_some(),
                 _ => true,
             };
@@ -179,7 +185,9 @@ impl Layers {
     }
 
     fn add_defaults_from(&mut self, file: &Path) -> Result<(), ConfigError> {
-        for (key, value) in Self::read(Some(file), [])?.given {
+        let defaults = Self::read(Some(file), [])?;
+        self.removed.extend(defaults.removed);
+        for (key, value) in defaults.given {
             self.given.entry(key).or_insert(value);
         }
         Ok(())
@@ -217,6 +225,16 @@ impl Layers {
         config.read_credential()?;
         config.check_together()?;
         Ok(config)
+    }
+
+    /// Logs a warning for each given setting that no longer exists.
+    pub fn warn_of_removed(&self) {
+        for setting in &self.removed {
+            tracing::warn!(
+                setting,
+                "this setting was removed and has no effect; delete it"
+            );
+        }
     }
 
     /// Returns the checked settings of the log.
@@ -279,6 +297,10 @@ impl Layers {
 
     fn table(&mut self, table: Map<String, Value>, origin: &Origin) -> Result<(), ConfigError> {
         for (key, value) in table {
+            if REMOVED.contains(&key.as_str()) {
+                self.removed.push(key);
+                continue;
+            }
             let text = text_of(&value);
             let setting = find(&key, &text, origin, |setting| setting.key.to_owned())?;
             let values = file_values(setting, &value);

@@ -139,10 +139,6 @@ settings! {
     tls_key: Option<PathBuf>, "FILE", path("file");
 
     ["Replication"]
-    /// Time between two gossip rounds; joining and the detection of failures do not wait for them
-    gossip_interval_ms: u64 = 10_000, "MS", number(50..=60_000, "milliseconds");
-    /// Least time between two reports of changed data to the peers
-    pull_interval_ms: u64 = 1_000, "MS", number(50..=60_000, "milliseconds");
     /// Largest allowed difference between the clocks of two nodes
     max_clock_skew_ms: u64 = 60_000, "MS", number(1_000..=3_600_000, "milliseconds");
     /// How long a member may be silent, while this hub reaches most hubs, before it is evicted
@@ -226,10 +222,6 @@ settings! {
     /// closes their connections
     drain_timeout_ms: u64 = 10_000, "MS", number(0..=600_000, "milliseconds");
 
-    ["Storage"]
-    /// Give free space back to the file system at the start, if more than half of data.redb is free
-    compact_at_start: bool = false, "BOOL", switch();
-
     ["Security"]
     /// File with the cluster secret from `grapevine secret new`, or with two secrets while you
     /// replace one; read again when the file changes
@@ -311,6 +303,12 @@ settings! {
     /// the program `grapevine` always uses all that it has.
     #[serde(skip)]
     features: FeatureSet;
+    /// Time between two gossip rounds. Only tests change it.
+    #[serde(skip)]
+    gossip_interval_ms: u64 = 10_000;
+    /// Minimum time between two reports of changed data to the peers. Only tests change it.
+    #[serde(skip)]
+    pull_interval_ms: u64 = 1_000;
 }
 
 impl NodeConfig {
@@ -457,7 +455,8 @@ impl NodeConfig {
                 has_url,
                 "a URL in `seeds`",
                 LinkKind::Metered,
-                "a leaf (--link metered); use --join with the invitation of a leaf",
+                "a leaf (--link metered). The seed of a hub is the peer port of another node, not its \
+                 HTTP address: use --seed HOST:7901. For a leaf, use --join with its invitation",
             ),
             (
                 self.websocket_peers,

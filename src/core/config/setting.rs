@@ -23,7 +23,9 @@ macro_rules! settings {
             $key:ident $(as $flag:literal)?: $type:ident $(<$item:ident>)? $(= $default:literal)?,
             $value_name:literal, $parser:expr;
         )*)*
-        $([no settings] $($(#[$other_attribute:meta])* $other:ident: $other_type:ty;)*)?
+        $([no settings] $(
+            $(#[$other_attribute:meta])* $other:ident: $other_type:ty $(= $other_default:literal)?;
+        )*)?
     ) => {
         $(#[$attribute])*
         #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +38,7 @@ macro_rules! settings {
             fn default() -> Self {
                 Self {
                     $($($key: settings!(@default $parser $(, $default)?),)*)*
-                    $($($other: Default::default(),)*)?
+                    $($($other: None$(.or(Some($other_default)))?.unwrap_or_default(),)*)?
                 }
             }
         }

@@ -13,6 +13,7 @@
 mod admin;
 mod cluster;
 mod data;
+mod key_paths;
 pub mod live;
 mod middleware;
 pub mod openapi;
@@ -25,7 +26,6 @@ mod server;
 mod state;
 mod suggestions;
 
-pub use data::batch;
 pub use data::conflicts;
 pub use middleware::compression::{accepts_gzip, compressible};
 pub use openapi::manual::{ManualFiles, set_manual};

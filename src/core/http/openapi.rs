@@ -7,6 +7,7 @@ pub mod describe;
 pub(crate) mod docs;
 mod headers;
 pub(crate) mod manual;
+pub(crate) mod sections;
 mod write_concern;
 
 use grapevine_model::Role;
@@ -32,17 +33,20 @@ const PROBLEM: &str = "#/components/schemas/Problem";
     ),
     servers((url = "/", description = "This node; every other node takes the same requests")),
     tags(
-        (name = "key-values", description = "Values of any content type under keys"),
-        (name = "counters", description = "Counters that every node can change at any time"),
-        (name = "maps", description = "JSON objects whose fields merge one by one"),
-        (name = "schemas", description = "Rules and indexes for the maps under a prefix"),
-        (name = "files", description = "Photos and other files that maps name"),
-        (name = "sets", description = "Sets of members that every node can add and remove"),
-        (name = "topics", description = "Messages, in the same order on every node"),
-        (name = "conflicts", description = "Values that lost a merge, and how to settle them"),
-        (name = "live", description = "Live streams of messages and changes"),
-        (name = "batches", description = "Many writes in one request"),
-        (name = "offline", description = "Changes since the last read, and offline edits"),
+        (name = "data: maps", description = "Your records: JSON objects whose fields merge one by one"),
+        (name = "data: key-values", description = "Values of any content type under keys"),
+        (name = "data: counters", description = "Counters that every node can change at any time"),
+        (name = "data: sets", description = "Sets of members that every node can add and remove"),
+        (name = "data: topics", description = "Messages, in the same order on every node"),
+        (name = "data: sync", description = "Batches, offline edits, and the changes of others"),
+        (name = "data: conflicts", description = "Values that lost a merge, and how to settle them"),
+        (name = "advanced: key-values", description = "Numbers and lifetimes"),
+        (name = "advanced: counters", description = "Lists, resets, lifetimes and external counts"),
+        (name = "advanced: sets", description = "Whole sets and single members"),
+        (name = "advanced: topics", description = "Retention, streams and single messages"),
+        (name = "advanced: conflicts", description = "Counts, and the conflicts of one item"),
+        (name = "advanced: files", description = "Photos and other files that maps name"),
+        (name = "admin: schemas", description = "Rules and indexes for the maps under a prefix"),
         (name = "admin: cluster", description = "Members, sharding and repairs"),
         (name = "admin: access", description = "Access tokens and users"),
         (name = "admin: backups", description = "Backups, and bundles that carry data as files"),
@@ -54,7 +58,7 @@ struct Introduction;
 /// A group of operations in the description.
 #[derive(Clone, Copy, Debug)]
 pub struct OperationTag {
-    /// The `tag` of `#[utoipa::path]`.
+    /// The `tag` of `#[utoipa::path]`. The text before a colon is its section in `/docs`.
     pub name: &'static str,
     /// One line about the group.
     pub description: &'static str,
@@ -163,6 +167,7 @@ pub(crate) fn description(parts: &[Description]) -> Value {
         ProblemKind::ALL.iter().map(|kind| kind.urn()).collect();
     schemas["Hinted"] = json!(grapevine_api::Hinted::schema());
     name_items(schemas);
+    flatten_edit(schemas);
     description["components"]["securitySchemes"]["bearer"] = json!({
         "type": "http",
         "scheme": "bearer",
@@ -248,6 +253,21 @@ fn add_tags(listed: &mut Value, tags: &[OperationTag]) {
         let tag = json!({"name": tag.name, "description": tag.description});
         listed.insert(index.unwrap_or(listed.len()), tag);
     }
+}
+
+/// Describes an edit as one object. With `allOf`, its write would forbid its other fields.
+fn flatten_edit(schemas: &mut Value) {
+    let mut edit = schemas["WriteBody"].clone();
+    let options = schemas
+        .as_object_mut()
+        .and_then(|all| all.remove("EditOptions"))
+        .unwrap_or_default();
+    for (name, property) in options["properties"].as_object().into_iter().flatten() {
+        edit["properties"][name] = property.clone();
+    }
+    edit["required"] = json!(["id", "at", "collection", "op"]);
+    edit["description"] = schemas["EditBody"]["description"].take();
+    schemas["EditBody"] = edit;
 }
 
 /// Replaces the schemas of the items in pages by references, because utoipa writes these schemas
@@ -395,6 +415,9 @@ fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
     }
     if let Some(header) = response.pointer_mut("/headers/Grapevine-Expires") {
         header["description"] = "When the item expires, if it does (RFC 3339)".into();
+    }
+    if let Some(header) = response.pointer_mut("/headers/Grapevine-Version") {
+        header["description"] = "The `version` for an offline edit".into();
     }
     if tagged {
         let text = "The strong entity tag of the current state";

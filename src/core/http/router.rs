@@ -12,6 +12,7 @@ use axum::{
     middleware::from_fn_with_state,
     routing::get,
 };
+use tower::ServiceExt as _;
 use utoipa_axum::routes;
 
 use crate::{
@@ -30,6 +31,7 @@ use crate::{
         files::{self, MAX_VERIFY_TIME},
         kv, maps, offline, sets, tallies, topic_settings, topics,
     },
+    key_paths::KeyPaths,
     live::{changes, watch},
     middleware::{RouteGuard, enforce_policy, observe, write_headers::WriteHeaders},
     openapi::docs,
@@ -57,6 +59,7 @@ pub(crate) fn assemble(
         state.descriptions.push(routes.description);
         state.write_hooks.extend(routes.write_hooks);
     }
+    let key_paths = Arc::new(KeyPaths::new(&patterns));
     state.meter = HttpMetrics::new(patterns);
     let state = Arc::new(state);
     let guard = RouteGuard {
@@ -69,7 +72,12 @@ pub(crate) fn assemble(
         .method_not_allowed_fallback(unknown_method.layer(guard))
         .layer(from_fn_with_state(Arc::clone(&state), observe));
     // Otherwise axum would build the layers of a handler again for each request.
-    (state, router.with_state(()))
+    let router: Router = router.with_state(());
+    // A path that matches no route gets a second attempt, because its key may have slashes.
+    let second_attempt = router
+        .clone()
+        .map_request(move |request| key_paths.escape_key(request));
+    (state, router.fallback_service(second_attempt))
 }
 
 fn collection_routes() -> Routes {
@@ -92,11 +100,6 @@ fn collection_routes() -> Routes {
         .route(Policy::READ, routes!(conflicts::list))
         .route(Policy::WRITE, routes!(conflicts::choose))
         .route(Policy::WRITE, routes!(conflicts::dismiss))
-        .route(Policy::READ, routes!(maps::get_field))
-        .route(Policy::WRITE, routes!(maps::put_field))
-        .route(Policy::WRITE, routes!(maps::put_fields))
-        .route(Policy::WRITE, routes!(maps::delete_field))
-        .route(Policy::WRITE, routes!(maps::increment))
         .route(Policy::READ, routes!(sets::list))
         .route(Policy::READ, routes!(sets::get))
         .route(long_deletion, routes!(sets::delete))

@@ -19,7 +19,7 @@ use ipnet::IpNet;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    openapi::{Description, Usage},
+    openapi::{Description, Usage, sections::Section},
     problem::Problem,
     request::outcome::{RenderReply, WriteOutcome},
     server::{
@@ -140,6 +140,7 @@ pub struct HttpState {
     pub(super) description_json: OnceLock<Bytes>,
     /// Made for the first request with a wrong body or method.
     pub(super) usages: OnceLock<Vec<Usage>>,
+    pub(super) sections: OnceLock<Vec<Section>>,
 }
 
 impl Deref for HttpState {
@@ -178,6 +179,7 @@ impl HttpState {
             descriptions: Vec::new(),
             description_json: OnceLock::new(),
             usages: OnceLock::new(),
+            sections: OnceLock::new(),
         }
     }
 

@@ -4,7 +4,9 @@
 
 use axum::{http::StatusCode, response::Response};
 
-use crate::{openapi::usages, problem::WrongRequest, state::HttpState};
+use crate::{
+    key_paths::has_suffix_after_key, openapi::usages, problem::WrongRequest, state::HttpState,
+};
 
 /// Two path segments with a lower Jaro-Winkler similarity are different words.
 const MIN_SIMILARITY: f64 = 0.8;
@@ -46,7 +48,10 @@ pub(crate) fn add_usage(state: &HttpState, method: &str, route: &str, response: 
         if alternatives.is_empty() {
             return;
         }
-        let alternatives = alternatives.join(", or ");
+        let mut alternatives = alternatives.join(", or ");
+        if has_suffix_after_key(&route) {
+            alternatives += ". In a key that ends like this route, write each slash as %2F";
+        }
         problem["detail"] = format!("{route} does not support {method}; use {alternatives}").into();
     }
     *response.body_mut() = problem.to_string().into();

@@ -74,9 +74,7 @@ pub use grapevine_consistency::session::{
     MAX_SESSION_TOKEN_BYTES, Moment, PARTITIONS, PartitionId, SessionToken,
 };
 pub use grapevine_crdt::raw::Origin;
-pub use offline_edit::{
-    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit,
-};
+pub use offline_edit::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation, WinningEdit};
 pub use partitioning::address::{EntityId, InvalidKey, MAX_KEY_BYTES};
 pub use partitioning::condition::Condition;
 pub use partitioning::key_ranges::KeyRanges;

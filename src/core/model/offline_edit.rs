@@ -9,7 +9,6 @@
 //! edit in a cell that another node wrote for it.
 
 mod duplicates;
-mod json;
 mod retries;
 mod trace;
 
@@ -25,7 +24,7 @@ use grapevine_crdt::raw::{
     OrMapWrite, Rank, Timestamp, Value as CellValue, VersionVector,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
@@ -72,32 +71,6 @@ pub struct PreparedOperation {
     pub index_rows: Option<BTreeSet<Bytes>>,
 }
 
-/// An operation as its collection has read it from JSON.
-#[derive(Debug)]
-pub struct ReadOperation {
-    /// The operation.
-    pub(crate) operation: Arc<dyn OfflineOperation>,
-    /// The key of the entity that it changes.
-    pub key: String,
-    /// The members of the JSON that belong to this operation.
-    pub(crate) members: &'static [&'static str],
-}
-
-impl ReadOperation {
-    /// An operation on the entity with this key. `members` are those of the JSON that belong to it.
-    pub fn new(
-        operation: impl OfflineOperation + 'static,
-        key: impl Into<String>,
-        members: &'static [&'static str],
-    ) -> Self {
-        Self {
-            operation: Arc::new(operation),
-            key: key.into(),
-            members,
-        }
-    }
-}
-
 /// An edit that a client made offline.
 #[derive(Clone, Debug)]
 pub struct OfflineEdit {
@@ -113,9 +86,9 @@ pub struct OfflineEdit {
     /// that its replica has.
     pub is_version_trusted: bool,
     /// The client's own estimate of the time of the edit by the clocks of the nodes.
-    not_after_ms: Option<i64>,
+    pub not_after_ms: Option<i64>,
     /// An earlier edit of the entity that the node must have.
-    follows: Option<Uuid>,
+    pub follows: Option<Uuid>,
     operation: Arc<dyn OfflineOperation>,
 }
 
@@ -160,8 +133,8 @@ pub enum EditOutcome {
 impl EditOutcome {
     /// The result of a removal whose client does not say what it had read.
     #[must_use]
-    pub(crate) fn without_version() -> Self {
-        Self::Rejected("version is missing: send the version that was read".to_owned())
+    pub fn without_version() -> Self {
+        Self::Rejected("version is missing: a removal needs the version that was read".to_owned())
     }
 
     /// Returns the later edits that won against this one.
@@ -437,10 +410,4 @@ pub fn remove(
         vec![removal],
         EditOutcome::Applied(later.into_iter().collect()),
     )
-}
-
-/// Returns a text of the JSON of an edit.
-pub fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, String> {
-    let value = object.get(name).and_then(Value::as_str);
-    value.ok_or_else(|| format!("{name} must be a string"))
 }

@@ -6,17 +6,18 @@
 
 use std::{fmt::Debug, sync::Arc};
 
+use grapevine_api::EditBody;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Attributes, Collection, EntityId, FeatureName, OfflineEdit, OfflineOperation, Schema,
+    Attributes, Collection, EntityId, FeatureName, OfflineEdit, OfflineOperation,
     conflict::Conflict, kv::offline_operation,
 };
 use grapevine_store::{Rows, StoreError};
 use uuid::Uuid;
 
 use crate::{
-    Command, CommandWriter, EditSource, FeatureCommand, HintedChange, OfflineCommand,
-    RecoverCommand, Reply, ServiceError, Write, write::HintEdit,
+    Command, CommandWriter, EditSource, EntityOperation, FeatureCommand, HintedChange,
+    OfflineCommand, RecoverCommand, Reply, ServiceError, Write, write::HintEdit,
 };
 
 /// A feature that has commands.
@@ -39,7 +40,7 @@ pub trait Feature: Debug + Send + Sync {
 }
 
 /// The hooks of the service for a collection that a feature defines. The store has its own hooks,
-/// in the [`Schema`].
+/// in the [`Schema`](grapevine_model::Schema).
 pub trait FeatureCollection: Sync {
     /// Returns an entity as a list of changes shows it; `None` if it is deleted.
     fn to_json(&self, key: &str, entity: &Entity) -> Option<serde_json::Value>;
@@ -49,6 +50,9 @@ pub trait FeatureCollection: Sync {
 
     /// Returns the command that deletes an entity.
     fn deletion(&self) -> Command;
+
+    /// Reads the offline edit `id`. It takes the fields that it uses out of `body`.
+    fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError>;
 
     /// Writes an offline edit, with [`OfflineCommand::merge`].
     fn merge_offline(
@@ -102,16 +106,14 @@ pub trait FeatureCollection: Sync {
 /// The features of a node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Features {
-    schema: &'static Schema,
     all: Arc<[&'static dyn Feature]>,
 }
 
 impl Features {
-    /// The features `all`, on a store with this schema.
+    /// Lists the features of a node.
     #[must_use]
-    pub fn new(schema: &'static Schema, all: &[&'static dyn Feature]) -> Self {
-        let all = all.into();
-        Self { schema, all }
+    pub fn new(all: &[&'static dyn Feature]) -> Self {
+        Self { all: all.into() }
     }
 
     /// Returns the rules of a collection, if a feature of this node defines it.
@@ -153,15 +155,14 @@ impl Features {
             .ok_or_else(|| ServiceError::internal("no feature knows this reply"))
     }
 
-    /// Reads the JSON of an offline edit. The error says why it is not valid.
-    pub(crate) fn read_client_edit(&self, json: &serde_json::Value) -> Result<OfflineEdit, String> {
-        OfflineEdit::from_json(json, self.schema)
-    }
-
     /// Reads an offline edit. The error says why it is not valid.
     pub(crate) fn read_edit(&self, source: &EditSource) -> Result<OfflineEdit, String> {
         let HintEdit { id, target, change } = match source {
-            EditSource::Client(json) => return self.read_client_edit(json),
+            EditSource::Client(json) => {
+                return self
+                    .read_client_edit(json)
+                    .map_err(|error| error.to_string());
+            }
             EditSource::Hint(hint) => hint,
         };
         let operation = match change {

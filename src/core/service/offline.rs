@@ -6,8 +6,10 @@
 pub(crate) mod command;
 mod edit_ids;
 pub(crate) mod group;
+pub(crate) mod parse;
 mod queue;
 pub(crate) mod signer;
+mod v0_5;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,6 +26,7 @@ use uuid::Uuid;
 use self::{
     edit_ids::with_user_ids,
     group::{MAX_LATER_BYTES, refuse_invalid_groups, unit_ranges},
+    parse::read_parts,
     queue::{EditTarget, UnitQueue},
     signer::VersionSigner,
 };
@@ -36,6 +39,9 @@ use crate::{data::to_api, write::Destination};
 /// How much two nodes, or two requests of a client, may differ in the time of an edit, in
 /// milliseconds.
 const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
+
+/// The parts of an edit with their JSON, or the reason why it is rejected.
+type ParsedEdit = Result<Vec<(OfflineEdit, Value)>, String>;
 
 /// The range of times in which this node accepts offline edits.
 pub(crate) struct OfflineWindow {
@@ -88,6 +94,12 @@ fn sign_versions(target: &EditTarget, result: &mut MergeResult, signer: &Version
 }
 
 impl Service {
+    /// Returns the signer of the versions that reads give.
+    #[must_use]
+    pub const fn signer(&self) -> &VersionSigner {
+        &self.signer
+    }
+
     pub(crate) fn offline_window(&self) -> Result<OfflineWindow, ServiceError> {
         Ok(OfflineWindow {
             now_ms: self.now_ms(),
@@ -114,14 +126,14 @@ impl Service {
         let _writing = self.begin_writing()?;
         let now_ms = self.now_ms();
         let (mut results, edits) = read_edits(&self.features, caller, given);
-        let partitions = edits.iter().map(|(_, edit)| edit.target.partition());
+        let partitions = edits.iter().map(|(_, edit, _)| edit.target.partition());
         let partitions: PartitionSet = partitions.collect();
         let destination = self.wait_for_session(caller, &session, partitions).await?;
 
         // The versions that the client had read may still be on their way to this node. If they do
         // not arrive, the client's own edit may be shown as a conflict.
         if let Destination::Local = destination {
-            let mut awaited: Vec<&OfflineEdit> = edits.iter().map(|(_, edit)| edit).collect();
+            let mut awaited: Vec<&OfflineEdit> = edits.iter().map(|(_, edit, _)| edit).collect();
             awaited.retain(|edit| !has_read_unclaimed(edit, &self.store.snapshot()));
             let missing =
                 |snapshot: &Snapshot| awaited.iter().map(|edit| lacking(edit, snapshot)).sum();
@@ -134,13 +146,15 @@ impl Service {
         for range in unit_ranges(given) {
             let mut targets = Vec::new();
             let mut parts = Vec::new();
-            while let Some((index, mut edit)) = edits.next_if(|(index, _)| range.contains(index)) {
+            while let Some((index, mut edit, json)) =
+                edits.next_if(|(index, ..)| range.contains(index))
+            {
                 let id = edit.target.clone();
-                edit.is_version_trusted = given[index]["version"]
+                edit.is_version_trusted = json["version"]
                     .as_str()
                     .is_none_or(|version| self.signer.verify(&id, version));
                 let time = edit.adjusted_time(ahead_ms, now_ms);
-                let source = EditSource::Client(with_user_ids(caller, &given[index]).into_owned());
+                let source = EditSource::Client(json);
                 let own = Arc::clone(own.entry(id.clone()).or_default());
                 targets.push(EditTarget {
                     index,
@@ -234,36 +248,41 @@ fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), Serv
     Ok(())
 }
 
-/// Returns a result for each edit, and the edits that `caller` may make, with their indices. The
-/// results of these have no status yet.
+/// Returns a result for each edit, and the edits that `caller` may make, with their indices and
+/// their JSON. The results of these have no status yet.
 fn read_edits(
     features: &Features,
     caller: &Caller,
     given: &[Value],
-) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit)>) {
+) -> (Vec<MergeResult>, Vec<(usize, OfflineEdit, Value)>) {
     let mut ids = BTreeSet::new();
     let read = |json: &Value| {
-        let edit = features.read_client_edit(&with_user_ids(caller, json))?;
-        if caller.check_for(Role::Write, &edit.target).is_err() {
+        let parts =
+            read_parts(features, with_user_ids(caller, json)).map_err(|error| error.to_string())?;
+        if parts
+            .iter()
+            .any(|(edit, _)| caller.check_for(Role::Write, &edit.target).is_err())
+        {
             return Err("the token does not allow this edit".to_owned());
         }
-        if !ids.insert(edit.id) {
+        if !ids.insert(parts[0].0.id) {
             return Err("another edit of this request has the same id".to_owned());
         }
-        Ok(edit)
+        Ok(parts)
     };
-    let mut candidates: Vec<Result<OfflineEdit, String>> = given.iter().map(read).collect();
+    let mut candidates: Vec<ParsedEdit> = given.iter().map(read).collect();
     refuse_invalid_groups(given, &mut candidates);
     let mut results = vec![MergeResult::default(); given.len()];
     let mut edits = Vec::new();
     for (index, (candidate, result)) in candidates.into_iter().zip(&mut results).enumerate() {
         let given_id = &given[index]["id"];
         match candidate {
-            Ok(edit) => {
+            Ok(parts) => {
+                let (edit, _) = &parts[0];
                 let id = given_id.as_str().and_then(|id| Uuid::try_parse(id).ok());
                 result.id = id.unwrap_or(edit.id).to_string().into();
                 result.key = Some(edit.target.display_key().to_owned());
-                edits.push((index, edit));
+                edits.extend(parts.into_iter().map(|(edit, json)| (index, edit, json)));
             }
             Err(why) => {
                 result.id = given_id.clone();

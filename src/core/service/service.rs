@@ -233,7 +233,7 @@ impl Service {
         let guard = Guard::new(store.clone(), keyring.clone(), options.is_open)
             .with_issuer(options.issuer.clone());
         Self {
-            features: Features::new(store.schema(), &options.features),
+            features: Features::new(&options.features),
             router: Router::new(
                 cluster.driver(),
                 Arc::clone(checkpoints.positions().known()),

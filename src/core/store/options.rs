@@ -36,9 +36,6 @@ pub struct StoreOptions {
     /// How long writes are refused before failed files are opened again, in milliseconds. Default
     /// 1,000.
     pub reopen_period_ms: u64,
-    /// Whether a start compacts `data.redb` when more than half of it is free. Compaction copies
-    /// all data, and the node serves nothing until it is done. Default false.
-    pub compact_at_start: bool,
     /// Gives the store a new id for good, because a copy of it has the same. Default false.
     pub renew_id: bool,
     /// Set on a leaf with a key. Its store id and its replica ids then prove its name.
@@ -62,7 +59,6 @@ impl StoreOptions {
             idle_apply_after_ms: 500,
             idle_apply_bytes: 1024 * 1024,
             reopen_period_ms: 1_000,
-            compact_at_start: false,
             renew_id: false,
             leaf: None,
             history: HistoryLimits::default(),

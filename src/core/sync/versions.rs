@@ -6,7 +6,7 @@
 use std::fmt;
 
 /// The newest version of the protocol that this build speaks.
-pub const PROTOCOL_VERSION: u8 = 15;
+pub const PROTOCOL_VERSION: u8 = 16;
 
 /// The versions that a node speaks, with both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct VersionRange {
 impl VersionRange {
     /// The range of this build.
     pub const SUPPORTED: Self = Self {
-        min: 15,
+        min: 16,
         max: PROTOCOL_VERSION,
     };
 

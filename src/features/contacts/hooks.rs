@@ -2,15 +2,16 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
+use grapevine_api::EditBody;
 use grapevine_contacts_model::{
-    Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline_creation,
-    offline_patch, offline_upsert, read_contact, recovery,
+    Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline, read_contact,
+    recovery,
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
-    Command, CommandWriter, Feature, FeatureCollection, FeatureCommand, HintedChange,
-    OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
+    Command, CommandWriter, EntityOperation, Feature, FeatureCollection, FeatureCommand,
+    HintedChange, OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
 };
 use grapevine_store::{Rows, StoreError};
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ use crate::{
         ContactCommand, ContactReply, ContactWriter, assign_groups_at, assign_stale_groups,
         membership_writes, stamp,
     },
+    http::writes,
     search::{has_rows, merged_into, renamed_groups},
 };
 
@@ -89,6 +91,10 @@ impl FeatureCollection for Hooks {
         })
     }
 
+    fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError> {
+        writes::read_edit(id, body)
+    }
+
     fn read_hint(
         &self,
         id: Uuid,
@@ -98,10 +104,10 @@ impl FeatureCollection for Hooks {
             HintedChange::Create(draft, request) => {
                 let request = request.unwrap_or_else(|| blake3::hash(id.as_bytes()).into());
                 let draft = draft.deserialized().ok();
-                draft.map(|draft| offline_creation(draft, request))
+                draft.map(|draft| offline::creation(draft, request))
             }
-            HintedChange::Upsert(draft) => draft.deserialized().ok().map(offline_upsert),
-            HintedChange::Patch(patch) => offline_patch(patch),
+            HintedChange::Upsert(draft) => draft.deserialized().ok().map(offline::upsert),
+            HintedChange::Patch(patch) => offline::hinted_patch(patch),
             HintedChange::Put(_) | HintedChange::Delete => None,
         };
         operation.ok_or_else(|| "the change of the contact cannot be read".to_owned())

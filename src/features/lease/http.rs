@@ -40,7 +40,7 @@ pub fn routes(leases: Arc<Leases>) -> FeatureRoutes {
         tags: &[OperationTag {
             name: "leases",
             description: "Leases: one holder at a time in the whole cluster, with fencing tokens",
-            before: "admin: cluster",
+            before: "admin: schemas",
         }],
         ..DescriptionOptions::default()
     };

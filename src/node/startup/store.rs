@@ -38,7 +38,6 @@ pub(super) async fn open_store(
 pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
     StoreOptions {
         cache_bytes: config.cache_mib * 1024 * 1024,
-        compact_at_start: config.compact_at_start,
         leaf: config.leaf.as_ref().map(|leaf| LeafId::new(&leaf.name)),
         history: HistoryLimits {
             versions: config.contact_history_versions,
@@ -58,13 +57,10 @@ mod tests {
     fn the_settings_of_the_storage_reach_the_store() {
         let free = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut config = NodeConfig::new("ann", "data".into(), free, free);
-        assert!(!store_options(&config).compact_at_start);
-        config.compact_at_start = true;
         config.cache_mib = 8;
         config.contact_history_versions = 3;
         config.contact_history_age_s = 60;
         let options = store_options(&config);
-        assert!(options.compact_at_start);
         assert_eq!(options.cache_bytes, 8 * 1024 * 1024);
         let history = HistoryLimits {
             versions: 3,

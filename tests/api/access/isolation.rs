@@ -136,7 +136,7 @@ async fn no_response_shows_the_id_of_an_edit_to_another_client() {
         ),
         (
             "sets",
-            json!({"op": "add", "member": "a"}),
+            json!({"op": "patch", "patch": {"add": ["a"]}}),
             "sets/k/members",
         ),
         ("counters", json!({"op": "increment"}), "counters/k/tallies"),

@@ -129,22 +129,26 @@ async fn check_refusals([office, ann, _]: [Actor<'_>; 3]) {
         ),
         ("PATCH", "", json!({"a/b": 1}), "/a~1b"),
         ("PATCH", "", json!({"approved": null}), "/approved"),
-        ("PUT", "/fields/status", json!(42), "/status"),
-        ("PUT", "/fields/creator", json!("ann"), "/creator"),
-        ("DELETE", "/fields/status", Value::Null, "/status"),
-        ("POST", "/fields/hours/increment", Value::Null, "/hours"),
-        (
-            "POST",
-            "/fields/approved/increment",
-            Value::Null,
-            "/approved",
-        ),
+        ("PATCH", "", json!({"status": 42}), "/status"),
+        ("PATCH", "", json!({"creator": "ann"}), "/creator"),
+        ("PATCH", "", json!({"status": null}), "/status"),
         ("DELETE", "", Value::Null, ""),
     ] {
         let problem = ann
             .call(method, &format!("{ORDER}{suffix}"), body, 422)
             .await;
         assert_eq!(problem["errors"][0]["path"], path, "{problem}");
+    }
+    for field in ["hours", "approved"] {
+        let write =
+            json!({"collection": "maps", "key": "order1", "op": "increment", "field": field});
+        let batch = ann
+            .call("POST", "/v1/batch", json!({"writes": [write]}), 200)
+            .await;
+        assert_eq!(
+            batch["results"][0]["problem"]["errors"][0]["path"],
+            format!("/{field}")
+        );
     }
     let write = json!({"collection": "maps", "key": "order1", "op": "delete"});
     let batch = ann
@@ -166,7 +170,7 @@ async fn check_refusals([office, ann, _]: [Actor<'_>; 3]) {
             json!([patch(json!({"hours": 1})), patch(json!({"x": 1}))]),
             "/x",
         ),
-        (json!([{"op": "remove", "version": before["version"]}]), ""),
+        (json!([{"op": "delete", "version": before["version"]}]), ""),
     ] {
         let result = ann.merge("order1", 60_000, edits).await;
         assert_eq!(result["status"], "rejected", "{result}");

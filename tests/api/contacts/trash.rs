@@ -151,7 +151,7 @@ async fn an_offline_deletion_is_in_the_trash_from_its_arrival() {
     put(&server, "bo", json!({"name": "Bo"})).await;
     let since = delete(&server, "bo").await;
     let edit =
-        json!({"key": "ida", "op": "remove", "version": ida["version"], "at": ida["updated_at"]});
+        json!({"key": "ida", "op": "delete", "version": ida["version"], "at": ida["updated_at"]});
     send_offline(&server, edit).await;
     assert_eq!(ids(&server, &format!("since={since}")).await, ["ida", "bo"]);
     server.shutdown().await;

@@ -166,8 +166,10 @@ async fn settling_obeys_conditions_and_keeps_the_lifetime() {
         api.conflict("maps", action, json!({"n": 10}), json!({"n": 5}))
             .await;
         let map = format!("/v1/maps/{action}");
-        let increment = format!("{map}/fields/n/increment?ttl=1h");
-        api.call("POST", &increment).await;
+        let increment = json!({"writes": [
+            {"collection": "maps", "key": action, "op": "increment", "field": "n", "ttl": "1h"},
+        ]});
+        send(api.request("POST", "/v1/batch").json(&increment)).await;
         let before = send(api.request("GET", &map)).await;
         let page = api.call("GET", "/v1/conflicts").await;
         assert_eq!(page["items"][0]["shown"]["value"], 11);

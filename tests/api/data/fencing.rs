@@ -94,9 +94,6 @@ async fn only_the_holder_of_a_lease_writes_to_its_keys() {
         ("PUT", "/v1/maps/job", &fields),
         ("PATCH", "/v1/maps/job", &fields),
         ("DELETE", "/v1/maps/job", &Value::Null),
-        ("PUT", "/v1/maps/job/fields/page", &json!(2)),
-        ("POST", "/v1/maps/job/fields/page/increment", &by),
-        ("DELETE", "/v1/maps/job/fields/page", &Value::Null),
     ] {
         let request = || match body {
             Value::Null => call(method, path),

@@ -56,13 +56,7 @@ const COLLECTIONS: [Collection; 6] = [
     },
     Collection {
         name: "maps",
-        writes: &[
-            ("PUT", "", r#"{"a": #}"#),
-            ("PATCH", "", r#"{"a": #}"#),
-            ("PATCH", "/fields", r#"{"a": #}"#),
-            ("PUT", "/fields/a", "#"),
-            ("POST", "/fields/a/increment", r#"{"by": -#}"#),
-        ],
+        writes: &[("PUT", "", r#"{"a": #}"#), ("PATCH", "", r#"{"a": #}"#)],
         patch: r#"{"b": null}"#,
         ..REGULAR
     },
@@ -160,10 +154,7 @@ async fn every_collection_follows_the_grammar() {
         check_lists(&server, collection).await;
         for write in collection.writes {
             println!("{} {write:?}", collection.name);
-            // The conditions of a field refer to that field.
-            if !write.1.starts_with("/fields/") {
-                check_conditions(&server, collection, *write).await;
-            }
+            check_conditions(&server, collection, *write).await;
         }
     }
     server.shutdown().await;

@@ -46,34 +46,100 @@ async fn a_map_is_stored_patched_and_deleted() {
 }
 
 #[tokio::test]
-async fn single_fields_are_read_set_counted_and_deleted() {
+async fn a_key_has_plain_slashes_unless_it_ends_like_a_route() {
     let server = TestNode::start_api().await;
-    let at = |field: &str| format!("/v1/maps/m/fields/{field}");
-    let put = async |field, value| server.json("PUT", &at(field), &value).await;
-    assert_eq!(expect(put("a%2Fb", json!("x")).await, 201).await, "x");
-    assert_eq!(
-        expect(put("a%2Fb", json!([1])).await, 200).await,
-        json!([1])
-    );
-    let bytes = json!({"$base64": "/wA="});
-    expect(put("bytes", bytes.clone()).await, 201).await;
-    assert_eq!(expect(server.get(&at("bytes")).await, 200).await, bytes);
-    let count = async |by| {
-        let counted = server
-            .json("POST", &at("n/increment"), &json!({"by": by}))
-            .await;
-        expect(counted, 200).await["value"].clone()
-    };
-    assert_eq!((count(5).await, count(-2).await), (json!(5), json!(3)));
-    let map = expect(server.get("/v1/maps/m").await, 200).await;
-    assert_eq!(map, json!({"a/b": [1], "bytes": bytes, "n": 3}));
-    let refused = server
-        .json("POST", &at("bytes/increment"), &json!({}))
+    for (path, key) in [
+        ("tasks/oil", "tasks/oil"),
+        ("a//b%2Fc/", "a//b/c/"),
+        ("conflicts", "conflicts"),
+        ("b/conflicts/1", "b/conflicts/1"),
+        ("c/d%2Fconflicts", "c/d/conflicts"),
+    ] {
+        let fields = json!({ "key": key });
+        expect(
+            server
+                .json("PUT", &format!("/v1/maps/{path}?ttl=1h"), &fields)
+                .await,
+            201,
+        )
         .await;
-    expect_problem(refused, 409, None).await;
-    assert_eq!(server.delete(&at("n")).await.status(), NO_CONTENT);
-    expect_problem(server.get(&at("n")).await, 404, None).await;
-    expect_problem(put("n", json!(null)).await, 422, Some("field")).await;
+        let escaped = format!("/v1/maps/{}", key.replace('/', "%2F"));
+        assert_eq!(expect(server.get(&escaped).await, 200).await, fields);
+        let conflicts = server.get(&format!("/v1/maps/{path}/conflicts")).await;
+        assert_eq!(expect(conflicts, 200).await["items"], json!([]));
+    }
+    for (method, path, body, status) in [
+        ("PUT", "/v1/maps/c/d/conflicts", json!({"a": 1}), 405),
+        (
+            "PUT",
+            "/v1/counters/a/b/tallies/till",
+            json!({"value": 2}),
+            200,
+        ),
+        ("PATCH", "/v1/sets/a/b", json!({"add": ["m"]}), 201),
+    ] {
+        expect(server.json(method, path, &body).await, status).await;
+    }
+    assert_eq!(
+        expect(server.get("/v1/counters/a/b").await, 200).await,
+        json!({"key": "a/b", "value": 2})
+    );
+    expect(server.get("/v1/sets/a/b/members/m").await, 200).await;
+}
+
+#[tokio::test]
+async fn a_put_keeps_a_null_and_a_patch_removes_it() {
+    let server = TestNode::start_api().await;
+    let schema = json!({"required": ["due"], "properties": {"due": {"type": ["string", "null"]}}});
+    assert!(
+        server
+            .json("PUT", "/v1/schemas/tasks/", &schema)
+            .await
+            .status()
+            .is_success()
+    );
+    let task = json!({"due": null, "owner": null, "site": {"floor": null}});
+    expect(server.json("PUT", "/v1/maps/tasks/oil", &task).await, 201).await;
+    assert_eq!(
+        expect(server.get("/v1/maps/tasks/oil").await, 200).await,
+        task
+    );
+    let remove = async |field: &str| {
+        server
+            .json("PATCH", "/v1/maps/tasks/oil", &json!({field: null}))
+            .await
+    };
+    assert_eq!(
+        expect(remove("owner").await, 200).await,
+        json!({"due": null, "site": {"floor": null}})
+    );
+    expect(remove("due").await, 422).await;
+}
+
+#[tokio::test]
+async fn fields_hold_bytes_and_are_counted_in_a_batch() {
+    let server = TestNode::start_api().await;
+    let bytes = json!({"$base64": "/wA="});
+    let tag = etag(
+        &server
+            .json("PUT", "/v1/maps/m", &json!({"bytes": bytes}))
+            .await,
+    );
+    for (field, by, if_match, status) in [
+        ("n", 5, &*tag, 200),
+        ("n", 5, &tag, 412),
+        ("n", -2, "*", 200),
+        ("bytes", 1, "*", 409),
+    ] {
+        let batch = json!({"writes": [{
+            "collection": "maps", "key": "m", "op": "increment", "field": field, "by": by,
+            "if_match": if_match,
+        }]});
+        let response = expect(server.json("POST", "/v1/batch", &batch).await, 200).await;
+        assert_eq!(response["results"][0]["status"], status);
+    }
+    let map = expect(server.get("/v1/maps/m").await, 200).await;
+    assert_eq!(map, json!({"bytes": bytes, "n": 3}));
     for (body, field) in [
         (json!({}), "body"),
         (json!([1]), "body"),

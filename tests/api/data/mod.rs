@@ -3,6 +3,7 @@
 mod batch;
 mod conflicts;
 mod counters;
+mod edits;
 mod expiry;
 mod fencing;
 mod grammar;

@@ -66,7 +66,7 @@ async fn members_are_added_listed_and_removed() {
     // An offline client removes what it has read.
     let remove = async |version: &Value| {
         let edit = json!({"id": uuid::Uuid::now_v7(), "at": 0, "collection": "sets", "key": "users/online",
-            "op": "remove", "member": "bob", "version": version});
+            "op": "patch", "patch": {"remove": ["bob"]}, "version": version});
         let body = json!({"now": 0, "edits": [edit]});
         let sent = server.json("POST", "/v1/merge", &body).await;
         expect(sent, 200).await["results"][0]["status"].clone()

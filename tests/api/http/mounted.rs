@@ -32,6 +32,9 @@ async fn a_mounted_api_needs_tokens_unless_the_program_opens_it() -> Result<(), 
     expect(send(create("/closed")).await, 401).await;
     expect(send(post("/closed/v1/tokens/first")).await, 401).await;
     expect(send(create("/open")).await, 201).await;
+    let count = expect(send(post("/open/v1/counters/a/b/increment")).await, 200).await;
+    assert_eq!(count["key"], "a/b");
+    expect(send(post("/closed/v1/counters/a/b/increment")).await, 401).await;
     let first = expect(send(post("/open/v1/tokens/first")).await, 201).await;
     let token = first["token"].as_str().ok_or("no token")?;
     expect(send(create("/open")).await, 401).await;

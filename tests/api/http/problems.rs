@@ -23,7 +23,7 @@ async fn unknown_paths_and_wrong_methods_get_a_problem() {
         "/v2/kv/a",
         "/v1/kv/",
         "/v1/contacts/a/b",
-        "/v1/counters/a/double",
+        "/v1/topics/a/double",
     ] {
         expect_problem(server.get(path).await, 404, None).await;
     }

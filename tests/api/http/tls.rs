@@ -479,7 +479,7 @@ async fn a_client_trusts_a_test_certificate_that_it_is_given() {
     assert!(output.status.success(), "{}", error_message(&output));
     until("the new certificate", async || {
         let mut ping = grapevine();
-        ping.args(["ping", "--node", &served.url(), "--ca"]);
+        ping.args(["health", "--node", &served.url(), "--ca"]);
         let pinged = run(ping.arg(&served.cert));
         let responds = pinged.status.success();
         responds.then_some(()).ok_or_else(|| error_message(&pinged))

@@ -44,7 +44,7 @@ async fn merge(node: &TestNode, edit: Value, age_ms: i64) -> Value {
 }
 
 fn removal(version: &Value) -> Value {
-    json!({"collection": "maps", "key": "k", "op": "remove", "version": version})
+    json!({"collection": "maps", "key": "k", "op": "delete", "version": version})
 }
 
 /// Syncs, and returns what all nodes show at `path`.
@@ -61,9 +61,9 @@ async fn attack(node: &TestNode, key: &str, invention: &Invention, replicas: &[R
     let edits = if invention.removes {
         [
             json!({"op": "delete"}),
-            json!({"op": "remove"}),
-            json!({"op": "remove"}),
-            json!({"op": "remove", "member": "m"}),
+            json!({"op": "delete"}),
+            json!({"op": "delete"}),
+            json!({"op": "patch", "patch": {"remove": ["m"]}}),
         ]
     } else {
         let patch = json!({"op": "patch", "patch": {"name": "Eve"}});
@@ -71,7 +71,7 @@ async fn attack(node: &TestNode, key: &str, invention: &Invention, replicas: &[R
             json!({"op": "put", "text": "0"}),
             patch.clone(),
             patch,
-            json!({"op": "add", "member": "m"}),
+            json!({"op": "patch", "patch": {"add": ["m"]}}),
         ]
     };
     let mut requests = Vec::new();

@@ -66,8 +66,16 @@ pub(crate) async fn write_randomly(
         6 => ("DELETE", contact, json!({})),
         7 => ("PUT", format!("/v1/kv/{key}?ttl=999999999"), json!(text)),
         8 => ("DELETE", format!("/v1/kv/{key}"), json!({})),
-        9 => ("PUT", format!("/v1/maps/m/fields/{key}"), json!(text)),
-        10 => ("DELETE", format!("/v1/maps/m/fields/{key}"), json!({})),
+        9 => (
+            "PATCH",
+            "/v1/maps/m".to_owned(),
+            json!({ key.to_string(): text }),
+        ),
+        10 => (
+            "PATCH",
+            "/v1/maps/m".to_owned(),
+            json!({ key.to_string(): null }),
+        ),
         11 => ("PATCH", "/v1/sets/s".to_owned(), json!({ "add": members })),
         12 => (
             "PATCH",
@@ -345,14 +353,13 @@ async fn an_entity_is_sent_although_only_the_node_of_the_first_page_has_collecte
     let ann = &cluster.nodes[0];
     let bob = &cluster.nodes[1];
     // The hash tag puts both entities into one partition.
-    for (method, path) in [
-        ("PUT", "/v1/maps/{t}m/fields/old"),
-        ("DELETE", "/v1/maps/{t}m/fields/old"),
-        ("PUT", "/v1/kv/{t}k"),
-        ("PUT", "/v1/maps/{t}m/fields/new"),
+    for (method, path, body) in [
+        ("PATCH", "/v1/maps/{t}m", r#"{"old": 1}"#),
+        ("PATCH", "/v1/maps/{t}m", r#"{"old": null}"#),
+        ("PUT", "/v1/kv/{t}k", "1"),
+        ("PATCH", "/v1/maps/{t}m", r#"{"new": 1}"#),
     ] {
-        ann.write(method, path, if method == "PUT" { "1" } else { "" })
-            .await;
+        ann.write(method, path, body).await;
     }
     ann.checkpoint().await;
     cluster.sync().await;

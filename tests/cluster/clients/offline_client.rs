@@ -236,8 +236,8 @@ async fn offline_edits_that_are_sent_again_to_another_node_take_effect_once() {
             "at": client.now(), "by": 3,
         }),
         json!({
-            "id": Uuid::now_v7(), "collection": "counters", "key": "cargo", "op": "decrement",
-            "at": client.now(),
+            "id": Uuid::now_v7(), "collection": "counters", "key": "cargo", "op": "increment",
+            "by": -1, "at": client.now(),
         }),
     ];
     cluster.cut(0, 1);
@@ -360,7 +360,7 @@ async fn a_deleted_contact_comes_back_only_by_an_edit_that_the_deletion_had_not_
     let now = client.now();
     let remove = |id: &str, version: &Value| {
         json!({
-            "id": Uuid::now_v7(), "collection": "contacts", "key": id, "op": "remove", "at": now,
+            "id": Uuid::now_v7(), "collection": "contacts", "key": id, "op": "delete", "at": now,
             "version": version,
         })
     };
@@ -449,9 +449,9 @@ async fn an_invalid_offline_edit_is_rejected_alone_and_the_others_are_applied() 
         with("surprise", json!(1)),
         json!({
             "id": Uuid::now_v7(), "collection": "counters", "key": "bad", "op": "increment",
-            "at": 1, "by": 0,
+            "at": 1, "by": 0.5,
         }),
-        client.patch("ada", 0, &json!({})),
+        client.patch("ada", 0, &json!({ "groups": "crew" })),
         client.patch("ada", 0, &json!({ "name": null })),
         client.patch("ada", 0, &json!({ "phones": { "a b": null } })),
         client.patch("ada", 0, &json!({ "groups": { "a": 1 } })),

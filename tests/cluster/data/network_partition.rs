@@ -76,8 +76,10 @@ async fn both_sides_change_fields_and_count_and_add_members() {
     cluster.settle().await;
     cluster.cut(0, 1);
     for (node, by) in [(ann, 2), (bob, 3)] {
-        let count = json!({"by": by}).to_string();
-        send(node, "POST", "/v1/maps/ada/fields/visits/increment", count).await;
+        let count = json!({"writes": [
+            {"collection": "maps", "key": "ada", "op": "increment", "field": "visits", "by": by},
+        ]});
+        send(node, "POST", "/v1/batch", count.to_string()).await;
     }
     patch(ann, json!({"theme": "light"})).await;
     patch(bob, json!({"lang": "vi"})).await;

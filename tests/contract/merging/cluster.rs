@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
-use grapevine_model::{EntityVersion, OfflineEdit, RejoinCause};
-use grapevine_service::{Command, EditSource, OfflineCommand, Write};
+use grapevine_model::{EditOutcome, EntityVersion, RejoinCause};
+use grapevine_service::{Command, EditSource, OfflineCommand, Reply, Write};
+use grapevine_test_support::edits;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -414,17 +414,23 @@ impl Cluster {
             );
             let node = &mut self.nodes[index];
             let mut json = offline_json(data_type, &operation);
-            if json["op"] == "remove" && !has_version {
+            let needs_version = matches!(
+                (data_type, &operation),
+                (DataType::Map | DataType::Contact, Operation::Delete)
+                    | (DataType::Set, Operation::Remove(_))
+            );
+            if needs_version && !has_version {
                 continue;
             }
             if let Operation::Patch(patch) = &operation {
                 json["creates"] = json!(self.history.created_objects(patch, &client.observed, 0));
             }
+            let has_null = json["patch"].to_string().contains(":null");
             json["id"] = json!(Uuid::from_u128(at_ms.into()));
             json["collection"] = json!(node.id("").collection().name());
             (json["at"], json["key"]) = (json!(at_ms), json!(KEY));
             json["version"] = json!(client.versions[member].to_text());
-            let edit = OfflineEdit::from_json(&json, SCHEMA).expect("a valid edit");
+            let edit = edits::offline_edit(&json);
             let id = edit.target.clone();
             let time = Timestamp::from_unix_ms(at_ms);
             let command = OfflineCommand {
@@ -440,7 +446,14 @@ impl Cluster {
                 Write::new(id, Command::Offline(Box::new(command))),
                 self.now_ms + CLOCK_OFFSETS_MS[index],
             );
-            reply.expect("the edit is accepted");
+            if let Reply::Merged {
+                outcome: outcome @ EditOutcome::Rejected(_),
+                ..
+            } = reply.expect("the edit has a result")
+            {
+                assert!(!has_version && has_null && outcome == EditOutcome::without_version());
+                continue;
+            }
             let event = Event {
                 operation,
                 replica: node.replica,
@@ -497,15 +510,17 @@ impl Cluster {
 
 fn offline_json(data_type: DataType, operation: &Operation) -> Value {
     match (data_type, operation.clone()) {
-        (DataType::KeyValue, Operation::Delete) => json!({"op": "delete"}),
-        (DataType::Set, Operation::Set(name, _)) => json!({"op": "add", "member": name}),
-        (DataType::Set, Operation::Remove(name)) => json!({"op": "remove", "member": name}),
+        (DataType::Set, Operation::Set(name, _)) => {
+            json!({"op": "patch", "patch": {"add": [name]}})
+        }
+        (DataType::Set, Operation::Remove(name)) => {
+            json!({"op": "patch", "patch": {"remove": [name]}})
+        }
         (_, Operation::Put(values, _)) => json!({"op": "put", "text": values[0].1}),
         (_, Operation::Set(name, value)) => json!({"op": "patch", "patch": {name: value}}),
         (_, Operation::Remove(name)) => json!({"op": "patch", "patch": {name: null}}),
-        (_, Operation::Add(_, by @ 0..)) => json!({"op": "increment", "by": by}),
-        (_, Operation::Add(_, by)) => json!({"op": "decrement", "by": -by}),
-        (_, Operation::Delete) => json!({"op": "remove"}),
+        (_, Operation::Add(_, by)) => json!({"op": "increment", "by": by}),
+        (_, Operation::Delete) => json!({"op": "delete"}),
         (_, Operation::PutRecord(fields)) => json!({"op": "put", "fields": fields}),
         (_, Operation::Patch(patch) | Operation::PatchCreatingAll(patch)) => {
             json!({"op": "patch", "patch": patch})

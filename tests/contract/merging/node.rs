@@ -119,10 +119,7 @@ impl Node {
                 idempotency: IdempotencyKeys::new(u32::MAX.into(), 1).into(),
                 ..RequestContext::default()
             },
-            features: Features::new(
-                SCHEMA,
-                &[grapevine_contacts::FEATURE, grapevine_redis::FEATURE],
-            ),
+            features: Features::new(&[grapevine_contacts::FEATURE, grapevine_redis::FEATURE]),
         };
 
         // Each second node gets its writes from a coordinator. Offline edits share their list of
@@ -386,7 +383,13 @@ fn http_command(data_type: DataType, operation: &Operation) -> Option<Command> {
         (DataType::Map, Operation::Add(name, by) | Operation::AddToExisting(name, by)) => {
             MapCommand::Add(name.into(), by, Lifetime::Keep).into()
         }
-        (DataType::Map, Operation::Remove(name)) => MapCommand::DeleteField(name.into()).into(),
+        (DataType::Map, Operation::Remove(name)) => MapCommand::Patch {
+            patch: [(name.to_owned(), serde_json::Value::Null)]
+                .into_iter()
+                .collect(),
+            lifetime: Lifetime::Keep,
+        }
+        .into(),
         (DataType::Map, Operation::Delete) => MapCommand::Delete.into(),
         (DataType::Map, Operation::Expire(deadline)) => MapCommand::Patch {
             patch: object(&[]),

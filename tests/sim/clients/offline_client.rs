@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, KeyRanges, MergeContext, Moment,
@@ -14,6 +13,7 @@ use grapevine_model::{
 };
 use grapevine_positions::{CheckpointReader, PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
+use grapevine_test_support::edits;
 use rand::RngExt;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -209,7 +209,7 @@ impl World {
         let (op, member, content): (&str, &str, Value) = match collection {
             Collection::Contacts => match self.rng.random_range(0..8) {
                 0 | 1 => ("create", "contact", json!({ "name": text, "note": text })),
-                2 => ("remove", "", Value::Null),
+                2 => ("delete", "", Value::Null),
                 3 => ("patch", "patch", json!({ "note": null })),
                 4 => ("patch", "patch", json!({ "name": text, "note": text })),
                 5 => ("patch", "patch", json!({ "name": text })),
@@ -221,26 +221,26 @@ impl World {
             },
             Collection::Counters => {
                 let by = self.rng.random_range(1..=9_u64);
-                let (op, direction) = if self.rng.random_bool(0.5) {
-                    ("decrement", Direction::Decrement)
+                let direction = if self.rng.random_bool(0.5) {
+                    Direction::Decrement
                 } else {
-                    ("increment", Direction::Increment)
+                    Direction::Increment
                 };
                 count = Some(Count::Once(Request::Offline(id), direction, by));
-                (op, "by", json!(by))
+                ("increment", "by", json!(direction.signed(by)))
             }
             Collection::Maps => {
                 let field = format!("field {}", self.rng.random_range(0..values::FIELDS));
                 match self.rng.random_range(0..6) {
-                    0 => ("remove", "", Value::Null),
+                    0 => ("delete", "", Value::Null),
                     1 => ("patch", "patch", json!({ field: null })),
                     _ => ("patch", "patch", json!({ field: text })),
                 }
             }
             Collection::Sets => {
                 let adds = self.rng.random_bool(0.6);
-                let op = if adds { "add" } else { "remove" };
-                (op, "member", json!(values::MEMBER))
+                let list = if adds { "add" } else { "remove" };
+                ("patch", "patch", json!({ list: [values::MEMBER] }))
             }
             Collection::Topics
             | Collection::Members
@@ -253,7 +253,7 @@ impl World {
         if !member.is_empty() {
             edit[member] = content;
         }
-        let edit = OfflineEdit::from_json(&edit, SCHEMA).expect("the edit is valid");
+        let edit = edits::offline_edit(&edit);
         let offline_client = &mut self.offline_clients[client];
         offline_client.pending.push(PendingEdit {
             edit: Arc::new(edit),

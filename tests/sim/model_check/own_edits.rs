@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_contacts::{SCHEMA, read_contact};
+use grapevine_contacts::read_contact;
 use grapevine_crdt::raw::{Dot, Entity, Rank, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Frontier, MAX_CONFLICT_AGE_MS, MergeContext, OfflineEdit,
@@ -12,6 +12,7 @@ use grapevine_model::{
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     trim,
 };
+use grapevine_test_support::edits;
 use proptest::{collection::vec, prelude::*};
 use serde_json::{Value, json};
 
@@ -83,7 +84,7 @@ fn edit(client: u8, number: usize, collection: Collection, mut json: Value) -> O
     if collection == Collection::Kv {
         json["not_after"] = json["at"].clone();
     }
-    OfflineEdit::from_json(&json, SCHEMA).expect("the edit is valid")
+    edits::offline_edit(&json)
 }
 
 fn patch(patch: &Value) -> Value {
@@ -95,7 +96,7 @@ fn choices(collection: Collection, exists: bool, text: &str) -> Vec<Value> {
     match collection.name() {
         "kv" => vec![json!({"op": "put", "text": text}), json!({"op": "delete"})],
         "sets" => ["add", "remove"]
-            .map(|op| json!({"op": op, "member": "m"}))
+            .map(|list| json!({"op": "patch", "patch": {list: ["m"]}}))
             .into(),
         "contacts" if !exists => vec![json!({"op": "create", "contact": {"name": text}})],
         _ => vec![
@@ -105,7 +106,7 @@ fn choices(collection: Collection, exists: bool, text: &str) -> Vec<Value> {
             patch(&json!({"name_parts": {"given": text}})),
             patch(&json!({"name_parts": {"family": text}})),
             patch(&json!({"name_parts": null})),
-            json!({"op": "remove"}),
+            json!({"op": "delete"}),
         ],
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Collection, EntityId, OfflineEdit};
+use grapevine_model::{Collection, EntityId};
 use grapevine_store::read_entity;
+use grapevine_test_support::edits;
 use serde_json::{Value, json};
 
 use crate::{
@@ -35,7 +35,7 @@ impl World {
         json["version"] = read.version.to_text().into();
         json["collection"] = id.collection().name().into();
         json["key"] = id.key().into();
-        let edit = OfflineEdit::from_json(&json, SCHEMA).expect("the edit is valid");
+        let edit = edits::offline_edit(&json);
         let edit_time = edit.adjusted_time(0, self.wall_ms(number));
         let incoming = IncomingEdit {
             client: 0,

@@ -232,7 +232,7 @@ def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_
     shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
     shell("cp -p etc/url home && ln -s $PWD/etc/token home/token")
     for setup in ("home", "home/setup"):
-        refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine ping", check=False)
+        refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine health", check=False)
         assert "use --token-file" in refusal.stderr
 
 

@@ -75,7 +75,11 @@ def test_the_dockerfile_copies_the_folders_of_all_crates():
     manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
     paths = manifest["workspace"]["members"] + manifest["package"]["include"]
     lines = [line.split() for line in (DEPLOY / "docker/Dockerfile").read_text().splitlines()]
-    copied = [words[1] for words in lines if len(words) == 3 and words[0] == "COPY" and words[1] == words[2]]
+    copied = [
+        words[1]
+        for words in lines
+        if len(words) == 3 and words[0] == "COPY" and words[1] == words[2]
+    ]
     for path in (Path(path.lstrip("/")) for path in paths):
         if (ROOT / path.parts[0]).is_dir():
             assert any(path.is_relative_to(folder) for folder in copied), path

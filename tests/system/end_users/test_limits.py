@@ -62,9 +62,9 @@ def test_a_write_with_too_many_fields_is_refused(node, issuer, method):
 
 def test_a_map_has_no_more_small_values_than_one_body(node, issuer):
     node.token = issuer.token("eve")
-    path = "/v1/maps/users%2Feve%2Fdense/fields/"
+    path = "/v1/maps/users/eve/dense"
     half = {"items": [{}] * 50_000}
-    node.call("PUT", path + "a", half)
-    assert node.send("PUT", path + "b", half).status == 413
-    node.call("PUT", path + "a", half)
-    node.call("PUT", path + "b", {"text": "{" * 50_000})
+    node.call("PATCH", path, {"a": half})
+    assert node.send("PATCH", path, {"b": half}).status == 413
+    node.call("PATCH", path, {"a": half})
+    node.call("PATCH", path, {"b": {"text": "{" * 50_000}})

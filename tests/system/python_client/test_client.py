@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from grapevine import BatchError, Client, GrapevineError, LeaseLost
+from grapevine import BatchError, Client, GrapevineError, LeaseLost, edit_group
 from support.tools import ROOT
 
 pytestmark = pytest.mark.timeout(120, func_only=True)
@@ -25,7 +25,9 @@ def test_the_examples_of_the_readme_run(nodes, capsys):
     readme = (ROOT / "clients/python/README.md").read_text()
     for code in re.findall(r"```python\n(.*?)```", readme, re.S):
         exec(re.sub(r"localhost:780(\d)", lambda port: nodes[int(port[1]) - 1], code), {})
-    assert capsys.readouterr().out == "greeting b'hello'\njobs/1\n{'state': 'done'}\n"
+    assert (
+        capsys.readouterr().out == "greeting b'hello'\n['receipts/17']\njobs/1\n{'state': 'done'}\n"
+    )
 
 
 @pytest.mark.parametrize("key", ["a//b %2F?é#", "a/../b", "a.b"])
@@ -117,6 +119,31 @@ def test_a_batch_is_repeated_only_if_that_is_safe(client, nodes, proxy):
         with fails("unreachable", may_have_happened=True):
             Client(proxy.url, nodes[0]).batch([put, write])
     assert client.counters.get("batch") == 2
+
+
+def test_a_group_is_stored_whole_and_once_although_a_response_is_lost(nodes, proxy):
+    till = Client(nodes[0])
+    count = {"collection": "counters", "op": "increment", "key": "till/tea", "by": -2}
+    receipt = {"collection": "maps", "op": "put", "key": "till/1", "fields": {"tip": None}}
+    proxy.mode = "drop"
+    results = Client(proxy.url, nodes[0]).merge(edit_group([count, receipt]))
+    assert [result["status"] for result in results] == ["already_there"] * 2
+    with pytest.raises(BatchError, match="at least one field"):
+        till.merge(edit_group([count, receipt | {"fields": {}}]))
+    assert (till.counters.get("till/tea"), till.maps.get("till/1")) == (-2, {"tip": None})
+
+
+def test_the_changes_continue_from_a_position(client):
+    put = {"collection": "maps", "op": "put", "fields": {"team": "red"}}
+    client.batch({**put, "key": f"since/{number}"} for number in range(150))
+    query = {"prefix": "since/", "where": {"team": {"in": ["red", "blue"]}}}
+    pages = list(client.changes(**query))
+    assert sum(len(page["items"]) for page in pages) == 150
+    client.maps.patch("since/7", {"team": "green"})
+    pages = client.changes(**query, since=pages[-1]["token"])
+    changes = [change for page in pages for change in page["items"]]
+    assert [change["key"] for change in changes if change.get("left")] == ["since/7"]
+    assert len(changes) < 150
 
 
 def test_maps_are_found_and_counted_by_their_fields(client):

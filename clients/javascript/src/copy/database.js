@@ -1,6 +1,8 @@
 // The tables of a local copy, and their keys.
 
+import { editedMember } from "./edits.js";
 import { indexedDbStorage } from "./storage/indexed_db.js";
+import { convertEdits } from "./v0_5.js";
 
 /** @import { Edit, PendingEdit, SetMember } from "../types.js" */
 
@@ -12,7 +14,7 @@ export const MEMBER_SEPARATOR = "\u0000";
 
 const QUEUE = { keyPath: "seq", autoIncrement: true };
 const SCHEMA = {
-  version: 3,
+  version: 4,
   minVersion: 2,
   tables: {
     entities: { keyPath: ["collection", "key"], indexes: { terms: "terms" }, multiEntry: true },
@@ -26,8 +28,14 @@ const SCHEMA = {
 };
 
 /** Opens or creates a database. @param {string} name @returns {Promise<Database>} */
-export function openDatabase(name, storage = indexedDbStorage) {
-  return storage.open(name, SCHEMA);
+export async function openDatabase(name, storage = indexedDbStorage) {
+  /** @type {Database} */
+  const database = await storage.open(name, SCHEMA);
+  await convertEdits(database).catch((error) => {
+    database.close();
+    throw error;
+  });
+  return database;
 }
 
 /** The keys that begin with `prefix`. @param {string} collection @param {string} prefix */
@@ -48,9 +56,9 @@ export const editsOf = (queue, key) => queue.list({ ...rangeOf(...key), index: "
  * Returns the key under which a copy keeps what a change or an edit is about.
  * @param {any} change
  */
-export function rowKey({ collection, key, member, value }) {
+export function rowKey({ collection, key, patch, value }) {
   return collection === "sets"
-    ? key + MEMBER_SEPARATOR + JSON.stringify(member ?? value.member)
+    ? key + MEMBER_SEPARATOR + JSON.stringify(editedMember({ patch }) ?? value.member)
     : key;
 }
 

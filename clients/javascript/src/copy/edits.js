@@ -27,29 +27,28 @@ const ANY = [() => true, ""];
 /** @type {Rule} */
 const PATCH = [({ patch }) => isObject(patch), "patch must be an object"];
 /** @type {Rule} */
-const COUNT = [
-  ({ by = 1 }) => Number.isSafeInteger(by) && Number(by) > 0,
-  "by must be a whole number from 1",
-];
-/** @type {Rule} */
-const MEMBER = [
-  ({ member }) => isText(memberOf(member, "$base64") ?? member),
-  "member must be a string",
-];
+const CONTACT = [({ contact }) => isObject(contact), "contact must be an object"];
+/** @param {Fields} edit */
+function hasOneMember({ patch }) {
+  const lists = ["add", "remove"].map((name) => memberOf(patch, name) ?? []);
+  const [member, ...others] = lists.flat();
+  return (
+    lists.every(Array.isArray) && !others.length && isText(memberOf(member, "$base64") ?? member)
+  );
+}
 /** @type {Record<string, Rule>} */
 const OPERATIONS = {
-  "contacts create": [({ contact }) => isObject(contact), "contact must be an object"],
+  "contacts create": CONTACT,
+  "contacts put": CONTACT,
   "contacts patch": PATCH,
-  "contacts remove": ANY,
-  "counters increment": COUNT,
-  "counters decrement": COUNT,
+  "contacts delete": ANY,
+  "counters increment": [({ by = 1 }) => Number.isSafeInteger(by), "by must be a whole number"],
   "kv put": [({ text, base64 }) => isText(text ?? base64), "text or base64 must be a string"],
   "kv delete": ANY,
   "maps patch": PATCH,
   "maps put": [({ fields }) => isObject(fields), "fields must be an object"],
-  "maps remove": ANY,
-  "sets add": MEMBER,
-  "sets remove": MEMBER,
+  "maps delete": ANY,
+  "sets patch": [hasOneMember, "patch must add or remove one string; for more, use a batch"],
 };
 
 export const LISTS = ["phones", "emails", "urls", "addresses"];
@@ -151,8 +150,15 @@ export function overlaps(one, other) {
   return Object.entries(other).some(([name, value]) => overlaps(memberOf(one, name), value));
 }
 
+/** @param {unknown} list @returns {unknown} */
+const firstItem = (list) => (Array.isArray(list) ? list[0] : undefined);
+
+/** Returns the member in an edit of a set. @param {{ patch?: Fields }} edit */
+export const editedMember = ({ patch }) => firstItem(patch?.add) ?? firstItem(patch?.remove);
+
 /** @param {Edit} edit */
-export const isRemoval = ({ op }) => op === "remove" || op === "delete";
+export const isRemoval = ({ collection, op, patch }) =>
+  collection === "sets" ? firstItem(patch?.add) === undefined : op === "delete";
 
 /** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
 export function isMerged({ status }) {
@@ -187,7 +193,7 @@ export function baseOf(contact, patch) {
  */
 export async function lostFields(client, { collection, key, fields, patch = fields }) {
   // A URL cannot name the keys "." and "..".
-  if (!patch || /^\.\.?$/.test(key)) return {};
+  if (!patch || collection === "sets" || /^\.\.?$/.test(key)) return {};
   const isMap = collection === "maps";
   const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
     if (element) return memberOf(patch[field], element) !== undefined;
@@ -244,13 +250,22 @@ function editedValue(value, edit) {
   const { op, key, at, by = 1 } = edit;
   switch (`${edit.collection} ${op}`) {
     case "contacts create":
-      return { ...EMPTY_CONTACT, ...edit.contact, id: key, created_at: at, updated_at: at };
+    case "contacts put": {
+      const { photo = null, created_at = at, version } = value ?? {};
+      return {
+        ...EMPTY_CONTACT,
+        ...edit.contact,
+        id: key,
+        photo,
+        created_at,
+        updated_at: at,
+        ...(version && { version }),
+      };
+    }
     case "contacts patch":
       return value && { ...value, ...patchContact(value, edit), updated_at: at };
     case "counters increment":
       return { key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
-    case "counters decrement":
-      return { key, value: exactInteger(BigInt(value?.value ?? 0) - BigInt(by)) };
     case "kv put":
       return {
         content_type: edit.content_type ?? "text/plain",
@@ -269,8 +284,8 @@ function editedValue(value, edit) {
       const isGone = Object.keys(fields).length === 0;
       return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
     }
-    case "sets add":
-      return { member: edit.member };
+    case "sets patch":
+      return isRemoval(edit) ? undefined : { member: editedMember(edit) };
     default:
       return undefined;
   }
@@ -278,8 +293,7 @@ function editedValue(value, edit) {
 
 /** Returns the fields of a map after a put. @param {Record<string, unknown>} [fields] */
 export function putFields(fields = {}) {
-  const given = Object.entries(fields).filter(([, value]) => value !== null);
-  return Object.fromEntries(given.map(([name, value]) => [name, literal(value)]));
+  return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, literal(value)]));
 }
 
 /**
@@ -319,19 +333,19 @@ function patchContact(contact, { patch = {}, base }) {
     const parts = { ...contact.name_parts, ...patch.name_parts };
     changed.name_parts = Object.values(parts).some(Boolean) ? parts : null;
   }
-  for (const list of LISTS.filter((name) => name in patch)) {
+  for (const list of [...LISTS, "groups"]) if (patch[list] === null) changed[list] = [];
+  for (const list of LISTS.filter((name) => isObject(patch[name]))) {
     const entries = new Map(entriesOf(contact, list).map((entry) => [entry.id ?? entry, entry]));
-    for (const [id, parts] of Object.entries(patch[list] ?? {})) {
+    for (const [id, parts] of Object.entries(patch[list])) {
       const old = entries.get(id) ?? base?.[list]?.[id];
       if (parts === null) entries.delete(id);
       else entries.set(id, { ...old, ...(parts.number && { e164: null }), ...parts, id });
     }
     changed[list] = [...entries.values()];
   }
-  if ("groups" in patch) {
-    const groups = [...entriesOf(contact, "groups"), ...Object.keys(patch.groups ?? {})];
-    const isMember = (/** @type {string} */ group) =>
-      ![false, null].includes(patch.groups?.[group]);
+  if (isObject(patch.groups)) {
+    const groups = [...entriesOf(contact, "groups"), ...Object.keys(patch.groups)];
+    const isMember = (/** @type {string} */ group) => ![false, null].includes(patch.groups[group]);
     changed.groups = [...new Set(groups)].filter(isMember).sort();
   }
   return changed;

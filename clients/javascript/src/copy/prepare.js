@@ -22,7 +22,8 @@ import { rowWriter } from "./rows.js";
  */
 
 /** True if an edit depends on the earlier edits of its entity. @param {Edit} edit */
-export const needsValue = ({ collection, op }) => collection === "contacts" || op === "patch";
+export const needsValue = ({ collection, op }) =>
+  collection === "contacts" || (collection === "maps" && op === "patch");
 
 /**
  * Returns nothing if `patchFrom` finds no change.
@@ -99,9 +100,9 @@ export async function prepareEdit({ entities, meta }, edit, basis, context) {
  * @returns {Promise<{ by: number, seq: number } | undefined>}
  * @internal
  */
-export async function joinedCount(edits, { collection, key, op, by = 1 }) {
+export async function joinedCount(edits, { collection, key, by = 1 }) {
   if (collection !== "counters") return undefined;
   const last = (await editsOf(edits, [collection, key])).at(-1);
-  const sum = last && !last.isSent && !last.group && last.op === op && (last.by ?? 1) + by;
+  const sum = last && !last.isSent && !last.group && (last.by ?? 1) + by;
   return Number.isSafeInteger(sum) ? { by: sum, seq: last.seq } : undefined;
 }

@@ -3,7 +3,7 @@
 from ._async.client import AsyncClient
 from ._async.feed import AsyncFeed
 from ._async.lease import AsyncLease
-from ._batch import Write
+from ._batch import Edit, Write, edit_group
 from ._error import BatchError, GrapevineError, LeaseLost
 from ._sync.client import Client
 from ._sync.feed import Feed
@@ -15,9 +15,11 @@ __all__ = [
     "AsyncLease",
     "BatchError",
     "Client",
+    "Edit",
     "Feed",
     "GrapevineError",
     "Lease",
     "LeaseLost",
     "Write",
+    "edit_group",
 ]

@@ -1,6 +1,9 @@
-"""The writes of a batch, and when it is safe to send them again."""
+"""The writes of batches and offline edits, and when it is safe to send them again."""
 
+import time
+from collections.abc import Iterable
 from typing import Any, Literal, Required, TypedDict
+from uuid import uuid4
 
 
 class Write(TypedDict, total=False):
@@ -23,6 +26,33 @@ class Write(TypedDict, total=False):
     initial_ttl: int | str
     if_match: str
     if_none_match: str
+
+
+class Edit(Write, total=False):
+    """An offline edit. `docs/guides/api-offline.md` describes the fields beside its write."""
+
+    id: str
+    at: int | str
+    version: str | None
+    group: str
+    creates: list[list[str]]
+    base: dict[str, Any]
+    follows: str
+    not_after: int | str
+
+
+def edit_group(writes: Iterable[Edit]) -> list[Edit]:
+    """Turns writes into edits that a node stores together, or not at all.
+
+    Each edit gets a new id and the current time. Save the edits, for example as JSON, until `merge`
+    has returned: the same edits take effect once, but a second call makes new ones.
+    """
+    group = str(uuid4())
+    return [{"id": str(uuid4()), "at": now_ms(), "group": group, **write} for write in writes]
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def accepts_idempotency_key(write: Write) -> bool:

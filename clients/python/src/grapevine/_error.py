@@ -26,7 +26,7 @@ class GrapevineError(Exception):
 
 
 class BatchError(GrapevineError):
-    """Some writes of a batch failed, and the others happened. `results` has one for each write."""
+    """Some writes or edits failed, and the others happened. `results` has one for each."""
 
     results: list[dict[str, Any]]
 
@@ -40,6 +40,17 @@ def check_batch(results: list[dict[str, Any]]) -> list[dict[str, Any]]:
         if problem := result.get("problem"):
             error = BatchError(f"writes[{index}] failed: {problem.get('detail')}", "batch")
             error.results, error.may_have_happened = results, True
+            raise error
+    return results
+
+
+def check_merge(results: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    for index, result in enumerate(results):
+        if result["status"] not in {"applied", "already_there", "lost", "gone"}:
+            reason = result.get("why", result["status"])
+            error = BatchError(f"edits[{index}] was refused: {reason}", result["status"])
+            error.results, error.may_have_happened = results, True
+            error.errors = result.get("errors", [])
             raise error
     return results
 

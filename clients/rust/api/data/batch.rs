@@ -17,7 +17,7 @@ pub struct BatchBody {
     pub writes: Vec<Value>,
 }
 
-/// One write of a batch. The other fields depend on `op`.
+/// One write of a batch or of an offline edit. The other fields depend on `op`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WriteBody {
@@ -28,7 +28,7 @@ pub struct WriteBody {
     /// `patch`, `reset`, `delete`. Sets: `put`, `patch`, `delete`. Topics: `post`. Contacts:
     /// `create`, `put`, `patch`, `delete`.
     pub op: String,
-    /// The key of the entity. Not allowed with `create`.
+    /// The key of the entity. With `create`, the node chooses one if it is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub key: Option<String>,

@@ -21,6 +21,10 @@ pub enum Operator {
     Gt,
     /// Greater or equal.
     Gte,
+    /// Equal to one of the values in a list.
+    In,
+    /// The field is an array that has the value.
+    Contains,
 }
 
 /// Comparisons of fields with values, which must all hold. It displays as the parameter `where`.
@@ -35,8 +39,9 @@ pub enum Operator {
 pub struct Where(BTreeMap<String, BTreeMap<Operator, Value>>);
 
 impl Where {
-    /// Adds a comparison with a string, a number, a boolean or null. It replaces an earlier one
-    /// with the same field and operator. Dots in `field` lead into objects.
+    /// Adds a comparison with a string, a number, a boolean or null; for `In`, with a list of
+    /// them. It replaces an earlier one with the same field and operator. Dots in `field` lead into
+    /// objects.
     #[must_use]
     pub fn and(mut self, field: &str, operator: Operator, value: impl Into<Value>) -> Self {
         let comparisons = self.0.entry(field.to_owned()).or_default();

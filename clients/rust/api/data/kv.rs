@@ -45,6 +45,8 @@ pub struct KeyEntry {
     pub size: u64,
     /// The time of the last write (RFC 3339).
     pub updated_at: String,
+    /// The version, for offline edits.
+    pub version: String,
     /// When the value expires, if it does (RFC 3339).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

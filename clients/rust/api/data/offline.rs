@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use crate::SchemaError;
+use crate::{SchemaError, WriteBody};
+
+/// The header in which a read gives the version of a map, a key-value or a contact.
+pub const VERSION_HEADER: &str = "grapevine-version";
 
 /// The offline edits of a client.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -13,11 +16,62 @@ pub struct MergeBody {
     /// The time of the client's clock: RFC 3339, or milliseconds since 1970.
     #[schema(example = "2025-06-01T12:00:00Z")]
     pub now: Value,
-    /// At most 1,000 edits. Each has an `id`, `at`, `collection` and `op`, and the fields of that
-    /// operation. `version` is the version that the client had read. Edits that follow each other
-    /// and have the same string as `group` are stored together, or not at all.
-    #[schema(max_items = 1000)]
+    /// The edits. One that does not match the schema gets the status `rejected`.
+    #[schema(value_type = Vec<EditBody>, max_items = 1000)]
     pub edits: Vec<Value>,
+}
+
+/// An offline edit: a write of a batch, with its id, its time and the version that was read.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EditBody {
+    /// The change.
+    #[serde(flatten)]
+    pub write: WriteBody,
+    /// How the change merges.
+    #[serde(flatten)]
+    pub options: EditOptions,
+}
+
+/// The fields that an offline edit has beside its write.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct EditOptions {
+    /// A new UUID for each edit. An edit takes effect once, however often it is sent.
+    pub id: String,
+    /// The time of the edit by the client's clock: RFC 3339, or milliseconds since 1970.
+    pub at: Value,
+    /// The version of the item that the client had read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// For a patch of a map: the paths of the objects that the client did not have. The empty path
+    /// is the map.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub creates: Option<Vec<Vec<String>>>,
+    /// For a patch of a contact: the changed entries and `name_parts`, as the client had read them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base: Option<Value>,
+    /// The id of an earlier edit of the item, which the node must have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
+    /// The client's estimate of `at` by the clocks of the nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub not_after: Option<Value>,
+    /// Edits that follow each other and have the same group are stored together, or not at all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+}
+
+impl EditOptions {
+    /// The names of the fields in JSON.
+    pub const NAMES: [&str; 8] = [
+        "id",
+        "at",
+        "version",
+        "creates",
+        "base",
+        "follows",
+        "not_after",
+        "group",
+    ];
 }
 
 /// A later edit that the client had not seen.
@@ -71,6 +125,15 @@ pub struct MergeResult {
     /// The paths and the reasons, if a schema has rejected the edit or its group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<SchemaError>,
+}
+
+impl MergeResult {
+    /// Returns true if the node has refused the edit, and so its whole group. An edit that loses
+    /// against a later one is not refused.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        !matches!(&*self.status, "applied" | "already_there" | "lost" | "gone")
+    }
 }
 
 /// The results of the edits.

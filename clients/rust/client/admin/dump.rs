@@ -74,20 +74,6 @@ impl RawData<'_> {
             .await
     }
 
-    /// Merges one offline edit, as if it was made now. Returns its result.
-    ///
-    /// If cancelled, the change may still happen.
-    ///
-    /// # Errors
-    /// The [common errors](crate::ClientError#common-errors).
-    pub async fn merge_edit(&self, mut edit: Value) -> Result<Value> {
-        edit["at"] = 0.into();
-        let body = serde_json::json!({ "now": 0, "edits": [edit] });
-        let call = Call::post("/v1/merge").repeatable();
-        let response: Value = self.0.send(call.json(&body)?).await?.json()?;
-        Ok(response["results"][0].clone())
-    }
-
     /// Creates or replaces the contact `id`. `contact` has the same format as in
     /// [`Self::contacts`].
     ///

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use grapevine_util::clock::{SystemClock, WallClock as _};
 use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
 use tokio::fs::File;
@@ -21,15 +22,21 @@ pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 pub(crate) enum Payload {
     Bytes(Bytes),
     File(PathBuf),
+    /// The JSON list of offline edits. Each attempt adds the current time, because a node would
+    /// take an old one for a slow clock.
+    Edits(String),
 }
 
 impl Payload {
     /// Returns the body for one attempt, and its size in bytes if that is known, or else 0.
     pub(crate) async fn open(&self) -> Result<(Body, u64)> {
         match self {
-            Self::Bytes(bytes) => {
-                let body = Full::new(bytes.clone()).map_err(|never| match never {});
-                Ok((body.boxed_unsync(), bytes.len() as u64))
+            Self::Bytes(bytes) => Ok(full_body(bytes.clone())),
+            Self::Edits(edits) => {
+                let now_ms = SystemClock.unix_ms();
+                Ok(full_body(
+                    format!(r#"{{"now":{now_ms},"edits":{edits}}}"#).into(),
+                ))
             }
             Self::File(path) => {
                 let file = File::open(path)
@@ -47,4 +54,14 @@ impl Payload {
             }
         }
     }
+}
+
+fn full_body(bytes: Bytes) -> (Body, u64) {
+    let length = bytes.len() as u64;
+    (
+        Full::new(bytes)
+            .map_err(|never| match never {})
+            .boxed_unsync(),
+        length,
+    )
 }

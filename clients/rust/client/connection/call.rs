@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use bytes::Bytes;
-use grapevine_api::Ttl;
+use grapevine_api::{Ttl, VERSION_HEADER};
 use hyper::{
     HeaderMap, Method, StatusCode,
     header::{self, HeaderName, HeaderValue},
@@ -236,6 +236,7 @@ impl BufferedResponse {
         Ok(Tagged {
             value: self.json()?,
             tag: self.text_header(&header::ETAG),
+            version: self.text_header(&HeaderName::from_static(VERSION_HEADER)),
         })
     }
 
@@ -245,6 +246,7 @@ impl BufferedResponse {
         let media_type = media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
         Tagged {
             tag: self.text_header(&header::ETAG),
+            version: self.text_header(&HeaderName::from_static(VERSION_HEADER)),
             value: make(media_type, self.body),
         }
     }
@@ -265,6 +267,8 @@ pub struct Tagged<T> {
     pub value: T,
     /// Its `ETag`, for [`Condition::Unchanged`].
     pub tag: Option<String>,
+    /// After a read of a map, a key-value or a contact: the version for an offline edit.
+    pub version: Option<String>,
 }
 
 impl<T> Tagged<T> {

@@ -1,13 +1,14 @@
 //! Many writes in one request.
 
 use grapevine_api::{BatchResults, WriteBody};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::{
     client::Client,
     connection::call::{Call, unique_key},
     error::{ClientError, Result},
-    problem::ProblemKind,
+    problem::{Problem, ProblemKind},
 };
 
 pub use grapevine_api::WriteResult;
@@ -43,6 +44,24 @@ impl Client {
             }
         }
         Ok(self.send(call).await?.json::<BatchResults>()?.results)
+    }
+
+    /// Sends one write as a batch, once. Returns its value, or its problem as an error.
+    pub(crate) async fn write_one<T: DeserializeOwned>(&self, write: &Value) -> Result<T> {
+        let call = Call::post("/v1/batch").json(&json!({ "writes": [write] }))?;
+        let response = self.send(call).await?;
+        let result = response.json::<BatchResults>()?.results.pop();
+        if let Some(WriteResult {
+            status,
+            problem: Some(problem),
+            ..
+        }) = result
+        {
+            let problem = Problem::read(status, problem.to_string().as_bytes(), None);
+            return Err(ClientError::Problem(Box::new(problem)));
+        }
+        serde_json::from_value(result.and_then(|result| result.value).unwrap_or_default())
+            .map_err(|error| ClientError::unexpected(&response.node, error))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The operations on maps.
 
-use grapevine_api::{AddBody, Conflict, MapPage, Ttl};
-use serde_json::{Map, Value};
+use grapevine_api::{Conflict, MapPage, Ttl};
+use serde_json::{Map, Value, json};
 
 use crate::{
     client::Client,
@@ -110,42 +110,6 @@ impl Maps<'_> {
         self.0.send(call.with_condition(condition)?).await?.tagged()
     }
 
-    /// Like [`Self::patch`], but an object in `fields` replaces the stored one as a whole.
-    ///
-    /// If cancelled, the change may still happen.
-    ///
-    /// # Errors
-    /// [`PreconditionFailed`](crate::ProblemKind::PreconditionFailed) if the condition does not
-    /// hold.
-    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
-    /// client does not hold.
-    /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn put_fields(
-        &self,
-        key: &str,
-        fields: &Fields,
-        condition: &Condition,
-    ) -> Result<Tagged<Fields>> {
-        let call = Call::patch(path(key, "/fields")).json(fields)?;
-        let call = self.0.apply_lifetime(call, None);
-        self.0.send(call.with_condition(condition)?).await?.tagged()
-    }
-
-    /// Replaces the value of one field, and settles its conflicts.
-    ///
-    /// If cancelled, the change may still happen.
-    ///
-    /// # Errors
-    /// [`LeaseNotHeld`](crate::ProblemKind::LeaseNotHeld) if the key is bound to a lease that this
-    /// client does not hold.
-    /// Also the [common errors](crate::ClientError#common-errors).
-    pub async fn set(&self, key: &str, field: &str, value: &Value) -> Result<()> {
-        let path = path(key, &format!("/fields/{}", escaped(field)));
-        let call = Call::put(path).json(value)?;
-        let call = self.0.apply_lifetime(call, None);
-        self.0.send(call).await.map(drop)
-    }
-
     /// Adds `by`, which may be negative, to the number in a field. A missing field stands at 0. The
     /// client does not retry this request: if there is no response, the result is unknown.
     ///
@@ -157,10 +121,27 @@ impl Maps<'_> {
     /// client does not hold.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<FieldNumber> {
-        let path = path(key, &format!("/fields/{}/increment", escaped(field)));
-        let call = Call::post(path).json(&AddBody { by: by.into() })?;
-        let call = self.0.apply_lifetime(call, None);
-        self.0.send(call).await?.json()
+        self.add_if(key, field, by, None).await
+    }
+
+    /// Like [`Self::add`], if the map has the tag `if_match`.
+    pub(crate) async fn add_if(
+        &self,
+        key: &str,
+        field: &str,
+        by: i64,
+        if_match: Option<&str>,
+    ) -> Result<FieldNumber> {
+        let mut write = json!({
+            "collection": "maps", "op": "increment", "key": key, "field": field, "by": by,
+        });
+        if let Some(tag) = if_match {
+            write["if_match"] = tag.into();
+        }
+        if let Some((name, ttl)) = self.0.lifetime_parameter() {
+            write[name] = json!(ttl);
+        }
+        self.0.write_one(&write).await
     }
 
     /// Lets a map expire after `ttl`, or never.

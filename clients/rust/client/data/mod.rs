@@ -6,5 +6,6 @@ pub(crate) mod files;
 pub(crate) mod kv;
 pub(crate) mod leases;
 pub(crate) mod maps;
+pub(crate) mod offline;
 pub(crate) mod sets;
 pub(crate) mod topics;

@@ -75,8 +75,8 @@ impl Diff {
         stored
     }
 
-    /// Returns the merge patch for `stored`.
-    pub(super) fn into_patch(self, stored: &Value) -> Fields {
+    /// Returns the body of the put or the merge patch for the map `stored`.
+    pub(super) fn into_fields(self, stored: &Value) -> Fields {
         let members = self.edits.into_iter().map(|(name, edit)| {
             let change = match edit {
                 Edit::Remove => Value::Null,
@@ -85,7 +85,12 @@ impl Diff {
             };
             (name, change)
         });
-        let mut patch: Fields = members.collect();
+        members.collect()
+    }
+
+    /// Returns the merge patch for the nested object `stored`.
+    fn into_patch(self, stored: &Value) -> Fields {
+        let mut patch = self.into_fields(stored);
         // These names have a meaning for a node if they stand alone. So the patch also removes a
         // member that does not exist.
         if patch.len() == 1 && (patch.contains_key("$replace") || patch.contains_key("$base64")) {

@@ -55,7 +55,7 @@ pub(super) fn put_body<T: Serialize + DeserializeOwned>(
         .collect();
     let diff = Diff { edits };
     check_read::<T>(Fields::new(), &diff, &json, &shape)?;
-    Ok(diff.into_patch(&Value::Null))
+    Ok(diff.into_fields(&Value::Null))
 }
 
 /// Returns the merge patch that changes the record `before`, read from `fields`, into `record`.
@@ -75,7 +75,7 @@ pub(super) fn patch_body<T: Serialize + DeserializeOwned>(
     };
     let diff = Diff::new::<T>(schema, &[], versions);
     check_read::<T>(fields, &diff, versions.after, &shape)?;
-    Ok(diff.into_patch(versions.stored))
+    Ok(diff.into_fields(versions.stored))
 }
 
 /// Refuses `diff` unless a read after it returns the written fields as they are in `record`.

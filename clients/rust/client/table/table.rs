@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData, sync::Arc};
 
 use futures_util::{Stream, TryStreamExt as _};
-use grapevine_api::{AddBody, Change, Conflict, FieldNumber, MapEntry};
+use grapevine_api::{Change, Conflict, MapEntry};
 use hyper::header;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Client, ClientError, Condition, Feed, Fields, ProblemKind,
-    connection::call::{Call, escaped},
+    connection::call::Call,
     data::maps::path,
     error::{Result, found},
 };
@@ -239,30 +239,20 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
                 .map_err(refused)
         };
         check(value.saturating_add(by))?;
+        let mut tag = stored.tag.clone();
         if stored.value.get(field).is_none_or(Value::is_null) {
             let start = Fields::from_iter([(field.to_owned(), value.into())]);
-            maps.put_fields(key, &start, &stored.unchanged()).await?;
+            tag = maps.patch(key, &start, &stored.unchanged()).await?.tag;
         }
 
         // With a condition, an increment does not bring back a record that another node deletes.
-        let mut condition = Condition::Unchanged("*".to_owned());
-        let path = path(key, &format!("/fields/{}", escaped(field)));
-        if [i64::MIN, 0, i64::MAX]
+        // Unless every sum fits the type, no other addition may come between.
+        let fits_always = [i64::MIN, 0, i64::MAX]
             .into_iter()
             .try_for_each(check)
-            .is_err()
-        {
-            // Not every sum fits the type, so no other addition may come between.
-            let response = found(self.client.send(Call::get(&path)).await)?;
-            let current = response.ok_or_else(missing)?.tagged::<Value>()?;
-            check(current.value.as_i64().unwrap_or(value).saturating_add(by))?;
-            condition = current.unchanged();
-        }
-        let call = Call::post(format!("{path}/increment")).json(&AddBody { by: by.into() })?;
-        let call = self
-            .client
-            .apply_lifetime(call.with_condition(&condition)?, None);
-        Ok(self.client.send(call).await?.json::<FieldNumber>()?.value)
+            .is_ok();
+        let if_match = tag.as_deref().filter(|_| !fits_always).unwrap_or("*");
+        Ok(maps.add_if(key, field, by, Some(if_match)).await?.value)
     }
 
     /// Deletes a record. Returns true if it existed.

@@ -13,8 +13,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clap::Args;
 use grapevine_api::MessageBody;
-use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl};
-use grapevine_model::map::FieldValue;
+use grapevine_client::{Client, ClientError, Condition, ProblemKind, Ttl, edit_group};
+use grapevine_model::map::{FieldValue, escape_fields};
 use grapevine_model::{FAMILY_SEPARATOR, MessageId, read_instant, short_hash};
 use grapevine_util::clock::{SystemClock, WallClock as _};
 use serde_json::{Map, Number, Value, json, value::RawValue};
@@ -327,13 +327,20 @@ async fn add_to_counter(
 
 /// Counts with an offline edit. Nodes recognize its `key` for longer than that of a request.
 async fn count_once(client: &Client, name: &str, amount: i128, key: &str) -> anyhow::Result<()> {
-    let by = u64::try_from(amount.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
-    let id = Uuid::from_u128(short_hash(key.as_bytes())).to_string();
-    let op = if amount < 0 { "decrement" } else { "increment" };
-    let edit = json!({ "id": id, "collection": "counters", "key": name, "op": op, "by": by });
-    let result = client.raw_data().merge_edit(edit).await?;
-    if result["status"] != "applied" && result["status"] != "already_there" {
-        bail!("{}", result["why"].as_str().unwrap_or("it was not counted"));
+    u64::try_from(amount.unsigned_abs()).context("value must be within ±(2^64 - 1)")?;
+    // An integer in JSON is at least -2^63, so a lower amount needs two counts.
+    let first = amount.max(i64::MIN.into());
+    let counts = [(0, first), (1, amount - first)]
+        .into_iter()
+        .filter(|(_, by)| *by != 0);
+    let edits = edit_group(counts.map(|(part, by)| {
+        let id = Uuid::from_u128(short_hash(key.as_bytes()) ^ part);
+        json!({ "id": id, "collection": "counters", "key": name, "op": "increment", "by": by })
+    }))?;
+    for result in client.merge(&edits).await? {
+        if result.is_refused() {
+            bail!("{}", result.why.unwrap_or(result.status));
+        }
     }
     Ok(())
 }
@@ -376,23 +383,16 @@ async fn put_map(
     fields: &Map<String, Value>,
     ttl_s: Option<u64>,
 ) -> Result<(), ClientError> {
-    let fields: Map<_, _> = fields
-        .iter()
-        .map(|(name, value)| (name.clone(), FieldValue::escape(value.clone())))
-        .collect();
-    match put_fields(client, key, &fields, ttl_s).await {
+    match put_fields(client, key, &escape_fields(fields.clone()), ttl_s).await {
         Err(error) if error.problem().is_some_and(|problem| problem.status == 413) => {}
         whole => return whole,
     }
-    // A path cannot name the field with the empty name, but that one comes first.
-    let mut fields = fields.into_iter();
-    let first = fields.by_ref().take(1).collect();
-    put_fields(client, key, &first, ttl_s).await?;
-    // A merge patch would drop the nulls in an object.
-    for (name, value) in fields {
-        let data = json!({ "fields": { name.as_str(): value } });
-        if !load_unchecked(client, key, data).await? {
-            client.maps().set(key, &name, &value).await?;
+    for (index, (name, value)) in fields.iter().enumerate() {
+        let field = Map::from_iter([(name.clone(), FieldValue::escape_in_patch(value.clone()))]);
+        if index == 0 {
+            put_fields(client, key, &field, ttl_s).await?;
+        } else if !load_unchecked(client, key, json!({ "fields": field })).await? {
+            client.maps().patch(key, &field, &Condition::None).await?;
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ use crate::{
 ///
 /// It needs a token without a limit.
 #[utoipa::path(
-    get, path = "/v1/schemas", tag = "schemas", operation_id = "listSchemas",
+    get, path = "/v1/schemas", tag = "admin: schemas", operation_id = "listSchemas",
     params(PageQuery),
     responses((
         status = 200, description = "A page, in the order of the prefixes", body = Page<SchemaEntry>
@@ -30,7 +30,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 ///
 /// It needs a token without a limit.
 #[utoipa::path(
-    get, path = "/v1/schemas/{prefix}", tag = "schemas", operation_id = "getSchema",
+    get, path = "/v1/schemas/{prefix}", tag = "admin: schemas", operation_id = "getSchema",
     params(SchemaPath),
     responses(
         (status = 200, description = "The JSON Schema, as it was stored", body = Object),
@@ -47,7 +47,7 @@ pub(crate) async fn get(Path(prefix): Path<String>, request: ApiRequest) -> ApiR
 /// The body is a JSON Schema. Each node that has received it checks the writes of the maps under
 /// the prefix, and indexes the fields in `x-indexes`. Stored records do not change.
 #[utoipa::path(
-    put, path = "/v1/schemas/{prefix}", tag = "schemas", operation_id = "putSchema",
+    put, path = "/v1/schemas/{prefix}", tag = "admin: schemas", operation_id = "putSchema",
     params(SchemaPath),
     request_body(content = Object, example = json!({
         "properties": {"status": {"enum": ["open", "done"]}}, "x-indexes": ["status"]
@@ -67,7 +67,7 @@ pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> 
 ///
 /// Its indexes are deleted too. The records stay.
 #[utoipa::path(
-    delete, path = "/v1/schemas/{prefix}", tag = "schemas", operation_id = "deleteSchema",
+    delete, path = "/v1/schemas/{prefix}", tag = "admin: schemas", operation_id = "deleteSchema",
     params(SchemaPath),
     responses(
         (status = 204, description = "The schema is deleted"),
@@ -87,7 +87,7 @@ pub(crate) async fn delete(Path(prefix): Path<String>, request: ApiRequest) -> A
 /// The body is a JSON Schema, which is not stored. It needs the role `admin`.
 /// A page can be empty and still have a `next`.
 #[utoipa::path(
-    post, path = "/v1/schemas/{prefix}/check", tag = "schemas", operation_id = "checkSchema",
+    post, path = "/v1/schemas/{prefix}/check", tag = "admin: schemas", operation_id = "checkSchema",
     params(SchemaPath, PageQuery, SessionTokenHeader),
     request_body(content = Object, example = json!({"required": ["status"]})),
     responses((

@@ -123,7 +123,8 @@ pub(crate) struct ForgetQuery {
 ///
 /// Without `revoke`, the member rejoins if it comes back.
 #[utoipa::path(
-    delete, path = "/v1/cluster/members/{id}", tag = "admin: cluster", operation_id = "forgetMember",
+    delete, path = "/v1/cluster/members/{id}", tag = "admin: cluster",
+    operation_id = "forgetMember",
     params(
         (
             "id" = String, Path,

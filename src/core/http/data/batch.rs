@@ -9,22 +9,16 @@
 
 use std::collections::BTreeMap;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_api::{BatchBody, BatchResults, InvalidField, WriteBody, WriteResult};
-use grapevine_model::{
-    Collection, EntityId, IdempotencyKey, MessageDraft, Topic,
-    kv::{self, DEFAULT_CONTENT_TYPE},
-    set::SetKey,
-};
+use grapevine_model::{EntityId, IdempotencyKey, Topic};
 use grapevine_service::{
-    Command, CounterCommand, IDEMPOTENCY_KEY, KvCommand, Lifetime, MapCommand, Preconditions,
-    Reply, ServiceError, SetCommand, Write,
+    Command, IDEMPOTENCY_KEY, Preconditions, Reply, ServiceError, Write,
+    write::grammar::{WHOLE_WRITE, check_all_used, check_schema, read_command, required, unknown},
 };
-use serde::{Serialize, de::DeserializeOwned};
-use serde_json::{Value, value::RawValue};
+use serde::Serialize;
+use serde_json::value::RawValue;
 
 use crate::{
-    data::{kv::amount, sets},
     openapi::describe::{FencingHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     problem::Problem,
     request::{ApiRequest, ApiResult, conditions, idempotency, ok_json, with_token},
@@ -33,8 +27,6 @@ use crate::{
 
 /// The maximum number of writes in a batch.
 pub(crate) const MAX_WRITES_PER_BATCH: usize = 1_000;
-/// The field by which [`InvalidField`] names a whole JSON text.
-const WHOLE_WRITE: &str = "body";
 
 /// Run many writes in one durable commit
 ///
@@ -44,7 +36,7 @@ const WHOLE_WRITE: &str = "body";
 ///
 /// With `Idempotency-Key`, a batch may only count counters, post messages and create contacts.
 #[utoipa::path(
-    post, path = "/v1/batch", tag = "batches", operation_id = "batch",
+    post, path = "/v1/batch", tag = "data: sync", operation_id = "batch",
     params(IdempotencyKeyHeader, FencingHeaders, SessionTokenHeader),
     request_body(
         content = BatchBody,
@@ -118,7 +110,7 @@ fn batch_key(key: &str, writes: &[WriteBody]) -> Result<IdempotencyKey, ServiceE
         if !WriteBody::accepts_idempotency_key(collection, op) {
             let detail = format!(
                 "writes[{index}] ({collection} {op}) would be made again by a retry; send it \
-                 without an idempotency key. Nothing was written"
+                 without an idempotency key, or as an edit to /v1/merge. Nothing was written"
             );
             return Err(ServiceError::invalid(IDEMPOTENCY_KEY, detail));
         }
@@ -127,59 +119,25 @@ fn batch_key(key: &str, writes: &[WriteBody]) -> Result<IdempotencyKey, ServiceE
     Ok(idempotency::batch_key(key, &writes))
 }
 
-/// Checks one write against the schema of [`WriteBody`], which is stricter than serde.
-fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
-    let Some(fields) = write.as_object() else {
-        return Err(InvalidField::new(WHOLE_WRITE, "must be an object"));
-    };
-    for (name, value) in fields {
-        let detail = match name.as_str() {
-            "contact" | "patch" | "fields" | "message" if !value.is_object() => "must be an object",
-            "collection"
-                if value
-                    .as_str()
-                    .and_then(Collection::from_user_name)
-                    .is_none() =>
-            {
-                &format!("must be one of: {}", Collection::names_of_users())
-            }
-            name if !name.ends_with("ttl") && value.is_null() => "must not be null; remove it",
-            _ => continue,
-        };
-        return Err(InvalidField::new(name, detail));
-    }
-    let body: WriteBody = serde_path_to_error::deserialize(write)?;
-    if let Some(message) = body.message.clone()
-        && message.encoding.is_none()
-        && message.channel.is_none()
-    {
-        let invalid = |error| InvalidField::new("message", format!("is not valid: {error}"));
-        MessageDraft::new(message.author, message.body).map_err(invalid)?;
-    }
-    Ok(body)
-}
-
 /// Reads one write. `key` is its idempotency key.
 fn read_write(
     state: &HttpState,
     mut body: WriteBody,
     key: Option<&str>,
 ) -> Result<Write, ServiceError> {
-    let collection = std::mem::take(&mut body.collection);
-    let op = std::mem::take(&mut body.op);
-    let (id, command) = match (&*collection, &*op) {
-        ("counters", _) => counter(state, &op, &mut body, key)?,
-        ("kv", _) => key_value(state, &op, &mut body)?,
-        ("maps", _) => map(state, &op, &mut body)?,
-        ("sets", _) => set(state, &op, &mut body)?,
-        ("topics", "post") => {
+    let collection = body.collection.clone();
+    let op = body.op.clone();
+    let count_key = key.map(|key| idempotency::count_key(key, body.ttl, body.initial_ttl));
+    let (id, command) = match read_command(&mut body, count_key, state.now_ms())? {
+        Some(write) => write,
+        None if collection == "topics" && op == "post" => {
             let topic = Topic::new(required("key", body.key.take())?)?;
             let message = required("message", body.message.take())?;
             let request = key.map(|key| idempotency::message_request(topic.name(), key));
             let post = state.post_message(&topic, message, request)?;
             (post.id, post.command)
         }
-        _ => feature_write(state, &collection, &op, &mut body, key)?,
+        None => feature_write(state, &collection, &op, &mut body, key)?,
     };
     let is_guarded = !matches!(&*op, "create" | "post");
     let preconditions = if is_guarded {
@@ -210,148 +168,6 @@ fn feature_write(
     let mut missing = state.missing_features.iter();
     let missing = missing.find(|feature| feature.name == collection);
     Err(missing.map_or_else(|| unknown(collection, op), MissingFeature::refusal))
-}
-
-fn key_value(
-    state: &HttpState,
-    op: &str,
-    body: &mut WriteBody,
-) -> Result<(EntityId, Command), ServiceError> {
-    let command = match op {
-        "put" => {
-            let bytes = match (body.text.take(), body.base64.take()) {
-                (Some(text), None) => text.into_bytes(),
-                (None, Some(text)) => STANDARD.decode(text).map_err(|_| {
-                    let detail = "base64 is not valid base64 (RFC 4648, section 4)";
-                    ServiceError::invalid("base64", detail)
-                })?,
-                _ => {
-                    let detail = "a write to kv must have either text or base64";
-                    return Err(ServiceError::invalid("text", detail));
-                }
-            };
-            let content_type = body.content_type.take();
-            let content_type = content_type.as_deref().unwrap_or(DEFAULT_CONTENT_TYPE);
-            let value = kv::encode(content_type, &bytes, None)?;
-            KvCommand::Put(value, take_lifetime(state, body)?.or_remove())
-        }
-        "patch" => KvCommand::Expire(take_lifetime(state, body)?),
-        "increment" => KvCommand::Add(amount(take_by(body))?, take_lifetime(state, body)?),
-        "delete" => KvCommand::Delete,
-        _ => return Err(unknown("kv", op)),
-    };
-    let key = required("key", body.key.take())?;
-    Ok((EntityId::new(Collection::Kv, key)?, command.into()))
-}
-
-fn map(
-    state: &HttpState,
-    op: &str,
-    body: &mut WriteBody,
-) -> Result<(EntityId, Command), ServiceError> {
-    let command = match op {
-        "put" => MapCommand::Put {
-            fields: read(required("fields", body.fields.take())?)?,
-            lifetime: take_lifetime(state, body)?.or_remove(),
-        },
-        "patch" => MapCommand::Patch {
-            patch: take_patch(body)?,
-            lifetime: take_lifetime(state, body)?,
-        },
-        "increment" => {
-            let field = required("field", body.field.take())?;
-            MapCommand::Add(field, amount(take_by(body))?, take_lifetime(state, body)?)
-        }
-        "delete" => MapCommand::Delete,
-        _ => return Err(unknown("maps", op)),
-    };
-    let key = required("key", body.key.take())?;
-    Ok((EntityId::new(Collection::Maps, key)?, command.into()))
-}
-
-fn counter(
-    state: &HttpState,
-    op: &str,
-    body: &mut WriteBody,
-    idempotency_key: Option<&str>,
-) -> Result<(EntityId, Command), ServiceError> {
-    let command = match op {
-        "increment" => CounterCommand::Count {
-            by: take_by(body),
-            key: idempotency_key.map(|key| idempotency::count_key(key, body.ttl, body.initial_ttl)),
-            lifetime: take_lifetime(state, body)?,
-        },
-        "patch" => CounterCommand::Expire(take_lifetime(state, body)?),
-        "reset" => CounterCommand::Reset,
-        "delete" => CounterCommand::Delete,
-        _ => return Err(unknown("counters", op)),
-    };
-    let key = required("key", body.key.take())?;
-    Ok((EntityId::new(Collection::Counters, key)?, command.into()))
-}
-
-fn set(
-    state: &HttpState,
-    op: &str,
-    body: &mut WriteBody,
-) -> Result<(EntityId, Command), ServiceError> {
-    let key = SetKey::new(required("key", body.key.take())?)?;
-    let id = key.id();
-    let command = match op {
-        "put" => {
-            let members = required("members", body.members.take())?;
-            sets::put_command(key, members, take_lifetime(state, body)?)?
-        }
-        "patch" => sets::patch_command(key, take_patch(body)?, take_lifetime(state, body)?)?,
-        "delete" => SetCommand::Delete(key),
-        _ => return Err(unknown("sets", op)),
-    };
-    Ok((id, command.into()))
-}
-
-fn take_by(body: &mut WriteBody) -> i128 {
-    body.by.take().unwrap_or(1)
-}
-
-/// Takes the patch. A write without one changes only the lifetime.
-fn take_patch<T: DeserializeOwned + Default>(body: &mut WriteBody) -> Result<T, ServiceError> {
-    body.patch.take().map_or_else(|| Ok(T::default()), read)
-}
-
-fn take_lifetime(state: &HttpState, body: &mut WriteBody) -> Result<Lifetime, ServiceError> {
-    Lifetime::new(body.ttl.take(), body.initial_ttl.take(), state.now_ms())
-}
-
-fn unknown(collection: &str, op: &str) -> ServiceError {
-    let detail = format!("{op} is not an operation of {collection}");
-    ServiceError::invalid("op", detail)
-}
-
-/// Refuses a field that belongs to another operation. `rest` is what was not used.
-fn check_all_used(rest: &WriteBody) -> Result<(), ServiceError> {
-    let rest = serde_json::to_value(rest).map_err(ServiceError::internal)?;
-    let unused = rest.as_object().and_then(|rest| {
-        let mut names = rest.keys();
-        names.find(|name| !matches!(name.as_str(), "collection" | "op"))
-    });
-    match unused {
-        None => Ok(()),
-        Some(name) => {
-            let detail = format!("{name} is not a field of this write; remove it");
-            Err(ServiceError::invalid(name, detail))
-        }
-    }
-}
-
-/// Returns the field `name` of a write, or an error if it is missing.
-pub fn required<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
-    value.ok_or_else(|| ServiceError::invalid(name, format!("{name} is missing")))
-}
-
-/// Parses a field of a write. An error names the part that is wrong.
-pub fn read<T: DeserializeOwned>(value: Value) -> Result<T, ServiceError> {
-    let read = serde_path_to_error::deserialize(value);
-    Ok(read.map_err(InvalidField::from)?)
 }
 
 /// A result whose value is JSON already.

@@ -56,7 +56,7 @@ pub struct ConflictPath {
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 /// The list is sorted by collection and key. It has only the keys that the access token allows.
 #[utoipa::path(
-    get, path = "/v1/conflicts", tag = "conflicts", operation_id = "listAllConflicts",
+    get, path = "/v1/conflicts", tag = "data: conflicts", operation_id = "listAllConflicts",
     params(ConflictsQuery, SessionTokenHeader),
     responses((status = 200, description = "A page", body = Page<Conflict>))
 )]
@@ -78,7 +78,7 @@ pub(crate) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
 
 /// Count the conflicts
 #[utoipa::path(
-    get, path = "/v1/conflicts/count", tag = "conflicts", operation_id = "countConflicts",
+    get, path = "/v1/conflicts/count", tag = "advanced: conflicts", operation_id = "countConflicts",
     params(SessionTokenHeader),
     responses((status = 200, description = "The counts", body = ConflictCounts))
 )]
@@ -101,7 +101,8 @@ pub async fn list_of_item(id: EntityId, request: ApiRequest<PageQuery>) -> ApiRe
 
 /// List the conflicts of a map
 #[utoipa::path(
-    get, path = "/v1/maps/{key}/conflicts", tag = "conflicts", operation_id = "listMapConflicts",
+    get, path = "/v1/maps/{key}/conflicts", tag = "advanced: conflicts",
+    operation_id = "listMapConflicts",
     params(MapPath, PageQuery, SessionTokenHeader),
     responses(
         (status = 200, description = "A page", body = Page<Conflict>),
@@ -116,7 +117,7 @@ pub(crate) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>
 ///
 /// This settles all conflicts of its path.
 #[utoipa::path(
-    post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "conflicts",
+    post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "data: conflicts",
     operation_id = "chooseMapConflict",
     params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
@@ -142,7 +143,7 @@ pub(crate) async fn choose(
 ///
 /// The current value stays. This settles all conflicts of its path.
 #[utoipa::path(
-    post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "conflicts",
+    post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "data: conflicts",
     operation_id = "dismissMapConflict",
     params(MapPath, ConflictPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),

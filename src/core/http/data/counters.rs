@@ -24,7 +24,7 @@ pub(crate) const MAX_COUNTER_WAIT: Duration = Duration::from_secs(60);
 
 /// List the counters
 #[utoipa::path(
-    get, path = "/v1/counters", tag = "counters", operation_id = "listCounters",
+    get, path = "/v1/counters", tag = "advanced: counters", operation_id = "listCounters",
     params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the names", body = Page<Counter>,
@@ -57,7 +57,7 @@ pub(crate) struct CounterQuery {
 ///
 /// A counter that was never changed stands at 0.
 #[utoipa::path(
-    get, path = "/v1/counters/{key}", tag = "counters", operation_id = "getCounter",
+    get, path = "/v1/counters/{key}", tag = "data: counters", operation_id = "getCounter",
     params(CounterPath, CounterQuery, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -100,7 +100,7 @@ pub(crate) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
 ///
 /// By 1 if the request has no body. A negative `by` counts down.
 #[utoipa::path(
-    post, path = "/v1/counters/{key}/increment", tag = "counters",
+    post, path = "/v1/counters/{key}/increment", tag = "data: counters",
     operation_id = "incrementCounter",
     params(CounterPath, LifetimeQuery, IdempotencyKeyHeader, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
@@ -137,7 +137,7 @@ pub(crate) async fn increment(
 ///
 /// Of concurrent changes, the longest lifetime wins.
 #[utoipa::path(
-    patch, path = "/v1/counters/{key}", tag = "counters", operation_id = "patchCounter",
+    patch, path = "/v1/counters/{key}", tag = "advanced: counters", operation_id = "patchCounter",
     params(CounterPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
@@ -161,7 +161,8 @@ pub(crate) async fn patch(
 ///
 /// Counts that this node has not received yet are kept.
 #[utoipa::path(
-    post, path = "/v1/counters/{key}/reset", tag = "counters", operation_id = "resetCounter",
+    post, path = "/v1/counters/{key}/reset", tag = "advanced: counters",
+    operation_id = "resetCounter",
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses((status = 200, description = "The counter after the reset", body = Counter))
@@ -180,7 +181,7 @@ pub(crate) async fn reset(Path(name): Path<String>, mut request: ApiRequest) -> 
 ///
 /// Resets the counter, and hides it until it is changed again.
 #[utoipa::path(
-    delete, path = "/v1/counters/{key}", tag = "counters", operation_id = "deleteCounter",
+    delete, path = "/v1/counters/{key}", tag = "advanced: counters", operation_id = "deleteCounter",
     params(CounterPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The counter is removed"))
 )]

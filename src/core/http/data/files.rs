@@ -42,7 +42,7 @@ pub(crate) struct FileQuery {
 /// The node checks the size and the hash that the record has for the file. The token must allow
 /// reading that map, and the key-values of the file. The `ETag` is the SHA-256 hash.
 #[utoipa::path(
-    get, path = "/v1/files/{*key}", tag = "files", operation_id = "getFile",
+    get, path = "/v1/files/{*key}", tag = "advanced: files", operation_id = "getFile",
     params(FilePath, FileQuery, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 200, description = "The file, with its content type", content(("*/*"))),
@@ -92,7 +92,7 @@ fn response_head(info: &FileInfo) -> Response {
 /// It deletes the old files that no map or conflict names. All members must be reachable, because
 /// each of them can have such a map. Repeat it after an error.
 #[utoipa::path(
-    post, path = "/v1/admin/files/prune", tag = "files", operation_id = "pruneFiles",
+    post, path = "/v1/admin/files/prune", tag = "admin: cluster", operation_id = "pruneFiles",
     params(SessionTokenHeader),
     request_body(content = PruneFilesBody, example = json!({"prefix": "orders/", "dry_run": true})),
     responses(

@@ -12,7 +12,7 @@ use grapevine_model::{
     kv::{self, DEFAULT_CONTENT_TYPE, InvalidValue, KeyValue, MAX_VALUE_BYTES},
     rfc3339,
 };
-use grapevine_service::{KvCommand, ServiceError, value_tag};
+use grapevine_service::{KvCommand, ServiceError, value_tag, write::grammar::amount};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -23,7 +23,10 @@ use crate::{
     problem::{Problem, ProblemKind},
     request::{
         ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, content,
-        outcome::set_expiry, page, query::flag, tagged_response, to_json,
+        outcome::{set_expiry, set_version},
+        page,
+        query::flag,
+        tagged_response, to_json,
     },
 };
 
@@ -53,7 +56,7 @@ pub(crate) struct ListQuery {
 /// The list has the sizes and types of the values, and on request the values too. A page ends
 /// early when it reaches 8 MiB.
 #[utoipa::path(
-    get, path = "/v1/kv", tag = "key-values", operation_id = "listKeyValues",
+    get, path = "/v1/kv", tag = "data: key-values", operation_id = "listKeyValues",
     params(ListQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<KeyEntry>
@@ -66,21 +69,24 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     page_request.prefix.clone_from(&query.prefix);
     let with_values = flag("values", query.values.as_deref())?;
     let reader = request.read().await?;
+    let signer = request.state.signer().clone();
     let entries = reader.list(Collection::Kv, page_request, move |reader, id, entity| {
         let value = KeyValue::read(entity, reader.now_ms);
-        let entry = value.map(|value| list_entry(id.key(), &value, with_values));
+        let entry = value
+            .map(|value| list_entry(id.key(), &value, signer.version(id, entity), with_values));
         entry.as_ref().map(to_json).transpose()
     });
     page(kind, entries.await?)
 }
 
-fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
+fn list_entry(key: &str, value: &KeyValue<'_>, version: String, with_value: bool) -> KeyEntry {
     let mut entry = KeyEntry {
         key: key.to_owned(),
         content_type: value.content_type.to_owned(),
         size: value.bytes.len() as u64,
         updated_at: rfc3339(value.updated),
         expires_at: value.expires_ms.map(Timestamp::from_unix_ms).map(rfc3339),
+        version,
         text: None,
         base64: None,
     };
@@ -95,13 +101,13 @@ fn list_entry(key: &str, value: &KeyValue<'_>, with_value: bool) -> KeyEntry {
 
 /// Get the value of a key
 #[utoipa::path(
-    get, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "getKeyValue",
+    get, path = "/v1/kv/{*key}", tag = "data: key-values", operation_id = "getKeyValue",
     params(KeyPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The value, with its content type",
             content(("*/*")),
-            headers(("Grapevine-Expires" = String))
+            headers(("Grapevine-Expires" = String), ("Grapevine-Version" = String))
         ),
         (status = 404, description = "")
     )
@@ -113,20 +119,25 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     let entity = reader.entity(&id)?;
     let value = KeyValue::read(&entity, reader.now_ms)
         .ok_or_else(|| Problem::not_found("there is no value for this key"))?;
-    tagged_response(&preconditions, &value_tag(&value), || {
+    let mut response = tagged_response(&preconditions, &value_tag(&value), || {
         let content_type = HeaderValue::try_from(value.content_type)
             .unwrap_or(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
         let mut response = content(StatusCode::OK, content_type, value.bytes.to_vec().into());
         set_expiry(response.headers_mut(), value.expires_ms);
         response
-    })
+    })?;
+    set_version(
+        response.headers_mut(),
+        request.state.signer().version(&id, &entity),
+    );
+    Ok(response)
 }
 
 /// Store a value under a key
 ///
 /// The content type is stored with the value. A value has at most 8 MiB.
 #[utoipa::path(
-    put, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "putKeyValue",
+    put, path = "/v1/kv/{*key}", tag = "data: key-values", operation_id = "putKeyValue",
     params(KeyPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(
         content(("application/octet-stream", example = json!("hello"))),
@@ -159,7 +170,7 @@ pub(crate) async fn put(
 
 /// Change the lifetime of a key
 #[utoipa::path(
-    patch, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "patchKeyValue",
+    patch, path = "/v1/kv/{*key}", tag = "advanced: key-values", operation_id = "patchKeyValue",
     params(KeyPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
     responses(
@@ -181,7 +192,7 @@ pub(crate) async fn patch(
 
 /// Remove a key
 #[utoipa::path(
-    delete, path = "/v1/kv/{*key}", tag = "key-values", operation_id = "deleteKeyValue",
+    delete, path = "/v1/kv/{*key}", tag = "data: key-values", operation_id = "deleteKeyValue",
     params(KeyPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The key does not exist any more"))
 )]
@@ -196,7 +207,8 @@ pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
 /// By 1 if the request has no body. A key without a value stands at 0. If another client stores a
 /// number at the same time, the result is that number with everything that was added to it.
 #[utoipa::path(
-    post, path = "/v1/kv/{*key}/increment", tag = "key-values", operation_id = "incrementKeyValue",
+    post, path = "/v1/kv/{*key}/increment", tag = "advanced: key-values",
+    operation_id = "incrementKeyValue",
     params(NumberPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<AddBody>, example = json!({"by": 3})),
     responses(
@@ -243,14 +255,6 @@ pub(crate) fn wrong_method() -> Problem {
         "a key does not support this method",
     )
     .with_header(header::ALLOW, methods)
-}
-
-/// Checks the amount to add to the number under a key or in a field.
-pub(crate) fn amount(by: i128) -> Result<i64, ServiceError> {
-    i64::try_from(by).map_err(|_| {
-        let detail = format!("by must be from {} to {}", i64::MIN, i64::MAX);
-        ServiceError::invalid("by", detail)
-    })
 }
 
 fn content_type(headers: &HeaderMap) -> Result<&str, ServiceError> {

@@ -1,22 +1,20 @@
 //! `/v1/maps`: JSON objects whose fields merge one by one.
 
-use grapevine_api::{AddBody, FieldNumber, MapPage};
-use grapevine_model::{Collection, EntityId, Role};
-use grapevine_service::{MapCommand, MapQuery, no_field};
+use grapevine_api::MapPage;
+use grapevine_model::{Collection, EntityId, Role, map};
+use grapevine_service::{MapCommand, MapQuery};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use utoipa::IntoParams;
 
 use crate::{
-    data::kv::amount,
     live::filter::read_fields,
-    openapi::describe::{
-        ConditionalHeaders, FencingHeaders, FieldPath, MapPath, NumberFieldPath, SessionTokenHeader,
-    },
+    openapi::describe::{ConditionalHeaders, FencingHeaders, MapPath, SessionTokenHeader},
     problem::Problem,
     request::{
         ApiRequest, ApiResult, Cursor, LifetimeQuery, Limit, ListKind, Path, cursor, flag, ok_json,
-        outcome::set_expiry, page, read_response,
+        outcome::{set_expiry, set_version},
+        page, read_response,
     },
 };
 
@@ -29,7 +27,7 @@ pub(crate) struct ListQuery {
     #[param(example = "gr")]
     prefix: String,
     /// Only the maps that match all comparisons of this JSON object. The operators are `eq`, `ne`,
-    /// `lt`, `lte`, `gt` and `gte`. A plain value means `eq`.
+    /// `lt`, `lte`, `gt`, `gte`, `in` and `contains`. A plain value means `eq`.
     #[serde(rename = "where")]
     #[param(example = r#"{"status":"open","site.floor":{"gte":2}}"#)]
     filter: Option<String>,
@@ -75,7 +73,7 @@ impl ListQuery {
 /// A node does a limited amount of work for a page. So a page can be short or empty and still have
 /// a `next`. An order gets 503 while its index is being built.
 #[utoipa::path(
-    get, path = "/v1/maps", tag = "maps", operation_id = "listMaps",
+    get, path = "/v1/maps", tag = "data: maps", operation_id = "listMaps",
     params(ListQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, sorted by `order` and then by key", body = MapPage
@@ -111,12 +109,12 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
 
 /// Get a map
 #[utoipa::path(
-    get, path = "/v1/maps/{key}", tag = "maps", operation_id = "getMap",
+    get, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "getMap",
     params(MapPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The fields", body = Object,
-            headers(("Grapevine-Expires" = String))
+            headers(("Grapevine-Expires" = String), ("Grapevine-Version" = String))
         ),
         (status = 404, description = "")
     )
@@ -125,18 +123,24 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     let reader = request.read_entity(&id).await?;
-    let (fields, expires_ms) = reader.map(&id, |map| Ok((map.to_json(), map.expires_ms)))?;
-    let mut response = read_response(&preconditions, &fields)?;
-    set_expiry(response.headers_mut(), expires_ms);
+    let entity = reader.entity(&id)?;
+    let map = map::Map::read(&entity, reader.now_ms)
+        .ok_or_else(|| Problem::not_found("there is no map with this key"))?;
+    let mut response = read_response(&preconditions, &map.to_json())?;
+    set_expiry(response.headers_mut(), map.expires_ms);
+    set_version(
+        response.headers_mut(),
+        request.state.signer().version(&id, &entity),
+    );
     Ok(response)
 }
 
 /// Store a map
 ///
 /// Replaces all fields. If other clients change other fields at the same time, those changes stay.
-/// Integers of 64 bits and doubles come back equal. A larger integer is refused.
+/// Nulls, integers of 64 bits and doubles come back equal. A larger integer is refused.
 #[utoipa::path(
-    put, path = "/v1/maps/{key}", tag = "maps", operation_id = "putMap",
+    put, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "putMap",
     params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Object, example = json!({"theme": "dark", "visits": 7})),
     responses(
@@ -168,7 +172,7 @@ pub(crate) async fn put(
 ///
 /// Without a body, only the lifetime changes.
 #[utoipa::path(
-    patch, path = "/v1/maps/{key}", tag = "maps", operation_id = "patchMap",
+    patch, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "patchMap",
     params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     request_body(content = Option<Object>, example = json!({"theme": "light", "draft": null})),
     responses(
@@ -197,37 +201,9 @@ pub(crate) async fn patch(
         .await
 }
 
-/// Replace some fields of a map
-///
-/// Unlike a merge patch, an object in the body replaces the stored one as a whole. A null deletes its
-/// field, and the other fields stay.
-#[utoipa::path(
-    patch, path = "/v1/maps/{key}/fields", tag = "maps", operation_id = "putMapFields",
-    params(MapPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    request_body(content = Object, example = json!({"window": {"width": 800}, "draft": null})),
-    responses(
-        (
-            status = 200, description = "The fields", body = Object,
-            headers(("Grapevine-Expires" = String))
-        ),
-        (status = 201, description = "The fields of the new map", body = Object)
-    )
-)]
-pub(crate) async fn put_fields(
-    Path(key): Path<String>,
-    mut request: ApiRequest<LifetimeQuery>,
-) -> ApiResult {
-    let id = EntityId::new(Collection::Maps, key)?;
-    let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
-    let fields = object(request.any_json().await?)?;
-    let command = MapCommand::PutFields(fields, request.lifetime()?);
-    request.write(id, command, preconditions).await
-}
-
 /// Remove a map
 #[utoipa::path(
-    delete, path = "/v1/maps/{key}", tag = "maps", operation_id = "deleteMap",
+    delete, path = "/v1/maps/{key}", tag = "data: maps", operation_id = "deleteMap",
     params(MapPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
     responses((status = 204, description = "The map is removed"))
 )]
@@ -235,94 +211,6 @@ pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
     let id = EntityId::new(Collection::Maps, key)?;
     let preconditions = request.preconditions()?;
     request.write(id, MapCommand::Delete, preconditions).await
-}
-
-/// Get a field of a map
-#[utoipa::path(
-    get, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "getField",
-    params(MapPath, FieldPath, ConditionalHeaders, SessionTokenHeader),
-    responses(
-        (status = 200, description = "The value", body = Value),
-        (status = 404, description = "")
-    )
-)]
-pub(crate) async fn get_field(
-    Path((key, field)): Path<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
-    let id = EntityId::new(Collection::Maps, key)?;
-    let preconditions = request.preconditions()?;
-    let reader = request.read_entity(&id).await?;
-    let value = reader.map(&id, |map| map.get(&field).ok_or_else(no_field))?;
-    read_response(&preconditions, &value.to_json())
-}
-
-/// Set a field of a map
-#[utoipa::path(
-    put, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "putField",
-    params(MapPath, FieldPath, LifetimeQuery, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    request_body(content = Value, example = json!("dark")),
-    responses(
-        (status = 200, description = "The value", body = Value),
-        (status = 201, description = "The value of the new field", body = Value)
-    )
-)]
-pub(crate) async fn put_field(
-    Path((key, field)): Path<(String, String)>,
-    mut request: ApiRequest<LifetimeQuery>,
-) -> ApiResult {
-    let id = EntityId::new(Collection::Maps, key)?;
-    let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
-    let value = request.any_json().await?;
-    let command = MapCommand::PutField(field, value, request.lifetime()?);
-    request.write(id, command, preconditions).await
-}
-
-/// Remove a field of a map
-#[utoipa::path(
-    delete, path = "/v1/maps/{key}/fields/{field}", tag = "maps", operation_id = "deleteField",
-    params(MapPath, FieldPath, ConditionalHeaders, FencingHeaders, SessionTokenHeader),
-    responses((status = 204, description = "The field is removed"))
-)]
-pub(crate) async fn delete_field(
-    Path((key, field)): Path<(String, String)>,
-    request: ApiRequest,
-) -> ApiResult {
-    let id = EntityId::new(Collection::Maps, key)?;
-    let preconditions = request.preconditions()?;
-    request
-        .write(id, MapCommand::DeleteField(field), preconditions)
-        .await
-}
-
-/// Add to the number in a field
-///
-/// By 1 if the request has no body. A missing field stands at 0. If two nodes add at the same time,
-/// both count. With `If-Match`, the increment does not outlive a concurrent delete of the map.
-#[utoipa::path(
-    post, path = "/v1/maps/{key}/fields/{field}/increment", tag = "maps",
-    operation_id = "incrementField",
-    params(
-        MapPath, NumberFieldPath, LifetimeQuery, ConditionalHeaders, FencingHeaders,
-        SessionTokenHeader
-    ),
-    request_body(content = Option<AddBody>, example = json!({"by": 3})),
-    responses(
-        (status = 200, description = "The number after the change", body = FieldNumber),
-        (status = 409, description = "The value is not a whole number, or would not fit 64 bits")
-    )
-)]
-pub(crate) async fn increment(
-    Path((key, field)): Path<(String, String)>,
-    mut request: ApiRequest<LifetimeQuery>,
-) -> ApiResult {
-    let id = EntityId::new(Collection::Maps, key)?;
-    let preconditions = request.preconditions()?;
-    request.caller.check_for(Role::Write, &id)?;
-    let AddBody { by } = request.json_or_default().await?;
-    let command = MapCommand::Add(field, amount(by)?, request.lifetime()?);
-    request.write(id, command, preconditions).await
 }
 
 pub(crate) fn object(body: Value) -> Result<Map<String, Value>, Problem> {

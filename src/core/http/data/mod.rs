@@ -1,6 +1,6 @@
 //! The handlers for the data of users, one file for each resource.
 
-pub mod batch;
+pub(crate) mod batch;
 pub mod conflicts;
 pub(crate) mod counters;
 pub(crate) mod files;

@@ -3,6 +3,7 @@
 
 use grapevine_api::{MergeBody, MergeResults};
 use grapevine_model::read_instant;
+use grapevine_service::count_edit_targets;
 
 use crate::{
     openapi::describe::SessionTokenHeader,
@@ -15,10 +16,10 @@ pub(crate) const MAX_EDITS_PER_MERGE: usize = 1_000;
 
 /// Merge offline edits
 ///
-/// Each edit carries the time at which it was made and the version that the client had read.
+/// An edit is a write of a batch, plus its `id`, its time `at`, and the `version` that was read.
 /// Repeating a request is safe, through any node.
 #[utoipa::path(
-    post, path = "/v1/merge", tag = "offline", operation_id = "merge",
+    post, path = "/v1/merge", tag = "data: sync", operation_id = "merge",
     params(SessionTokenHeader),
     request_body(
         content = MergeBody,
@@ -51,9 +52,10 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
             "now must be the time of the client's clock, in RFC 3339 or in milliseconds since 1970";
         Problem::invalid("now", detail)
     })?;
-    if edits.len() > MAX_EDITS_PER_MERGE {
+    if edits.iter().map(count_edit_targets).sum::<usize>() > MAX_EDITS_PER_MERGE {
         let detail = format!(
-            "a request has at most {MAX_EDITS_PER_MERGE} edits; send the others in another request"
+            "a request has at most {MAX_EDITS_PER_MERGE} edits, and each member of a set counts as \
+             one; send the others in another request"
         );
         return Err(Problem::too_large(detail).about("edits"));
     }

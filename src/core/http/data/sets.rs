@@ -1,14 +1,12 @@
 //! `/v1/sets`: sets of members that every node can add and remove.
 
-use std::collections::BTreeSet;
-
 use axum::http::StatusCode;
-use grapevine_api::{MAX_MEMBERS_PER_WRITE, MembersBody, Page, SetChange, SetEntry, SetPatch};
+use grapevine_api::{MembersBody, Page, SetChange, SetEntry, SetPatch};
 use grapevine_model::{
     Collection, Role,
-    set::{SetKey, member_json, member_of_json},
+    set::{SetKey, member_json},
 };
-use grapevine_service::{Lifetime, ServiceError, SetCommand};
+use grapevine_service::write::grammar::{set_patch, set_put};
 use serde_json::Value;
 
 use crate::{
@@ -23,7 +21,7 @@ use crate::{
 
 /// List the sets
 #[utoipa::path(
-    get, path = "/v1/sets", tag = "sets", operation_id = "listSets",
+    get, path = "/v1/sets", tag = "advanced: sets", operation_id = "listSets",
     params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page, in the order of the keys", body = Page<SetEntry>
@@ -40,7 +38,7 @@ pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 ///
 /// A set without members does not exist. The `ETag` changes with the members.
 #[utoipa::path(
-    get, path = "/v1/sets/{key}", tag = "sets", operation_id = "getSet",
+    get, path = "/v1/sets/{key}", tag = "advanced: sets", operation_id = "getSet",
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -65,7 +63,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
 ///
 /// Removes all members that this node has. An addition at the same time stays.
 #[utoipa::path(
-    delete, path = "/v1/sets/{key}", tag = "sets", operation_id = "deleteSet",
+    delete, path = "/v1/sets/{key}", tag = "advanced: sets", operation_id = "deleteSet",
     params(SetPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The members are removed"))
 )]
@@ -81,7 +79,7 @@ pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
 
 /// List the members of a set
 #[utoipa::path(
-    get, path = "/v1/sets/{key}/members", tag = "sets", operation_id = "listMembers",
+    get, path = "/v1/sets/{key}/members", tag = "data: sets", operation_id = "listMembers",
     params(SetPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200,
@@ -103,7 +101,8 @@ pub(crate) async fn members(Path(key): Path<String>, request: ApiRequest<PageQue
 
 /// Check whether a text is in a set
 #[utoipa::path(
-    get, path = "/v1/sets/{key}/members/{member}", tag = "sets", operation_id = "getMember",
+    get, path = "/v1/sets/{key}/members/{member}", tag = "advanced: sets",
+    operation_id = "getMember",
     params(SetPath, MemberPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -132,7 +131,7 @@ pub(crate) async fn member(
 ///
 /// Replaces all members that this node has. An addition on another node at the same time stays.
 #[utoipa::path(
-    put, path = "/v1/sets/{key}", tag = "sets", operation_id = "putSet",
+    put, path = "/v1/sets/{key}", tag = "advanced: sets", operation_id = "putSet",
     params(SetPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
     request_body(content = MembersBody, example = json!({"members": ["ada", "grace"]})),
     responses(
@@ -149,7 +148,7 @@ pub(crate) async fn put(
     let preconditions = request.preconditions()?;
     request.caller.check_for(Role::Write, &id)?;
     let MembersBody { members } = request.json().await?;
-    let command = put_command(key, members, request.lifetime()?)?;
+    let command = set_put(key, members, request.lifetime()?)?;
     request.write(id, command, preconditions).await
 }
 
@@ -158,7 +157,7 @@ pub(crate) async fn put(
 /// A removal does not affect an addition that this node has not received yet. Without a body, only
 /// the lifetime changes.
 #[utoipa::path(
-    patch, path = "/v1/sets/{key}", tag = "sets", operation_id = "patchSet",
+    patch, path = "/v1/sets/{key}", tag = "data: sets", operation_id = "patchSet",
     params(SetPath, LifetimeQuery, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<SetPatch>, example = json!({"add": ["ada"], "remove": ["bob"]})),
     responses(
@@ -179,53 +178,6 @@ pub(crate) async fn patch(
     let preconditions = request.preconditions()?;
     request.caller.check_for(Role::Write, &id)?;
     let patch = request.json_or_default().await?;
-    let command = patch_command(key, patch, request.lifetime()?)?;
+    let command = set_patch(key, patch, request.lifetime()?)?;
     request.write(id, command, preconditions).await
-}
-
-pub(crate) fn put_command(
-    key: SetKey,
-    members: Vec<Value>,
-    lifetime: Lifetime,
-) -> Result<SetCommand, ServiceError> {
-    if !(1..=MAX_MEMBERS_PER_WRITE).contains(&members.len()) {
-        let detail = format!("members must be a list of 1 to {MAX_MEMBERS_PER_WRITE} members");
-        return Err(ServiceError::invalid("members", detail));
-    }
-    Ok(SetCommand::Put {
-        key,
-        members: parse_members(members)?,
-        lifetime: lifetime.or_remove(),
-    })
-}
-
-pub(crate) fn patch_command(
-    key: SetKey,
-    patch: SetPatch,
-    lifetime: Lifetime,
-) -> Result<SetCommand, ServiceError> {
-    if patch.add.len() + patch.remove.len() > MAX_MEMBERS_PER_WRITE {
-        let detail = format!("add and remove may have {MAX_MEMBERS_PER_WRITE} members together");
-        return Err(ServiceError::invalid("body", detail));
-    }
-    let add = parse_members(patch.add)?;
-    let remove = parse_members(patch.remove)?;
-    let removals: BTreeSet<_> = remove.iter().collect();
-    if add.iter().any(|member| removals.contains(member)) {
-        let detail = "a member must not be in both add and remove";
-        return Err(ServiceError::invalid("remove", detail));
-    }
-    Ok(SetCommand::Patch {
-        key,
-        add,
-        remove,
-        lifetime,
-    })
-}
-
-fn parse_members(members: Vec<Value>) -> Result<Vec<Vec<u8>>, ServiceError> {
-    members
-        .into_iter()
-        .map(|member| Ok(member_of_json(member)?))
-        .collect()
 }

@@ -18,7 +18,8 @@ use crate::{
 
 /// List the external counts of a counter
 #[utoipa::path(
-    get, path = "/v1/counters/{key}/tallies", tag = "counters", operation_id = "listTallies",
+    get, path = "/v1/counters/{key}/tallies", tag = "advanced: counters",
+    operation_id = "listTallies",
     params(CounterPath, PageQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of external counts, sorted by writer",
@@ -42,7 +43,8 @@ pub(crate) async fn list(Path(name): Path<String>, request: ApiRequest<PageQuery
 
 /// Get the external count of a writer
 #[utoipa::path(
-    get, path = "/v1/counters/{key}/tallies/{writer}", tag = "counters", operation_id = "getTally",
+    get, path = "/v1/counters/{key}/tallies/{writer}", tag = "advanced: counters",
+    operation_id = "getTally",
     params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -65,7 +67,8 @@ pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
 ///
 /// Send the writer's own absolute count. It only rises, so repeating a request changes nothing.
 #[utoipa::path(
-    put, path = "/v1/counters/{key}/tallies/{writer}", tag = "counters", operation_id = "putTally",
+    put, path = "/v1/counters/{key}/tallies/{writer}", tag = "advanced: counters",
+    operation_id = "putTally",
     params(CounterPath, WriterPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = TallyBody, example = json!({"value": 12})),
     responses(

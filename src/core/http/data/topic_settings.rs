@@ -4,9 +4,10 @@ use axum::http::StatusCode;
 use grapevine_api::{Page, RetentionBody, TopicSettings};
 use grapevine_model::{Collection, Role, Topic};
 use grapevine_service::TopicCommand;
+use grapevine_service::write::grammar::read;
 
 use crate::{
-    data::{batch::read, maps::object},
+    data::maps::object,
     openapi::describe::{ConditionalHeaders, SessionTokenHeader, TopicPath},
     request::{
         ApiRequest, ApiResult, ListKind, Path, PrefixQuery, empty, page, read_response, with_token,
@@ -15,7 +16,7 @@ use crate::{
 
 /// List the topics
 #[utoipa::path(
-    get, path = "/v1/topics", tag = "topics", operation_id = "listTopics",
+    get, path = "/v1/topics", tag = "advanced: topics", operation_id = "listTopics",
     params(PrefixQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of topics, sorted by name", body = Page<TopicSettings>
@@ -32,7 +33,7 @@ pub(crate) async fn list(request: ApiRequest<PrefixQuery>) -> ApiResult {
 ///
 /// A topic exists while it has a message or a retention of its own.
 #[utoipa::path(
-    get, path = "/v1/topics/{key}", tag = "topics", operation_id = "getTopic",
+    get, path = "/v1/topics/{key}", tag = "advanced: topics", operation_id = "getTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (status = 200, description = "The retention", body = TopicSettings),
@@ -48,7 +49,7 @@ pub(crate) async fn get(Path(topic): Path<String>, request: ApiRequest) -> ApiRe
 
 /// Set the retention of a topic
 #[utoipa::path(
-    put, path = "/v1/topics/{key}", tag = "topics", operation_id = "putTopic",
+    put, path = "/v1/topics/{key}", tag = "advanced: topics", operation_id = "putTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     request_body(
         content = RetentionBody,
@@ -82,7 +83,7 @@ pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> A
 ///
 /// The body is a merge patch (RFC 7396).
 #[utoipa::path(
-    patch, path = "/v1/topics/{key}", tag = "topics", operation_id = "patchTopic",
+    patch, path = "/v1/topics/{key}", tag = "advanced: topics", operation_id = "patchTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = RetentionBody, example = json!({"retain_seconds": "7d"})),
     responses(
@@ -111,7 +112,7 @@ pub(crate) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) ->
 ///
 /// Removes its retention, and all messages that this node has. Messages that arrive later stay.
 #[utoipa::path(
-    delete, path = "/v1/topics/{key}", tag = "topics", operation_id = "deleteTopic",
+    delete, path = "/v1/topics/{key}", tag = "advanced: topics", operation_id = "deleteTopic",
     params(TopicPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The topic is removed"))
 )]

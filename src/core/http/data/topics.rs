@@ -30,7 +30,7 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 ///
 /// All nodes list messages in the same order, and stream them live.
 #[utoipa::path(
-    post, path = "/v1/topics/{key}/messages", tag = "topics", operation_id = "postMessage",
+    post, path = "/v1/topics/{key}/messages", tag = "data: topics", operation_id = "postMessage",
     params(TopicPath, IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = MessageBody, example = json!({"author": "ada", "body": "hello"})),
     responses(
@@ -99,7 +99,7 @@ pub(crate) struct MessagesQuery {
 ///
 /// The order is the same on every node.
 #[utoipa::path(
-    get, path = "/v1/topics/{key}/messages", tag = "topics", operation_id = "listMessages",
+    get, path = "/v1/topics/{key}/messages", tag = "data: topics", operation_id = "listMessages",
     params(TopicPath, MessagesQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of messages, in the given order", body = Page<Message>
@@ -140,7 +140,8 @@ pub(crate) fn read_time(text: &str) -> Result<Timestamp, Problem> {
 
 /// Get a message
 #[utoipa::path(
-    get, path = "/v1/topics/{key}/messages/{id}", tag = "topics", operation_id = "getMessage",
+    get, path = "/v1/topics/{key}/messages/{id}", tag = "advanced: topics",
+    operation_id = "getMessage",
     params(TopicPath, MessagePath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
@@ -166,7 +167,7 @@ pub(crate) async fn get(Path(path): Path<(String, String)>, request: ApiRequest)
 
 /// Delete a message
 #[utoipa::path(
-    delete, path = "/v1/topics/{key}/messages/{id}", tag = "topics",
+    delete, path = "/v1/topics/{key}/messages/{id}", tag = "advanced: topics",
     operation_id = "deleteMessage",
     params(TopicPath, MessagePath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The message is deleted"))

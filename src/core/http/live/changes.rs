@@ -64,7 +64,7 @@ pub(crate) struct ChangesQuery {
 /// The list has contacts, counters, key-values, maps and members of sets, and also deletions. A
 /// token is valid for 30 days, on every node, for the same `collection`, `prefix` and `where`.
 #[utoipa::path(
-    get, path = "/v1/changes", tag = "offline", operation_id = "getChanges",
+    get, path = "/v1/changes", tag = "data: sync", operation_id = "getChanges",
     params(ChangesQuery, SessionTokenHeader),
     responses(
         (

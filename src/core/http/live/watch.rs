@@ -54,7 +54,7 @@ pub(crate) struct StreamQuery {
 ///
 /// Sends each message that this node receives, from clients and from other nodes.
 #[utoipa::path(
-    get, path = "/v1/topics/{key}/stream", tag = "live", operation_id = "streamTopic",
+    get, path = "/v1/topics/{key}/stream", tag = "advanced: topics", operation_id = "streamTopic",
     params(TopicPath, StreamQuery, LastEvent),
     responses((
         status = 200,
@@ -161,7 +161,7 @@ impl WatchQuery {
 ///
 /// As server-sent events, or as a WebSocket if the client asks for one.
 #[utoipa::path(
-    get, path = "/v1/watch", tag = "live", operation_id = "watch",
+    get, path = "/v1/watch", tag = "data: sync", operation_id = "watch",
     params(WatchQuery, LastEvent),
     responses(
         (status = 101, description = "A WebSocket. Each change is a text message"),

@@ -38,7 +38,7 @@ pub(crate) type FencingHeaders = CompiledOnce<headers::Fencing>;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct CounterPath {
-    /// The name of the counter: 1 to 1,024 bytes without control characters.
+    /// The name of the counter: 1 to 1,024 bytes without control characters; it may have slashes.
     #[param(example = "visits", min_length = 1, max_length = 1024)]
     key: String,
 }
@@ -98,7 +98,7 @@ pub(crate) struct NumberPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct MapPath {
-    /// The key of the map: 1 to 1,024 bytes.
+    /// The key of the map: 1 to 1,024 bytes; it may have slashes.
     #[param(example = "settings-ada", min_length = 1, max_length = 1024)]
     key: String,
 }
@@ -107,34 +107,16 @@ pub(crate) struct MapPath {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct SchemaPath {
-    /// The prefix of the keys, with each `/` escaped as `%2F`. A `*` stands for one segment.
+    /// The prefix of the keys. A `*` stands for one segment.
     #[param(example = "order-", min_length = 1, max_length = 1016)]
     prefix: String,
-}
-
-/// The field of a map that a path names.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(crate) struct FieldPath {
-    /// The name of the field: at most 1,024 bytes.
-    #[param(example = "theme", min_length = 1, max_length = 1024)]
-    field: String,
-}
-
-/// The field with a number that a path names.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(crate) struct NumberFieldPath {
-    /// The name of the field: at most 1,024 bytes.
-    #[param(example = "visits", min_length = 1, max_length = 1024)]
-    field: String,
 }
 
 /// The set that a path names.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct SetPath {
-    /// The key of the set: 1 to 512 bytes.
+    /// The key of the set: 1 to 512 bytes; it may have slashes.
     #[param(example = "online", min_length = 1, max_length = 512)]
     key: String,
 }

@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode},
     response::Response,
 };
-use grapevine_api::{Counter, SetChange};
+use grapevine_api::{Counter, SetChange, VERSION_HEADER};
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::rfc3339;
 use grapevine_service::{Reply, ServiceError, Tag, message_tag};
@@ -17,6 +17,8 @@ use super::{
 
 /// The header with the time at which a value expires.
 const EXPIRES: &str = "grapevine-expires";
+/// By default, nginx refuses a response with more than 4 KiB of headers.
+const MAX_VERSION_HEADER_BYTES: usize = 2_048;
 
 /// Returns the result of a write of a feature, or `None` if the feature did not make the reply.
 pub type RenderReply = fn(&Reply) -> Result<Option<WriteOutcome>, ServiceError>;
@@ -51,10 +53,13 @@ impl WriteOutcome {
             Reply::Stored { tag, .. } => (None, false, Some(tag.clone())),
             Reply::Number { number, tag, .. } => (Some(to_json(number)?), false, Some(tag.clone())),
             Reply::Map { fields, is_new, .. } => (Some(to_json(fields)?), *is_new, None),
-            Reply::Field { json, is_new } => (Some(to_json(json)?), *is_new, None),
             Reply::FieldNumber(number) => {
-                let tag = Tag::from_json(&number.value)?;
-                (Some(to_json(number)?), false, Some(tag))
+                // The tag of the map would need all its fields.
+                let outcome = Self::new(Some(to_json(number)?), false, None);
+                return Ok(Self {
+                    tag: None,
+                    ..outcome
+                });
             }
             Reply::Set {
                 change,
@@ -132,5 +137,14 @@ pub(crate) fn set_expiry(headers: &mut HeaderMap, expires_ms: Option<u64>) {
 pub(crate) fn set_expires_at(headers: &mut HeaderMap, expires_at: Option<&str>) {
     if let Some(Ok(value)) = expires_at.map(HeaderValue::try_from) {
         headers.insert(EXPIRES, value);
+    }
+}
+
+/// Sets the header with the version for offline edits, unless that is too long for a header.
+pub fn set_version(headers: &mut HeaderMap, version: String) {
+    if version.len() <= MAX_VERSION_HEADER_BYTES
+        && let Ok(value) = HeaderValue::try_from(version)
+    {
+        headers.insert(VERSION_HEADER, value);
     }
 }

@@ -30,8 +30,8 @@ const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
      Grapevine-File-Key, Last-Event-ID, X-Request-Id, Accept, traceparent, tracestate",
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Idempotent-Replayed, \
-     WWW-Authenticate, X-Request-Id, Content-Disposition, Accept-Encoding, Grapevine-Api",
+    "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Grapevine-Version, \
+     Idempotent-Replayed, WWW-Authenticate, X-Request-Id, Content-Disposition, Accept-Encoding, Grapevine-Api",
 );
 /// How long a browser may cache the response to a preflight request, in seconds.
 const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");

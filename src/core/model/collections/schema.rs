@@ -1,4 +1,4 @@
-//! The schema: the code that collections add to the store, for indexes, history and offline edits.
+//! The schema: the code that collections add to the store, for indexes and history.
 //!
 //! The address book passes its hooks in. So the store knows neither vCards nor how names are
 //! sorted.
@@ -8,27 +8,18 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_util::codec::CodecError;
-use serde_json::{Map, Value};
-use uuid::Uuid;
 
 use super::{
     expiry_index,
     item::{self, ItemSummary},
 };
 use crate::{
-    Collection, EntityId, FieldIndex, ReadOperation,
-    collections::index_rules::IndexRules,
-    data::{counter, idempotency, kv, map, set},
+    Collection, EntityId, FieldIndex, collections::index_rules::IndexRules, data::idempotency,
 };
 
 /// Encodes what a change from the first entity to the second replaced. The result is `None` if
 /// users see no difference.
 pub(crate) type EncodeReplaced = fn(&Entity, &Entity) -> Result<Option<Vec<u8>>, CodecError>;
-
-/// Reads the operation of an offline edit: gets its name, the JSON of the edit and the id of the
-/// edit. The result is `None` if the collection has no such operation.
-pub(crate) type ReadOffline =
-    fn(&str, &Map<String, Value>, Uuid) -> Result<Option<ReadOperation>, String>;
 
 /// The code that one collection adds.
 #[derive(Debug)]
@@ -41,19 +32,16 @@ pub struct Hooks {
     pub has_same_rows: Option<fn(&Entity, &Entity) -> bool>,
     /// Computes an entry of an entity's history; `None` for a collection without history.
     pub history: Option<EncodeReplaced>,
-    /// Reads what clients can do offline.
-    pub offline: ReadOffline,
     /// Summarizes the entity with this key at a time in milliseconds; `None` if users see nothing.
     pub summary: fn(&str, &Entity, u64) -> Option<ItemSummary>,
 }
 
 impl Hooks {
-    /// No index, no history and no offline edits.
+    /// No index and no history.
     pub const NONE: Self = Self {
         index: None,
         has_same_rows: None,
         history: None,
-        offline: |_op, _edit, _id| Ok(None),
         summary: |_key, _entity, _now_ms| None,
     };
 }
@@ -80,7 +68,7 @@ impl Schema {
     ];
 
     /// The schema of a node without the address book. It stores and merges contacts like all other
-    /// entities, but has no index, no history and no offline edits for them.
+    /// entities, but has no index and no history for them.
     pub const CORE: &Self = &Self {
         contacts: Hooks::NONE,
     };
@@ -157,28 +145,24 @@ const IDEMPOTENCY_KEYS: Hooks = Hooks {
 
 const COUNTERS: Hooks = Hooks {
     index: Some(expiry_index::COUNTER_RULES),
-    offline: counter::read_operation,
     summary: item::counter,
     ..Hooks::NONE
 };
 
 const KV: Hooks = Hooks {
     index: Some(expiry_index::rules::<{ Collection::Kv as u8 }>()),
-    offline: kv::read_operation,
     summary: item::key_value,
     ..Hooks::NONE
 };
 
 const MAPS: Hooks = Hooks {
     index: Some(expiry_index::rules::<{ Collection::Maps as u8 }>()),
-    offline: map::read_operation,
     summary: item::record,
     ..Hooks::NONE
 };
 
 const SETS: Hooks = Hooks {
     index: Some(expiry_index::SET_RULES),
-    offline: set::read_operation,
     summary: item::set_member,
     ..Hooks::NONE
 };

@@ -1,12 +1,8 @@
 //! Counters: the names of external writers, and offline edits. [`PnCounterView`] has the rest.
 
 use grapevine_crdt::raw::{FieldCell, MAX_WRITER_BYTES, OfflineWrite, PnCounterView};
-use serde_json::{Map, Value};
-use uuid::Uuid;
 
-use crate::{
-    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, offline_edit::text,
-};
+use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation};
 
 pub use grapevine_crdt::raw::Direction;
 
@@ -19,25 +15,7 @@ pub fn is_writer(name: &str) -> bool {
 
 /// An offline edit that adds this amount to a counter.
 #[derive(Debug)]
-struct OfflineCount(i128);
-
-pub(crate) fn read_operation(
-    op: &str,
-    edit: &Map<String, Value>,
-    _id: Uuid,
-) -> Result<Option<ReadOperation>, String> {
-    let direction = match op {
-        "increment" => Direction::Increment,
-        "decrement" => Direction::Decrement,
-        _ => return Ok(None),
-    };
-    let by = edit.get("by").map_or(Some(1), Value::as_u64);
-    let by = by.filter(|by| *by > 0);
-    let by = by.ok_or_else(|| format!("by must be a whole number from 1 to {}", u64::MAX))?;
-    let operation = OfflineCount(direction.signed(by));
-    let key = text(edit, "key")?;
-    Ok(Some(ReadOperation::new(operation, key, &["by"])))
-}
+pub struct OfflineCount(pub i128);
 
 impl OfflineOperation for OfflineCount {
     fn decide(

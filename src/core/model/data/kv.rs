@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::number::{added, read_number};
 
-pub(crate) use offline::read_operation;
-
 pub use super::number::AddError;
 pub use offline::{kv_json, offline_operation};
 

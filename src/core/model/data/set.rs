@@ -27,8 +27,7 @@ use crate::{
     data::register::marker,
 };
 
-pub(crate) use offline::read_operation;
-
+pub use offline::{offline_addition, offline_removal};
 pub use state::SetState;
 
 /// The maximum length of the key of a set, in bytes.

@@ -3,8 +3,6 @@
 //! A node takes a known id for a repeated edit. Without this, a user who learns one id of a
 //! colleague could send the following ones first, and the colleague's edits would be skipped.
 
-use std::borrow::Cow;
-
 use grapevine_model::GrantId;
 use serde_json::Value;
 use uuid::{Builder, Uuid, Version};
@@ -16,9 +14,9 @@ const CLIENT_BYTES: usize = 10;
 
 /// Returns `edit` with the ids under which nodes know it. Clients with access tokens share their
 /// ids, because such a client may come back with another token. No response shows them to others.
-pub(super) fn with_user_ids<'e>(caller: &Caller, edit: &'e Value) -> Cow<'e, Value> {
+pub(super) fn with_user_ids(caller: &Caller, edit: &Value) -> Value {
     let Some(GrantId::User(user)) = caller.user_id() else {
-        return Cow::Borrowed(edit);
+        return edit.clone();
     };
     let mut edit = edit.clone();
     for name in ["id", "follows"] {
@@ -28,7 +26,7 @@ pub(super) fn with_user_ids<'e>(caller: &Caller, edit: &'e Value) -> Cow<'e, Val
             *text = user_edit_id(user, id).to_string();
         }
     }
-    Cow::Owned(edit)
+    edit
 }
 
 fn user_edit_id(user: u128, id: Uuid) -> Uuid {

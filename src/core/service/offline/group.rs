@@ -3,14 +3,19 @@
 //! A group is a transaction of offline edits. Each part merges by its own rules, and has its own
 //! protection against repeats. So a group leaves no record, and replication knows nothing of it.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
-use grapevine_model::{EditOutcome, OfflineEdit, file};
+use grapevine_model::{EditOutcome, file};
 use serde_json::Value;
 
+use super::ParsedEdit;
 use crate::{
     ServiceError,
-    write::{CommandWriter, Reply, Write},
+    write::{Command, CommandWriter, Reply, Write},
 };
 
 /// The maximum size in bytes of later edits in the results of one call. Further ones are left out,
@@ -43,7 +48,7 @@ pub(super) fn unit_ranges(given: &[Value]) -> Vec<Range<usize>> {
 }
 
 /// Refuses all edits of each group that has a refused edit, or that breaks a rule for groups.
-pub(super) fn refuse_invalid_groups(given: &[Value], edits: &mut [Result<OfflineEdit, String>]) {
+pub(super) fn refuse_invalid_groups(given: &[Value], edits: &mut [ParsedEdit]) {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for range in unit_ranges(given) {
         let first = &given[range.start];
@@ -66,13 +71,13 @@ pub(super) fn refuse_invalid_groups(given: &[Value], edits: &mut [Result<Offline
     }
 }
 
-fn first_refusal(group: &[Result<OfflineEdit, String>]) -> Option<String> {
+fn first_refusal(group: &[ParsedEdit]) -> Option<String> {
     group
         .iter()
         .enumerate()
         .find_map(|(index, edit)| match edit {
-            Ok(OfflineEdit { target, .. }) => {
-                let is_file = file::is_part(target);
+            Ok(parts) => {
+                let is_file = parts.iter().any(|(edit, _)| file::is_part(&edit.target));
                 is_file.then(|| group_reason(index, "a group cannot have parts of files"))
             }
             Err(reason) => Some(group_reason(index, reason)),
@@ -97,7 +102,13 @@ pub(crate) fn run_group(
     let mut replies = Vec::with_capacity(parts.len());
     let mut later_bytes = 0;
     writer.is_in_transaction = true;
-    for (index, part) in parts.into_iter().enumerate() {
+    let mut ids = BTreeSet::new();
+    for part in parts {
+        // An edit of a set has one part for each member.
+        if let Command::Offline(command) = &part.command {
+            ids.insert(command.edit.id);
+        }
+        let index = ids.len().saturating_sub(1);
         if writer.batch.commit_bytes() > max_commit_bytes {
             let detail = "the group changes too much data for one commit; split it";
             return Err(ServiceError::too_large(None, detail));

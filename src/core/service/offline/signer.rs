@@ -5,6 +5,7 @@
 //! these writes. Without it, an edit cancels only the writes that its node has.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, EntityVersion};
 use grapevine_secret::{Keyring, SecretKeys};
 use serde_json::Value;
@@ -16,11 +17,19 @@ type Signature = [u8; EntityVersion::SIGNATURE_BYTES];
 
 /// Signs with the current cluster secret, and verifies with each accepted one. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct VersionSigner(Keyring);
+pub struct VersionSigner(Keyring);
 
 impl VersionSigner {
     pub(crate) const fn new(keyring: Keyring) -> Self {
         Self(keyring)
+    }
+
+    /// Returns the version of `entity` that a client needs for an offline edit.
+    #[must_use]
+    pub fn version(&self, id: &EntityId, entity: &Entity) -> String {
+        let mut version = EntityVersion::from_entity(entity).to_text();
+        self.sign(id, &mut version);
+        version
     }
 
     /// Adds the signature to the text of a version of `id`. Edits of other collections than

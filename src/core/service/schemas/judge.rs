@@ -188,7 +188,7 @@ impl<'a> JudgedWrite<'a> {
         }
         let is_removal = self
             .offline
-            .is_some_and(|facts| facts.json["op"] == "remove");
+            .is_some_and(|facts| facts.json["op"] == "delete");
         let reason = if is_removal || (self.before.is_some() && !self.remains) {
             "cannot be deleted by a user"
         } else if cells.iter().any(|cell| cell.field.is_lifetimes()) {

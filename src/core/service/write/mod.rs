@@ -21,6 +21,7 @@ mod commit;
 pub(crate) mod concern;
 mod encoding;
 mod feature_command;
+pub mod grammar;
 mod hint;
 pub(crate) mod idempotency;
 pub(crate) mod map_fields;

@@ -72,13 +72,6 @@ pub enum Reply {
         /// True if the write created the map.
         is_new: bool,
     },
-    /// The value of a field after the write.
-    Field {
-        /// The value.
-        json: serde_json::Value,
-        /// True if the write created the field.
-        is_new: bool,
-    },
     /// The number in a field after the write.
     FieldNumber(FieldNumber),
     /// The change of a set.
@@ -184,7 +177,6 @@ impl Reply {
         match self {
             Self::Message(message) => message.author.len() + message.body.len(),
             Self::Map { fields, .. } => fields.bytes(),
-            Self::Field { json, .. } => json.to_string().len(),
             Self::Feature(reply) => reply.bytes(),
             Self::Transaction(replies) => replies.iter().map(Self::bytes).sum(),
             Self::Merged { outcome, .. } => outcome

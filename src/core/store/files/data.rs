@@ -22,7 +22,6 @@ pub(crate) mod write_back;
 use std::{
     collections::BTreeSet,
     ops::Bound,
-    path::Path,
     sync::{Arc, Weak},
 };
 
@@ -315,16 +314,6 @@ impl Data {
     pub(crate) fn compact(&mut self) -> Result<(), StoreError> {
         self.database.compact()?;
         Ok(())
-    }
-
-    /// Returns the free share of the file in percent.
-    pub(crate) fn free_percent(&self, path: &Path) -> Result<u64, StoreError> {
-        let transaction = self.begin()?;
-        let stats = transaction.stats()?;
-        transaction.abort()?;
-        let used = stats.allocated_pages() * stats.page_size() as u64;
-        let size = std::fs::metadata(path).map_or(0, |file| file.len());
-        Ok(size.saturating_sub(used) * 100 / size.max(1))
     }
 
     /// Returns true if the file can still be written to. After an error, redb refuses writes until

@@ -30,9 +30,6 @@ pub const STORE_FILES: [&str; 2] = [DATA, WAL];
 /// and the next one waits.
 const FULLEST_PERCENT: usize = 200;
 
-/// With `compact_at_start`, a start compacts `data.redb` if a greater share of it is free.
-const COMPACT_ABOVE_FREE_PERCENT: u64 = 50;
-
 /// redb checks its whole tree whenever a `data.redb` of at most this size is opened. For a larger
 /// file, that would delay each start by seconds.
 const MAX_CHECKED_BYTES: u64 = 512 * 1024 * 1024;
@@ -121,7 +118,6 @@ impl Opener {
     pub(crate) fn start(&self) -> Result<(Files, ReplayedState), StoreError> {
         let attempt = || {
             let mut files = self.open()?;
-            self.compact_if_configured(&mut files)?;
             let replayed = self.replay(&mut files)?;
             Ok((files, replayed))
         };
@@ -235,20 +231,6 @@ impl Opener {
             live: LiveData::new(active, view, state, mark, applied),
             base,
         })
-    }
-
-    /// Compacts `data.redb` if the options ask for it and more than half of the file is free.
-    fn compact_if_configured(&self, files: &mut Files) -> Result<(), StoreError> {
-        if !self.options.compact_at_start {
-            return Ok(());
-        }
-        let path = self.options.directory.join(DATA);
-        let free_percent = files.data.free_percent(&path)?;
-        if free_percent > COMPACT_ABOVE_FREE_PERCENT {
-            tracing::info!(free_percent, "compacting data.redb");
-            files.data.compact()?;
-        }
-        Ok(())
     }
 
     pub(crate) fn open_wal(&self, new_store_id: Option<Uuid>) -> Result<Wal, StoreError> {

@@ -12,8 +12,8 @@ use super::fixture::{
 };
 use super::schema::SCHEMA;
 use crate::{
-    DeltaBudget, Outcome, Store, StoreError, StoreOptions, Table, WriteError, compact, indexed,
-    read_delta, repair_clock, verify,
+    DeltaBudget, Outcome, Store, StoreError, Table, WriteError, compact, indexed, read_delta,
+    repair_clock, verify,
 };
 
 fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
@@ -178,11 +178,7 @@ async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
     assert!(compacted.after < raw / 2, "{compacted:?}, {sizes:?}");
     assert!(compacted.after <= compacted.before);
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let compact_options = StoreOptions {
-        compact_at_start: true,
-        ..options(directory.path())
-    };
-    let store = open(compact_options)?;
+    let store = open(options(directory.path()))?;
     put(&store, "k", b"v").await?;
     assert_eq!(get(&store.snapshot(), "k"), Some(b"v".to_vec()));
     store.close().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use grapevine_contacts_model::{
     Change, ContactDraft, ContactVersion, Creation, IndexList, NewPhoto, PhotoContent, WriteStamp,
-    card_data, cards::rename_group, conflicts, edits, history, offline_patch, photo, read_contact,
+    card_data, cards::rename_group, conflicts, edits, history, offline, photo, read_contact,
     trash::is_deleted_group, with_visible_ids,
 };
 use grapevine_crdt::raw::{Entity, FieldCell};
@@ -103,7 +103,9 @@ impl FeatureCommand for ContactCommand {
             Self::Put(draft) => ciborium::Value::serialized(draft)
                 .ok()
                 .map(HintedChange::Upsert),
-            Self::Patch(patch) => offline_patch(patch).map(|_| HintedChange::Patch(patch.clone())),
+            Self::Patch(patch) => {
+                offline::hinted_patch(patch).map(|_| HintedChange::Patch(patch.clone()))
+            }
             _ => None,
         }
     }

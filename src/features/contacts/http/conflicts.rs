@@ -17,7 +17,8 @@ use crate::ContactCommand;
 ///
 /// A conflict is a value that lost a merge and that the writer of the winning value had not seen.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/conflicts", tag = "conflicts", operation_id = "listConflicts",
+    get, path = "/v1/contacts/{id}/conflicts", tag = "advanced: conflicts",
+    operation_id = "listConflicts",
     params(ContactPath, PageQuery, SessionTokenHeader),
     responses(
         (status = 200, description = "A page", body = Page<Conflict>),
@@ -30,7 +31,7 @@ pub(crate) async fn list(Path(id): Path<String>, request: ApiRequest<PageQuery>)
 
 /// Show the conflicting value in place of the current one
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/conflicts/{conflict}/choose", tag = "conflicts",
+    post, path = "/v1/contacts/{id}/conflicts/{conflict}/choose", tag = "data: conflicts",
     operation_id = "chooseConflict",
     params(ContactPath, ConflictPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),
@@ -54,7 +55,7 @@ pub(crate) async fn choose(
 ///
 /// The current value stays.
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/conflicts/{conflict}/dismiss", tag = "conflicts",
+    post, path = "/v1/contacts/{id}/conflicts/{conflict}/dismiss", tag = "data: conflicts",
     operation_id = "dismissConflict",
     params(ContactPath, ConflictPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = Option<Nothing>),

@@ -7,7 +7,10 @@ use grapevine_api::{Contact, ContactBody, Nothing};
 use grapevine_contacts_model::{ContactDraft, contact_key};
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
-    request::{ApiRequest, ApiResult, Path, idempotency, read_response, to_json, with_location},
+    request::{
+        ApiRequest, ApiResult, Path, idempotency, outcome::set_version, read_response, to_json,
+        with_location,
+    },
 };
 use grapevine_model::{Collection, EntityId, Role};
 use grapevine_service::{Preconditions, ServiceError};
@@ -36,7 +39,7 @@ pub(super) struct ContactPath {
 ///
 /// The server chooses the id.
 #[utoipa::path(
-    post, path = "/v1/contacts", tag = "contacts", operation_id = "createContact",
+    post, path = "/v1/contacts", tag = "data: contacts", operation_id = "createContact",
     params(IdempotencyKeyHeader, SessionTokenHeader),
     request_body(content = ContactBody, example = json!(example_body())),
     responses(
@@ -75,11 +78,12 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
 
 /// Get a contact
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "getContact",
+    get, path = "/v1/contacts/{id}", tag = "data: contacts", operation_id = "getContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses(
         (
             status = 200, description = "The contact", body = Contact,
+            headers(("Grapevine-Version" = String)),
             example = json!(example_contact())
         ),
         (status = 404, description = "")
@@ -93,7 +97,10 @@ pub(crate) async fn get(
     let id = contact_id(&id)?;
     let preconditions = request.preconditions()?;
     let contact = contacts.contact(&request.caller, &request.session, &id);
-    read_response(&preconditions, &contact.await?)
+    let contact = contact.await?;
+    let mut response = read_response(&preconditions, &contact)?;
+    set_version(response.headers_mut(), contact.version);
+    Ok(response)
 }
 
 /// Replace or create a contact
@@ -101,7 +108,7 @@ pub(crate) async fn get(
 /// Phone numbers and other entries keep their ids. The photo, and the data kept from an imported
 /// vCard, stay.
 #[utoipa::path(
-    put, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "putContact",
+    put, path = "/v1/contacts/{id}", tag = "data: contacts", operation_id = "putContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content = ContactBody, example = json!(example_body())),
     responses(
@@ -124,7 +131,7 @@ pub(crate) async fn put(Path(id): Path<String>, mut request: ApiRequest) -> ApiR
 /// Send `"photo": null` to remove the photo. An array replaces a whole list, such as `phones`.
 /// An object adds, changes or removes single entries by their ids.
 #[utoipa::path(
-    patch, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "patchContact",
+    patch, path = "/v1/contacts/{id}", tag = "data: contacts", operation_id = "patchContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     request_body(content(
         (ContactBody = "application/json", example = json!(example_patch())),
@@ -150,7 +157,7 @@ pub(crate) async fn patch(Path(id): Path<String>, mut request: ApiRequest) -> Ap
 /// An edit on another node that this node has not seen brings the contact back; its field `revived`
 /// is then true.
 #[utoipa::path(
-    delete, path = "/v1/contacts/{id}", tag = "contacts", operation_id = "deleteContact",
+    delete, path = "/v1/contacts/{id}", tag = "data: contacts", operation_id = "deleteContact",
     params(ContactPath, ConditionalHeaders, SessionTokenHeader),
     responses((status = 204, description = "The contact is removed"))
 )]

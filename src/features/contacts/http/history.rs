@@ -38,7 +38,8 @@ pub(crate) struct HistoryQuery {
 /// values of the fields. The settings `contact_history_versions` and `contact_history_age_s` limit
 /// it. The creation of the contact is not listed.
 #[utoipa::path(
-    get, path = "/v1/contacts/{id}/history", tag = "address book", operation_id = "getContactHistory",
+    get, path = "/v1/contacts/{id}/history", tag = "address book",
+    operation_id = "getContactHistory",
     params(ContactPath, HistoryQuery, SessionTokenHeader),
     responses(
         (

@@ -85,7 +85,7 @@ pub(crate) struct ContactsQuery {
 /// Without a search, the list is sorted by name, in the order of the reader's language. A search
 /// finds the beginnings of words and numbers, and ignores case and accents.
 #[utoipa::path(
-    get, path = "/v1/contacts", tag = "contacts", operation_id = "listContacts",
+    get, path = "/v1/contacts", tag = "data: contacts", operation_id = "listContacts",
     params(ContactsQuery, SessionTokenHeader),
     responses((
         status = 200, description = "A page of contacts, with the requested fields",

@@ -19,7 +19,8 @@ use crate::{ContactCommand, Contacts};
 ///
 /// The other contact is removed, on all nodes.
 #[utoipa::path(
-    post, path = "/v1/contacts/{id}/merge/{other}", tag = "address book", operation_id = "mergeContact",
+    post, path = "/v1/contacts/{id}/merge/{other}", tag = "address book",
+    operation_id = "mergeContact",
     params(
         ContactPath,
         (

@@ -15,6 +15,6 @@ mod photo;
 mod routes;
 mod summary;
 mod trash;
-mod writes;
+pub(crate) mod writes;
 
 pub use routes::routes;

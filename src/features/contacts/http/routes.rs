@@ -21,14 +21,14 @@ use grapevine_model::FeatureName;
 
 const TAGS: &[OperationTag] = &[
     OperationTag {
-        name: "contacts",
+        name: "data: contacts",
         description: "People, whose fields merge one by one",
-        before: "conflicts",
+        before: "data: sync",
     },
     OperationTag {
         name: "address book",
         description: "Photos, import and export, duplicates, history and the trash",
-        before: "admin: cluster",
+        before: "admin: schemas",
     },
 ];
 
@@ -131,6 +131,13 @@ fn describe_contact_patch(operation: &mut Value, schemas: &mut Value) {
         let property = &mut schema["properties"][list];
         *property = json!({"oneOf": [property.take(), by_id]});
     }
+    let by_name = json!({
+        "type": "object",
+        "description": "True enters the group with this name. False and null leave it.",
+        "additionalProperties": {"type": ["boolean", "null"]},
+    });
+    let groups = &mut schema["properties"]["groups"];
+    *groups = json!({"oneOf": [groups.take(), by_name]});
     let contents = operation["requestBody"]["content"].as_object_mut();
     for content in contents.into_iter().flat_map(Map::values_mut) {
         content["schema"] = reference("ContactPatch");

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{
     contact::read_contact,
-    editing::{conflicts::conflicts, offline::read_operation},
+    editing::conflicts::conflicts,
     search::{
         fold,
         index::{IndexRow, contact_rows, has_same_rows},
@@ -26,7 +26,6 @@ pub const SCHEMA: &Schema = &Schema {
         }),
         has_same_rows: Some(has_same_rows),
         history: Some(replaced),
-        offline: read_operation,
         summary,
     },
 };

@@ -31,7 +31,7 @@ pub use editing::draft::ContactDraft;
 pub use editing::edits;
 pub use editing::edits::{Change, Creation, WriteStamp};
 pub use editing::merge::{has_merged, is_alias, merge_into, release_merged, unmerge};
-pub use editing::offline::{offline_creation, offline_patch, offline_upsert};
+pub use editing::offline;
 pub use fields::card_data;
 pub use fields::entries::{trim_conflicts, with_visible_ids};
 pub use fields::membership;

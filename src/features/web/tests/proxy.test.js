@@ -65,7 +65,7 @@ test("the page edits a contact, names its CardDAV address, and opens without a n
 });
 
 test("the page of the API description and client.js find their node", async () => {
-  const { page, context, errors } = await visit(browser, `${url}/docs#/admin:%20health/ping`);
+  const { page, context, errors } = await visit(browser, `${url}/docs?urls.primaryName=admin#/admin:%20health/ping`);
   page.setDefaultTimeout(60_000);
   await page.locator(".try-out__btn").click();
   await Promise.all([page.waitForResponse(`${url}/ping`), page.locator("button.execute").click()]);

@@ -52,7 +52,7 @@ async fn check_refusals_and_repeats(site: &Site) {
         (put(site, "bob/{a}", 1), "rejected"),
         (site.edit("kv", "rename", "ann/{a}"), "rejected"),
         (put(site, &part, 1), "rejected"),
-        (site.edit("maps", "remove", "ann/{a}old"), "rejected"),
+        (site.edit("maps", "delete", "ann/{a}old"), "rejected"),
         (with(put(site, "ann/{a}", 1), "at", 1_000), "too_old"),
         (put(site, "ann/{a}", 20 * KIB), "over_quota"),
     ] {

@@ -25,6 +25,8 @@ const ROUNDS: usize = 2;
 enum Request {
     /// The method, the end of the path, and the body.
     Online(&'static str, &'static str, Value),
+    /// One write of a batch.
+    Batch(Value),
     /// The edit, and the node on which its version was read. Without one, it is invented.
     Offline(Value, Option<usize>),
 }
@@ -50,21 +52,21 @@ fn request() -> impl Strategy<Value = Request> {
         json!([["approved"]]),
     ]);
     let edit = prop_oneof![
-        1 => Just(json!({"op": "remove"})),
+        1 => Just(json!({"op": "delete"})),
         3 => fields().prop_map(|fields| json!({"op": "put", "fields": fields})),
         3 => (fields(), creates)
             .prop_map(|(patch, paths)| json!({"op": "patch", "patch": patch, "creates": paths})),
     ];
-    let without_body = select(vec![
-        ("DELETE", ""),
-        ("DELETE", "/fields/status"),
-        ("DELETE", "/fields/approved"),
-        ("POST", "/fields/approved/increment"),
-        ("POST", "/fields/hours/increment?ttl=1h"),
+    let write = select(vec![
+        json!({"op": "delete"}),
+        json!({"op": "patch", "patch": {"status": null}}),
+        json!({"op": "patch", "patch": {"approved": null}}),
+        json!({"op": "increment", "field": "approved"}),
+        json!({"op": "increment", "field": "hours", "ttl": "1h"}),
     ]);
     let with_body = select(vec![("PUT", ""), ("PATCH", ""), ("PUT", "?ttl=1h")]);
     prop_oneof![
-        1 => without_body.prop_map(|(method, path)| Request::Online(method, path, Value::Null)),
+        1 => write.prop_map(Request::Batch),
         2 => (with_body, fields())
             .prop_map(|((method, path), body)| Request::Online(method, path, body)),
         4 => (edit, select(vec![None, Some(0), Some(1)]))
@@ -127,6 +129,15 @@ async fn no_requests_of_users_change_or_hide_a_read_only_field() {
                             users[node].request(method, &format!("{path}{suffix}"), &body);
                         let status = send(request).await.status();
                         assert!(status.is_success() || [409, 422].contains(&status.as_u16()));
+                    }
+                    Request::Batch(mut write) => {
+                        write["collection"] = json!("maps");
+                        write["key"] = json!(key);
+                        let batch = users[node]
+                            .call("POST", "/v1/batch", json!({"writes": [write]}), 200)
+                            .await;
+                        let status = batch["results"][0]["status"].as_u64();
+                        assert!(matches!(status, Some(200..300 | 409 | 422)), "{batch}");
                     }
                     Request::Offline(mut edit, source) => {
                         edit["version"] = match source {

@@ -239,8 +239,12 @@ async fn compare_query_with_scan(node: &TestNode, rng: &mut Rng) -> TestResult {
     let filter = if order.is_some() && rng.random_bool(0.5) {
         json!({})
     } else {
-        let operator = pick(rng, &["eq", "eq", "ne", "lt", "lte", "gt", "gte"]);
-        json!({pick(rng, &FIELDS): {operator: scalar(rng)}})
+        let operator = pick(rng, &["eq", "eq", "ne", "lt", "lte", "gt", "gte", "in"]);
+        let mut value = scalar(rng);
+        if operator == "in" {
+            value = json!([value, scalar(rng), scalar(rng)]);
+        }
+        json!({pick(rng, &FIELDS): {operator: value}})
     }
     .to_string();
     let conditions = FieldFilter::parse(&filter)?;

@@ -44,7 +44,8 @@ import { parseWhere } from "./where.js";
  *   hold. Unlike `filter`, they can use an index.
  * @property {(record: Stored<T>) => unknown} [filter]
  * @property {FieldPath<Stored<T>> | ((one: Stored<T>, other: Stored<T>) => number)} [order]
- *   A field, or a function as for `sort`. The id decides between equal records.
+ *   A field, or a function as for `sort`. The texts of a field are sorted with `Intl.Collator`. The
+ *   id decides between equal records.
  * @property {boolean} [descending]
  * @property {number} [limit]
  */
@@ -220,7 +221,7 @@ export class Collection {
 
   /** @param {string} id @param {Doc<T>} [read] The default is the last reading. */
   async delete(id, read) {
-    return this.#write(id, { op: "remove" }, this.#reading(id, read));
+    return this.#write(id, { op: "delete" }, this.#reading(id, read));
   }
 
   /**
@@ -294,7 +295,7 @@ export class Collection {
     return {
       put: (...args) => collect(collection.#putEdit(args)),
       update: (id, patch, read) => collect(collection.#updateEdit(id, patch, read)),
-      delete: (id, read) => collect([id, { op: "remove" }, collection.#reading(id, read)]),
+      delete: (id, read) => collect([id, { op: "delete" }, collection.#reading(id, read)]),
       settle: () => collection.#settle(),
     };
   }

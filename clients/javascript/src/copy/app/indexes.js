@@ -64,7 +64,7 @@ export class Indexes {
       this.#paths.find((ours) =>
         conditions.some(({ path, operator }) => path === ours && operators.includes(operator)),
       );
-    return first("eq") ?? first("lt", "lte", "gt", "gte");
+    return first("eq") ?? first("in") ?? first("lt", "lte", "gt", "gte");
   }
 
   /**
@@ -80,7 +80,7 @@ export class Indexes {
     if (!index || !isComplete(index)) return entities.list(prefixRange("maps", this.#prefix));
     const edited = [...new Set(edits.map(({ key }) => key))];
     const rows = await Promise.all([
-      entities.list({ ...termRange(index, conditions), index: "terms" }),
+      ...termRanges(index, conditions).map((range) => entities.list({ ...range, index: "terms" })),
       ...edited.map((key) => entities.get(["maps", key])),
     ]);
     return rows.flat().filter(Boolean);
@@ -143,16 +143,20 @@ const isCurrent = (index) =>
  * @param {Index} index
  * @param {Condition[]} conditions
  */
-function termRange(index, conditions) {
+function termRanges(index, conditions) {
   const bound = (/** @type {string[]} */ ...operators) =>
     conditions.find(({ path, operator }) => path === index.path && operators.includes(operator));
-  const min = bound("eq") ?? bound("gt", "gte");
-  let max = bound("eq") ?? bound("lt", "lte");
+  const listed = bound("eq") ?? bound("in");
+  if (listed) return [listed.value].flat().map((value) => rangeOf(...termOf(index, value)));
+  const min = bound("gt", "gte");
+  let max = bound("lt", "lte");
   // Nothing matches such bounds, and the storage would refuse them.
   if (min && max && compareValues(min.value, max.value) > 0) max = min;
   const wholeType = termOf(index, (min ?? max)?.value).slice(0, -1);
-  return {
-    from: min ? termOf(index, min.value) : wholeType,
-    to: rangeOf(...(max ? termOf(index, max.value) : wholeType)).to,
-  };
+  return [
+    {
+      from: min ? termOf(index, min.value) : wholeType,
+      to: rangeOf(...(max ? termOf(index, max.value) : wholeType)).to,
+    },
+  ];
 }

@@ -70,7 +70,7 @@ export class Live {
 
 /** @param {string} key @param {number} by It may be negative. */
 export function countEdit(key, by) {
-  return { collection: "counters", key, op: by < 0 ? "decrement" : "increment", by: Math.abs(by) };
+  return { collection: "counters", key, op: "increment", by };
 }
 
 /**

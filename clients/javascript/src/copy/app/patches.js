@@ -26,13 +26,13 @@ export function diff(before, after) {
 }
 
 /**
- * Returns the fields of a `put` that stores `fields` as they are, also `null`.
+ * Returns the fields of a `put` that stores `fields` as they are.
  * @param {object} fields
  * @returns {Fields}
  */
 export function literalFields(fields) {
   const entries = Object.entries(fields).map(([name, value]) => {
-    const isSpecial = value === null || (isObject(value) && !isMergeable(value));
+    const isSpecial = isObject(value) && !isMergeable(value);
     return [name, isSpecial ? { $replace: value } : value];
   });
   return Object.fromEntries(entries);

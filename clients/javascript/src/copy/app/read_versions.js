@@ -38,7 +38,7 @@ export class ReadVersions {
   seenBy({ collection, key, op, patch }) {
     if (collection !== "maps" && collection !== "contacts") return undefined;
     const known = this.#versions.get(`${collection} ${key}`);
-    const isQuick = op === "remove" || (op === "patch" && isClick(patch));
+    const isQuick = op === "delete" || (op === "patch" && isClick(patch));
     if (isQuick) return known && { version: known.last };
     return { version: known?.first };
   }

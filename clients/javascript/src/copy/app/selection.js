@@ -8,6 +8,14 @@ import { compareValues, matches } from "./where.js";
 /** @import { Row } from "./record_cache.js" */
 /** @import { Condition } from "./where.js" */
 
+const collator = new Intl.Collator();
+
+/** Sorts texts as the language of the device does. @param {unknown} one @param {unknown} other */
+function compareForPeople(one, other) {
+  const areTexts = typeof one === "string" && typeof other === "string";
+  return areTexts ? collator.compare(one, other) : compareValues(one, other);
+}
+
 /** @template T */
 export class Selection {
   /** @type {Row[]} */
@@ -24,7 +32,8 @@ export class Selection {
     const compare =
       typeof order === "function"
         ? (one, other) => this.#compareWith(order, one, other)
-        : (one, other) => (order ? compareValues(valueAt(one, order), valueAt(other, order)) : 0);
+        : (one, other) =>
+            order ? compareForPeople(valueAt(one, order), valueAt(other, order)) : 0;
     const sign = descending ? -1 : 1;
     this.#matches = (/** @type {Row} */ row) =>
       matches(conditions, row.view) && (!filter || this.#attempt(() => filter(record(row))));

@@ -71,12 +71,11 @@ function restoringOperation(collection, ours, theirs) {
       );
     }
     case "sets":
-      return !theirs && { op: "add", member: ours.member };
+      return !theirs && { op: "patch", patch: { add: [ours.member] } };
     case "counters": {
       // A counter has no version. Most only rise, so a lower value counts as older.
       const by = Number(BigInt(ours.value) - BigInt(theirs?.value ?? 0));
-      if (by > 0) return { op: "increment", by };
-      return by < 0 && !theirs && { op: "decrement", by: -by };
+      return (by > 0 || (by < 0 && !theirs)) && { op: "increment", by };
     }
     default: {
       if (!theirs) return { op: "create", contact: contactDraft(ours) };

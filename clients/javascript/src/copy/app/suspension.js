@@ -98,7 +98,7 @@ function joinAll(edits) {
 
 /** @param {PendingEdit} first @param {PendingEdit} second @returns {PendingEdit | undefined} */
 function join(first, second) {
-  if (second.op === "put") return second;
+  if (second.op === "put" && second.collection !== "contacts") return second;
   const { patch, creates, ...rest } = second;
   if (second.collection !== "maps" || creates?.some((path) => path.length === 0)) return undefined;
   // With the newer version, the first edit would replace values that the person had not seen.
@@ -110,9 +110,9 @@ function join(first, second) {
   const patched = /** @type {object} */ (mergePatch(putFields(first.fields), patch));
   const fields = Object.entries(patched).map(([name, value]) => [
     name,
-    value === null || literal(value) !== value ? { $replace: value } : value,
+    literal(value) !== value ? { $replace: value } : value,
   ]);
-  if (fields.length === 0) return { ...edit, op: "remove" };
+  if (fields.length === 0) return { ...edit, op: "delete" };
   return { ...edit, op: "put", fields: Object.fromEntries(fields) };
 }
 

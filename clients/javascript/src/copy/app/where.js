@@ -6,18 +6,31 @@ import { isObject } from "../edits.js";
 import { typeRank, valueAt } from "../rows.js";
 
 /** @typedef {string | number | bigint | boolean | null} Scalar */
-/** @typedef {"eq" | "ne" | "lt" | "lte" | "gt" | "gte"} Operator */
-/** @typedef {Scalar | Partial<Record<Operator, Scalar>>} Comparison A plain value means `eq`. */
-/** @typedef {{ path: string, operator: Operator, value: Scalar }} Condition */
+/** @typedef {"eq" | "ne" | "lt" | "lte" | "gt" | "gte" | "contains"} Operator */
+/**
+ * @typedef {Scalar | Partial<Record<Operator, Scalar> & { in: readonly Scalar[] }>} Comparison A plain
+ *   value means `eq`.
+ */
+/** @typedef {{ path: string, operator: Operator | "in", value: Scalar | Scalar[] }} Condition */
 
-/** @type {Record<Operator, (order: number) => boolean>} */
+/** Values of different types have no order. @param {unknown} one @param {unknown} other */
+const order = (one, other) =>
+  typeRank(one) === typeRank(other) ? compareValues(one, other) : Number.NaN;
+
+/** @param {unknown} list @param {unknown} value */
+const contains = (list, value) =>
+  Array.isArray(list) && list.some((item) => order(item, value) === 0);
+
+/** @type {Record<Condition["operator"], (actual: unknown, value: unknown) => boolean>} */
 const OPERATORS = {
-  eq: (order) => order === 0,
-  ne: (order) => order !== 0,
-  lt: (order) => order < 0,
-  lte: (order) => order <= 0,
-  gt: (order) => order > 0,
-  gte: (order) => order >= 0,
+  eq: (actual, value) => order(actual, value) === 0,
+  ne: (actual, value) => order(actual, value) !== 0,
+  lt: (actual, value) => order(actual, value) < 0,
+  lte: (actual, value) => order(actual, value) <= 0,
+  gt: (actual, value) => order(actual, value) > 0,
+  gte: (actual, value) => order(actual, value) >= 0,
+  in: (actual, values) => contains(values, actual),
+  contains,
 };
 
 /** `<` compares UTF-16, where an emoji is below U+FFFF. @param {string} one @param {string} other */
@@ -50,10 +63,12 @@ export function parseWhere(where = {}) {
     return Object.entries(hasOperators ? given : { eq: given }).map(([operator, value]) => {
       if (!Object.hasOwn(OPERATORS, operator))
         throw new TypeError(
-          `where.${path} has no operator ${operator}: use eq, ne, lt, lte, gt or gte, ` +
+          `where.${path} has no operator ${operator}: use eq, ne, lt, lte, gt, gte, in or contains, ` +
             `or the path "${path}.${operator}" for a nested field`,
         );
-      if (!isScalar(value))
+      const values = operator === "in" ? value : [value];
+      if (!Array.isArray(values)) throw new TypeError(`where.${path}.in needs a list`);
+      if (!values.every(isScalar))
         throw new TypeError(`where.${path} needs a string, a finite number, a boolean or null`);
       return /** @type {Condition} */ ({ path, operator, value });
     });
@@ -62,9 +77,7 @@ export function parseWhere(where = {}) {
 
 /** Only `ne` matches values of another type. @param {Condition[]} conditions @param {unknown} record */
 export function matches(conditions, record) {
-  return conditions.every(({ path, operator, value }) => {
-    const actual = valueAt(record, path);
-    if (typeRank(actual) !== typeRank(value)) return operator === "ne";
-    return OPERATORS[operator](compareValues(actual, value));
-  });
+  return conditions.every(({ path, operator, value }) =>
+    OPERATORS[operator](valueAt(record, path), value),
+  );
 }

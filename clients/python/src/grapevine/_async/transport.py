@@ -95,7 +95,9 @@ class Transport:
     async def send_to(
         self, index: int, method: str, url: str, *, stream: bool = False, **options: Any
     ) -> httpx.Response:
-        """Makes one attempt. `options` are those of httpx."""
+        """Makes one attempt. `options` are those of httpx, but `json` may be a function."""
+        if callable(options.get("json")):
+            options["json"] = options["json"]()
         index %= len(self.nodes)
         node, session = self.nodes[index], self.sessions.current
         query = options.pop("params", {})

@@ -5,20 +5,31 @@ import json
 import os
 import socket
 import ssl
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
 import httpx
 
-from .._batch import Write, accepts_idempotency_key, is_idempotent
-from .._error import GrapevineError, check_batch
+from .._batch import Edit, Write, accepts_idempotency_key, is_idempotent, now_ms
+from .._error import GrapevineError, check_batch, check_merge
 from .collections import Contacts, Counters, KeyValues, Maps, Sets, Topics
 from .feed import Feed
 from .files import Files
 from .lease import Lease, hold
 from .transport import Json, Transport
+
+
+def _change_params(
+    collection: str | None, prefix: str | None, where: Json | None, since: str | None
+) -> dict[str, str | None]:
+    return {
+        "collection": collection or (None if where is None else "maps"),
+        "prefix": prefix,
+        "where": None if where is None else json.dumps(where),
+        "since": since,
+    }
 
 
 class Client(AbstractContextManager["Client"]):
@@ -88,6 +99,40 @@ class Client(AbstractContextManager["Client"]):
         response = self._transport.json("POST", "/v1/batch", json=body, repeatable=repeatable)
         return check_batch(response["results"])
 
+    def merge(self, edits: Iterable[Edit]) -> list[Json]:
+        """Sends up to 1,000 offline edits, such as those of `edit_group`. Returns their results.
+
+        If a node refuses one, it raises `BatchError`. After any other error, send the same edits
+        again: each takes effect once.
+        """
+        edits = list(edits)
+        # Each attempt reads the clock, because a node would take an old time for a slow clock.
+        response = self._transport.json(
+            "POST", "/v1/merge", json=lambda: {"now": now_ms(), "edits": edits}
+        )
+        return check_merge(response["results"])
+
+    def changes(
+        self,
+        collection: str | None = None,
+        *,
+        prefix: str | None = None,
+        where: Json | None = None,
+        since: str | None = None,
+    ) -> Iterator[Json]:
+        """Yields the pages of the changes after the position `since`, or of all items.
+
+        Store the `items` of each page together with its `token`, which is the next `since`. After
+        an error of the kind `gone`, begin again without it.
+        """
+        params = _change_params(collection, prefix, where, since)
+        while True:
+            page = self._transport.json("GET", "/v1/changes", params=params)
+            params["since"] = page["next"]
+            yield page
+            if params["since"] is None:
+                return
+
     def watch(
         self,
         collection: str | None = None,
@@ -100,14 +145,8 @@ class Client(AbstractContextManager["Client"]):
 
         With `where`, it follows the maps that match. A map that stops matching has `left`.
         """
-        return Feed._open(
-            self._transport,
-            "/v1/watch",
-            collection=collection or (None if where is None else "maps"),
-            prefix=prefix,
-            where=None if where is None else json.dumps(where),
-            since=since,
-        )
+        params = _change_params(collection, prefix, where, since)
+        return Feed._open(self._transport, "/v1/watch", **params)
 
     def lease(
         self, name: str, *, holder: str | None = None, ttl: int = 15, wait: bool = True

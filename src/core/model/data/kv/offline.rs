@@ -6,15 +6,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use grapevine_crdt::raw::{
     Deadline, Entity, FieldCell, FieldKey, LwwMapView, OfflineWrite, OrMapView, Timestamp,
 };
-use serde_json::{Map, Value, json};
-use uuid::Uuid;
+use serde_json::{Value, json};
 
-use super::{DEFAULT_CONTENT_TYPE, EncodedValue, KeyValue, encode};
+use super::{EncodedValue, KeyValue};
 use crate::{
-    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
-    WinningEdit, merged,
-    offline_edit::{text, traced},
-    rfc3339,
+    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit, merged,
+    offline_edit::traced, rfc3339,
 };
 
 /// The maximum size of a value that won, in bytes. The response leaves out the bytes of a larger
@@ -29,36 +26,6 @@ struct Operation(Option<Vec<u8>>);
 #[must_use]
 pub fn offline_operation(value: Option<EncodedValue>) -> Arc<dyn OfflineOperation> {
     Arc::new(Operation(value.map(|value| value.bytes)))
-}
-
-pub(crate) fn read_operation(
-    op: &str,
-    edit: &Map<String, Value>,
-    _id: Uuid,
-) -> Result<Option<ReadOperation>, String> {
-    let (operation, members): (Operation, &[&str]) = match op {
-        "put" => (put(edit)?, &["text", "base64", "content_type"]),
-        "delete" => (Operation(None), &[]),
-        _ => return Ok(None),
-    };
-    let key = text(edit, "key")?;
-    Ok(Some(ReadOperation::new(operation, key, members)))
-}
-
-fn put(edit: &Map<String, Value>) -> Result<Operation, String> {
-    let bytes = match (edit.get("text"), edit.get("base64")) {
-        (Some(Value::String(text)), None) => text.as_bytes().to_vec(),
-        (None, Some(Value::String(text))) => STANDARD
-            .decode(text)
-            .map_err(|_| "base64 must be padded base64 (RFC 4648, section 4)")?,
-        _ => return Err("give either text or base64, as a string".to_owned()),
-    };
-    let content_type = match edit.get("content_type") {
-        None => DEFAULT_CONTENT_TYPE,
-        Some(value) => value.as_str().ok_or("content_type must be a string")?,
-    };
-    let encoded = encode(content_type, &bytes, None).map_err(|error| error.to_string())?;
-    Ok(Operation(Some(encoded.bytes)))
 }
 
 impl OfflineOperation for Operation {

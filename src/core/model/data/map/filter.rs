@@ -3,7 +3,11 @@
 //! A filter means the same in the local copy of the JavaScript client. Both are tested with the
 //! cases in `clients/javascript/tests/filter_cases.json`.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map as Object, Value};
@@ -30,15 +34,18 @@ enum Operator {
     Lte,
     Gt,
     Gte,
+    In,
+    Contains,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Comparison {
     path: String,
     operator: Operator,
-    value: Value,
-    /// The term of the whole value.
-    term: Vec<u8>,
+    /// Only `in` can have another number of values than one.
+    values: Vec<Value>,
+    /// The terms of the whole values, sorted.
+    terms: Vec<Vec<u8>>,
 }
 
 impl Comparison {
@@ -50,48 +57,72 @@ impl Comparison {
             "lte" => Operator::Lte,
             "gt" => Operator::Gt,
             "gte" => Operator::Gte,
+            "in" => Operator::In,
+            "contains" => Operator::Contains,
             _ => {
                 return Err(InvalidFilter(format!(
-                    "has no operator {operator}: use eq, ne, lt, lte, gt or gte, \
+                    "has no operator {operator}: use eq, ne, lt, lte, gt, gte, in or contains, \
                      or the path \"{path}.{operator}\" for a nested field"
                 )));
             }
         };
-        if value.is_array() || value.is_object() {
-            let detail = format!("needs a string, a number, a boolean or null for {path}");
-            return Err(InvalidFilter(detail));
+        let values = if operator == Operator::In {
+            let detail = || InvalidFilter(format!("needs a list for the operator in of {path}"));
+            value.as_array().ok_or_else(detail)?.clone()
+        } else {
+            vec![value.clone()]
+        };
+        if values
+            .iter()
+            .any(|value| value.is_array() || value.is_object())
+        {
+            return Err(InvalidFilter(format!(
+                "needs a string, a number, a boolean or null for {path}; for one of several \
+                 values, use {{\"in\": [...]}}"
+            )));
         }
+        let mut terms: Vec<_> = values.iter().map(|value| term(value, usize::MAX)).collect();
+        terms.sort_unstable();
         Ok(Self {
             path: path.to_owned(),
             operator,
-            value: value.clone(),
-            term: term(value, usize::MAX),
+            values,
+            terms,
         })
     }
 
     /// Only `ne` holds for a value of another type.
     fn holds(&self, actual: &Value) -> bool {
-        // The rest of a longer string cannot change the result.
-        let actual = term(actual, self.term.len());
-        let order = actual.cmp(&self.term);
+        // The rest of a string that is longer than the filter cannot change the result.
+        let is_listed = |value| {
+            self.terms
+                .binary_search(&term(value, MAX_FILTER_BYTES))
+                .is_ok()
+        };
+        let has_order = |is_expected: fn(Ordering) -> bool| {
+            let bound = &self.terms[0];
+            let actual = term(actual, bound.len());
+            actual[0] == bound[0] && is_expected(actual.cmp(bound))
+        };
         match self.operator {
-            Operator::Eq => order.is_eq(),
-            Operator::Ne => order.is_ne(),
-            _ if actual[0] != self.term[0] => false,
-            Operator::Lt => order.is_lt(),
-            Operator::Lte => order.is_le(),
-            Operator::Gt => order.is_gt(),
-            Operator::Gte => order.is_ge(),
+            Operator::Eq => has_order(Ordering::is_eq),
+            Operator::Ne => !has_order(Ordering::is_eq),
+            Operator::Lt => has_order(Ordering::is_lt),
+            Operator::Lte => has_order(Ordering::is_le),
+            Operator::Gt => has_order(Ordering::is_gt),
+            Operator::Gte => has_order(Ordering::is_ge),
+            Operator::In => is_listed(actual),
+            Operator::Contains => actual.as_array().into_iter().flatten().any(is_listed),
         }
     }
 
     fn index_range(&self) -> Option<Range<Vec<u8>>> {
-        let before = index_term(&self.value);
+        let before = index_term(self.values.first()?);
         let after = [&before[..], &[u8::MAX]].concat();
         let type_start = vec![before[0]];
         let type_end = vec![before[0] + 1];
         Some(match self.operator {
-            Operator::Ne => return None,
+            Operator::Ne | Operator::In | Operator::Contains => return None,
             Operator::Eq => before..after,
             Operator::Lt if !is_shared_term(&before) => type_start..before,
             Operator::Gt if !is_shared_term(&before) => after..type_end,
@@ -190,12 +221,20 @@ impl FieldFilter {
         fields.map(|comparisons| comparisons[0].path.as_str())
     }
 
+    /// Returns the terms that a match can have in the index of `path`, if the filter lists them.
+    #[must_use]
+    pub fn index_terms(&self, path: &str) -> Option<BTreeSet<Vec<u8>>> {
+        self.comparisons_of(path)
+            .find(|comparison| matches!(comparison.operator, Operator::Eq | Operator::In))
+            .map(|comparison| comparison.values.iter().map(index_term).collect())
+    }
+
     /// Returns the term that every match has in the index of `path`, if there is only one.
     #[must_use]
     pub fn only_term(&self, path: &str) -> Option<Vec<u8>> {
-        self.comparisons_of(path)
-            .find(|comparison| comparison.operator == Operator::Eq)
-            .map(|comparison| index_term(&comparison.value))
+        self.index_terms(path)
+            .filter(|terms| terms.len() == 1)?
+            .pop_first()
     }
 
     /// Returns the part of the index of `path` that has all matches; `None` for the whole index.

@@ -1,12 +1,11 @@
 //! Edits of maps that clients made offline.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use grapevine_crdt::raw::{
-    Cell, Dot, FieldCell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path,
+    Cell, FieldCell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path,
 };
-use serde::Deserialize;
-use serde_json::{Map as Object, Value};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::{
@@ -15,9 +14,8 @@ use super::{
     tree::{Tree, field_value},
 };
 use crate::{
-    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation, WinningEdit, merged,
-    offline_edit::{text, traced},
-    rfc3339,
+    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit, merged,
+    offline_edit::traced, rfc3339,
 };
 
 /// An offline edit of a map.
@@ -26,42 +24,29 @@ enum Operation {
     /// Creates the map, and replaces all that the client had read.
     Put(Patch),
     Patch(Patch, Creates),
-    Remove,
+    Delete,
 }
 
-pub(crate) fn read_operation(
-    op: &str,
-    edit: &Object<String, Value>,
-    _id: Uuid,
-) -> Result<Option<ReadOperation>, String> {
-    let object = |name| {
-        let object = edit.get(name).and_then(Value::as_object).cloned();
-        object.ok_or_else(|| format!("{name} must be a JSON object"))
-    };
-    let (operation, members): (Operation, &[&str]) = match op {
-        "put" => {
-            let fields =
-                Patch::from_fields(object("fields")?).map_err(|error| error.to_string())?;
-            fields
-                .check_path_count()
-                .map_err(|error| error.to_string())?;
-            if !fields.has_values() {
-                return Err("a map has at least one field; to remove it, send remove".to_owned());
-            }
-            (Operation::Put(fields), &["fields"])
-        }
-        "patch" => {
-            let patch = Patch::from_json(object("patch")?).map_err(|error| error.to_string())?;
-            let paths = Option::deserialize(edit.get("creates").unwrap_or(&Value::Null))
-                .map_err(|_| r#"creates must be a list of paths, such as [[], ["checks"]]"#)?;
-            let creates = paths.map_or(Creates::All, Creates::Listed);
-            (Operation::Patch(patch, creates), &["patch", "creates"])
-        }
-        "remove" => (Operation::Remove, &[]),
-        _ => return Ok(None),
-    };
-    let key = text(edit, "key")?;
-    Ok(Some(ReadOperation::new(operation, key, members)))
+/// Returns the operation that replaces a map by `fields`.
+#[must_use]
+pub fn offline_put(fields: Patch) -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Put(fields))
+}
+
+/// Returns the operation that applies `patch`. It `creates` the objects at these paths, or else all
+/// that it names.
+#[must_use]
+pub fn offline_patch(patch: Patch, creates: Option<Vec<Vec<String>>>) -> Arc<dyn OfflineOperation> {
+    let creates = creates.map_or(Creates::All, |paths| {
+        Creates::Listed(paths.into_iter().collect())
+    });
+    Arc::new(Operation::Patch(patch, creates))
+}
+
+/// Returns the operation that deletes a map.
+#[must_use]
+pub fn offline_deletion() -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Delete)
 }
 
 impl OfflineOperation for Operation {
@@ -76,12 +61,6 @@ impl OfflineOperation for Operation {
         let now_ms = context.time.unix_ms();
         traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             let before = LazyOrMap::new(entity, now_ms);
-            if matches!(self, Self::Remove)
-                && edit.observation(context.own).is_empty()
-                && before.deadline().is_some()
-            {
-                return (Vec::new(), EditOutcome::without_version());
-            }
             let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
                 self.write(write, edit.id, now_ms);
             });
@@ -94,7 +73,16 @@ impl OfflineOperation for Operation {
                 after = state.partial(after.names(now_ms));
                 conflicts = MapConflicts::from_view(&after, now_ms);
             }
-            let mut later = self.winning_edits(&after, &conflicts, dot, now_ms);
+            let unremoved = self.unremoved_values(&after, now_ms);
+            if !unremoved.is_empty() && self.is_blind_removal(edit, context) {
+                return (Vec::new(), EditOutcome::without_version());
+            }
+            let mut later: Vec<_> = conflicts
+                .iter()
+                .filter(|lost| lost.cell.dot == dot)
+                .map(|lost| winning_edit(&lost.path, lost.values().1))
+                .chain(unremoved)
+                .collect();
             if edit.version.lacking(context.vector) > 0 {
                 // An object that seems removed may not have arrived yet.
                 later.retain(|winner| winner.at.is_some());
@@ -120,13 +108,13 @@ impl Operation {
     fn view<'m, 'a>(&self, map: &'m LazyOrMap<'a>) -> Cow<'m, OrMapView<'a>> {
         match self {
             Self::Patch(patch, _) => map.partial(patch.paths()),
-            Self::Put(_) | Self::Remove => Cow::Borrowed(map.whole()),
+            Self::Put(_) | Self::Delete => Cow::Borrowed(map.whole()),
         }
     }
 
     fn write(&self, write: &mut OrMapWrite<'_>, id: Uuid, now_ms: u64) {
         let (patch, creates) = match self {
-            Self::Remove => {
+            Self::Delete => {
                 write.clear();
                 return;
             }
@@ -153,19 +141,20 @@ impl Operation {
         .apply(patch, now_ms);
     }
 
-    /// Returns what is visible where the write `dot` has stored a hidden value, or removed one.
-    fn winning_edits(
-        &self,
-        after: &OrMapView<'_>,
-        conflicts: &MapConflicts<'_>,
-        dot: Dot,
-        now_ms: u64,
-    ) -> Vec<WinningEdit> {
-        let mut later: Vec<_> = conflicts
-            .iter()
-            .filter(|lost| lost.cell.dot == dot)
-            .map(|lost| winning_edit(&lost.path, lost.values().1))
-            .collect();
+    /// Returns true if the edit does not say which values it removes. A local copy has no version
+    /// of a map that it has created, and then means its own writes.
+    fn is_blind_removal(&self, edit: &OfflineEdit, context: MergeContext<'_>) -> bool {
+        match self {
+            // Two clients may create the same map.
+            Self::Put(_) => false,
+            Self::Patch(_, Creates::All) => edit.version == EntityVersion::default(),
+            Self::Patch(..) | Self::Delete => edit.observation(context.own).is_empty(),
+        }
+    }
+
+    /// Returns the values that are still visible where the operation has removed one.
+    fn unremoved_values(&self, after: &OrMapView<'_>, now_ms: u64) -> Vec<WinningEdit> {
+        let mut later = Vec::new();
         if !after.exists(now_ms) {
             return later;
         }
@@ -173,7 +162,7 @@ impl Operation {
             let change = match self {
                 Self::Patch(patch, _) => patch.0.get(name),
                 Self::Put(fields) => fields.0.get(name).or(Some(&Change::Remove)),
-                Self::Remove => Some(&Change::Remove),
+                Self::Delete => Some(&Change::Remove),
             };
             let removed = change.map(|change| removed_paths(name.into(), change));
             if let Some(paths) = removed.filter(|paths| !paths.is_empty()) {

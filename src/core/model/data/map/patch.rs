@@ -67,23 +67,13 @@ impl Patch {
         Ok(())
     }
 
-    /// Reads fields that each replace the stored one as a whole. A null removes its field.
+    /// Reads fields that each replace the stored one as a whole. A null is a value.
     pub fn from_fields(fields: Object<String, Value>) -> Result<Self, InvalidMap> {
         let changes = fields.into_iter().map(|(name, json)| {
             check_field(&name)?;
-            let value = (!json.is_null()).then(|| FieldValue::from_json(json));
-            Ok((
-                name,
-                value.transpose()?.map_or(Change::Remove, Change::Replace),
-            ))
+            Ok((name, Change::Replace(FieldValue::from_json(json)?)))
         });
         changes.collect::<Result<_, _>>().map(Self)
-    }
-
-    /// Returns the patch that removes one field.
-    #[must_use]
-    pub fn removing(name: String) -> Self {
-        Self([(name, Change::Remove)].into())
     }
 
     /// Returns false if the patch only removes fields.

@@ -31,7 +31,10 @@ fn any_bytes_are_kept_and_shown_in_json() {
         FieldValue::from_json(json!({"$base64": 7})),
         Err(InvalidMap::Base64)
     );
-    assert_eq!(FieldValue::from_json(Value::Null), Err(InvalidMap::Null));
+    assert_eq!(
+        FieldValue::from_json(Value::Null),
+        Ok(FieldValue::Json(Value::Null))
+    );
     assert_eq!(
         FieldValue::Json(json!({"a": [1]})).into_bytes(),
         br#"{"a":[1]}"#

@@ -5,7 +5,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map as Object, Value, json};
 
 use crate::data::exact_json::RESERVED_NAME;
 
@@ -37,9 +37,6 @@ pub enum InvalidMap {
     /// The name of a field is too long.
     #[error("the name of a field must have at most {MAX_FIELD_BYTES} bytes")]
     LongName,
-    /// The value of a field is null.
-    #[error("a field cannot be null; delete it, or store {{\"{REPLACE}\": null}}")]
-    Null,
     /// The text after `$base64` cannot be decoded.
     #[error("{BASE64} must be padded base64 (RFC 4648, section 4)")]
     Base64,
@@ -92,9 +89,6 @@ impl FieldValue {
             let bytes = text.as_str().and_then(|text| STANDARD.decode(text).ok());
             return bytes.map(Self::Bytes).ok_or(InvalidMap::Base64);
         }
-        if json.is_null() {
-            return Err(InvalidMap::Null);
-        }
         Self::literal(json, 0)
     }
 
@@ -104,6 +98,15 @@ impl FieldValue {
         match Self::from_json(json.clone()) {
             Ok(value) if value.to_json() == json => json,
             Ok(_) | Err(_) => json!({ REPLACE: json }),
+        }
+    }
+
+    /// Like [`Self::escape`], for a merge patch. That would merge an object, and remove a null.
+    #[must_use]
+    pub fn escape_in_patch(json: Value) -> Value {
+        match Self::from_json(json.clone()) {
+            Ok(Self::Json(Value::Null | Value::Object(_))) => json!({ REPLACE: json }),
+            Ok(_) | Err(_) => Self::escape(json),
         }
     }
 
@@ -177,6 +180,15 @@ impl FieldValue {
             _ => None,
         }
     }
+}
+
+/// Returns what a put must have to store `fields` as they are.
+#[must_use]
+pub fn escape_fields(fields: Object<String, Value>) -> Object<String, Value> {
+    fields
+        .into_iter()
+        .map(|(name, json)| (name, FieldValue::escape(json)))
+        .collect()
 }
 
 /// Returns the member `name`, if `json` is an object that has no other.

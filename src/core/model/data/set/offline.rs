@@ -1,16 +1,13 @@
 //! Additions and removals that clients made offline.
 
+use std::sync::Arc;
+
 use grapevine_crdt::raw::{
     FieldCell, FieldKey, GenerationId, OfflineWrite, Rank, Value as CellValue,
 };
-use serde_json::{Map, Value};
-use uuid::Uuid;
 
-use super::{MEMBER, SetKey, member_of_json, stored};
-use crate::{
-    EditOutcome, MergeContext, OfflineEdit, OfflineOperation, ReadOperation,
-    offline_edit::{text, traced},
-};
+use super::{MEMBER, SetKey, stored};
+use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation, offline_edit::traced};
 
 /// An offline edit of a set.
 #[derive(Debug)]
@@ -20,24 +17,16 @@ enum Operation {
     Remove,
 }
 
-pub(crate) fn read_operation(
-    op: &str,
-    edit: &Map<String, Value>,
-    _id: Uuid,
-) -> Result<Option<ReadOperation>, String> {
-    if !matches!(op, "add" | "remove") {
-        return Ok(None);
-    }
-    let set = SetKey::new(text(edit, "key")?).map_err(|error| error.to_string())?;
-    let member = edit.get("member").ok_or("member is missing")?;
-    let member = member_of_json(member.clone()).map_err(|error| error.to_string())?;
-    let operation = if op == "add" {
-        Operation::Add(stored(&set, &member))
-    } else {
-        Operation::Remove
-    };
-    let id = set.member_id(&member);
-    Ok(Some(ReadOperation::new(operation, id.key(), &["member"])))
+/// Returns the operation that adds `member` to `set`.
+#[must_use]
+pub fn offline_addition(set: &SetKey, member: &[u8]) -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Add(stored(set, member)))
+}
+
+/// Returns the operation that removes a member.
+#[must_use]
+pub fn offline_removal() -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Remove)
 }
 
 impl OfflineOperation for Operation {

@@ -39,8 +39,9 @@ pub(crate) fn load(
             let lifetime = Lifetime::Set(ttl_s.map(|ttl_s| now_ms + ttl_s.min(MAX_TTL_S) * 1_000));
             load_map(id, MapCommand::Put { fields, lifetime }, writer)?;
         }
-        (Collection::Maps, Metadata::Fields(fields)) => {
-            load_map(id, MapCommand::PutFields(fields, Lifetime::Keep), writer)?;
+        (Collection::Maps, Metadata::Fields(patch)) => {
+            let lifetime = Lifetime::Keep;
+            load_map(id, MapCommand::Patch { patch, lifetime }, writer)?;
         }
         (Collection::Topics, Metadata::Message(message)) => {
             let draft = message_draft(&message_id(id)?.0, message)?;

@@ -49,7 +49,7 @@ pub enum Metadata {
         /// The remaining lifetime in seconds.
         ttl_s: Option<u64>,
     },
-    /// Further fields of a map that is too large for one request.
+    /// Further fields of a map that is too large for one request, as a merge patch.
     Fields(Map<String, Value>),
     /// How a message was posted.
     Post {

@@ -5,7 +5,7 @@ use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
 use grapevine_model::{
     EntityId,
     conflict::Settlement,
-    map::{self, FieldValue, Map, Patch},
+    map::{self, Map, Patch},
     merged,
 };
 
@@ -35,12 +35,6 @@ pub enum MapCommand {
         /// The change of the deadline.
         lifetime: Lifetime,
     },
-    /// Replaces some fields, each as a whole. A null deletes its field.
-    PutFields(Object<String, Value>, Lifetime),
-    /// Sets one field.
-    PutField(String, Value, Lifetime),
-    /// Deletes one field.
-    DeleteField(String),
     /// Adds to the number in a field. A missing field stands at 0.
     Add(String, i64, Lifetime),
     /// Deletes the map.
@@ -53,9 +47,7 @@ impl MapCommand {
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Put { .. } => "maps put",
-            Self::Patch { .. } | Self::PutFields(..) => "maps patch",
-            Self::PutField(..) => "maps put field",
-            Self::DeleteField(_) => "maps delete field",
+            Self::Patch { .. } => "maps patch",
             Self::Add(..) => "maps increment",
             Self::Delete => "maps delete",
             Self::Settle(..) => "maps settle",
@@ -73,25 +65,13 @@ impl MapCommand {
         let is_limited = writer.context.scope().is_limited();
         writer.write(id, |edit| {
             let write = judge.map_edit(edit, now_ms);
-            preconditions.check_write(|| match &self {
-                Self::PutField(name, ..) | Self::DeleteField(name) | Self::Add(name, ..) => {
-                    let value = write.get(name);
-                    value
-                        .map(|value| Tag::from_json(&value.to_json()))
-                        .transpose()
-                }
+            preconditions.check_write(|| {
                 // Any tag matches, and that of a map needs all its fields.
-                _ if preconditions.requires_only_existence() => {
-                    Ok(write.exists().then(|| Tag::from_content(&[])))
+                if preconditions.requires_only_existence() {
+                    return Ok(write.exists().then(|| Tag::from_content(&[])));
                 }
-                Self::Put { .. }
-                | Self::Patch { .. }
-                | Self::PutFields(..)
-                | Self::Delete
-                | Self::Settle(..) => {
-                    let map = Map::read(edit.entity, now_ms);
-                    map.map(|map| Tag::from_json(&map.to_json())).transpose()
-                }
+                let map = Map::read(edit.entity, now_ms);
+                map.map(|map| Tag::from_json(&map.to_json())).transpose()
             })?;
             let is_new = !write.exists();
             let written = |cells| {
@@ -109,10 +89,6 @@ impl MapCommand {
             match self {
                 Self::Put { fields, lifetime } => {
                     let fields = read_fields(fields, is_limited)?;
-                    if !fields.has_values() {
-                        let detail = "a map has at least one field; to remove it, delete it";
-                        return Err(ServiceError::invalid("body", detail));
-                    }
                     let expires_ms =
                         lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
                     written(write.put(&fields, expires_ms))
@@ -122,28 +98,11 @@ impl MapCommand {
                     let cells = write.patch(&Patch::from_json(patch)?);
                     written(with_lifetime(cells, lifetime))
                 }
-                Self::PutFields(fields, lifetime) => {
-                    let cells = write.patch(&read_fields(fields, is_limited)?);
-                    written(with_lifetime(cells, lifetime))
-                }
-                Self::PutField(name, value, lifetime) => {
-                    map::check_field(&name)?;
-                    let is_new = write.get(&name).is_none();
-                    let value = FieldValue::from_json(value)?;
-                    let json = value.to_json();
-                    let cells = write.patch(&Patch::from_iter([(&*name, value)]));
-                    let cells = judge.admit(edit, with_lifetime(cells, lifetime))?;
-                    Ok((cells, Reply::Field { json, is_new }))
-                }
                 Self::Settle(conflict, settlement) => {
                     let cells = write
                         .settle(&conflict, settlement)
                         .ok_or_else(no_conflict)?;
                     Ok(reply(edit.entity, judge.admit(edit, cells)?, now_ms, false))
-                }
-                Self::DeleteField(name) => {
-                    let cells = write.patch(&Patch::removing(name));
-                    Ok((judge.admit(edit, cells)?, Reply::Deleted))
                 }
                 Self::Add(name, by, lifetime) => {
                     map::check_field(&name)?;
@@ -166,8 +125,16 @@ impl MapCommand {
     }
 }
 
-/// A token without a limit can put any map that fits, so that each dump can be loaded.
-fn read_fields(fields: Object<String, Value>, is_limited: bool) -> Result<Patch, ServiceError> {
+/// Reads the fields of a put. A token without a limit can put any map that fits, so that each dump
+/// can be loaded.
+pub(crate) fn read_fields(
+    fields: Object<String, Value>,
+    is_limited: bool,
+) -> Result<Patch, ServiceError> {
+    if fields.is_empty() {
+        let detail = "a map has at least one field; to remove it, delete it";
+        return Err(ServiceError::invalid("body", detail));
+    }
     let patch = Patch::from_fields(fields)?;
     if is_limited {
         patch.check_path_count()?;
@@ -175,7 +142,7 @@ fn read_fields(fields: Object<String, Value>, is_limited: bool) -> Result<Patch,
     Ok(patch)
 }
 
-pub(super) fn no_map() -> ServiceError {
+fn no_map() -> ServiceError {
     ServiceError::NotFound("there is no map with this key".to_owned())
 }
 

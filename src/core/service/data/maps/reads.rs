@@ -3,31 +3,17 @@
 use grapevine_api::{Change, MapEntry};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
-    Collection, EntityId, EntityVersion,
+    Collection, EntityId,
     map::{Map, MapConflicts},
     rfc3339,
 };
 use serde_json::json;
 
-use super::commands::no_map;
 use crate::{
-    Reader, ServiceError,
     data::to_api,
     offline::signer::VersionSigner,
     schemas::{cache::RecordSchemas, errors::MAX_REPORTED_ERRORS},
 };
-
-impl Reader {
-    /// Reads a map. `use_map` gets it.
-    pub fn map<T>(
-        &self,
-        id: &EntityId,
-        use_map: impl FnOnce(Map<'_>) -> Result<T, ServiceError>,
-    ) -> Result<T, ServiceError> {
-        let entity = self.entity(id)?;
-        use_map(Map::read(&entity, self.now_ms).ok_or_else(no_map)?)
-    }
-}
 
 /// Like [`map_entry`], with the errors that the schemas of the map find.
 pub(super) fn checked_entry(
@@ -49,8 +35,6 @@ pub(super) fn checked_entry(
 
 /// Returns `map`, which `entity` shows, with everything that is known of it.
 fn map_entry(signer: &VersionSigner, id: &EntityId, entity: &Entity, map: &Map<'_>) -> MapEntry {
-    let mut version = EntityVersion::from_entity(entity).to_text();
-    signer.sign(id, &mut version);
     MapEntry {
         key: id.key().to_owned(),
         fields: map.to_json(),
@@ -58,7 +42,7 @@ fn map_entry(signer: &VersionSigner, id: &EntityId, entity: &Entity, map: &Map<'
         errors: Vec::new(),
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
-        version,
+        version: signer.version(id, entity),
     }
 }
 
@@ -82,10 +66,4 @@ pub(crate) fn map_change(
             entry.map(|entry| json!(entry)),
         )
     }
-}
-
-/// The error for a field that a map does not have.
-#[must_use]
-pub fn no_field() -> ServiceError {
-    ServiceError::NotFound("the map has no such field".to_owned())
 }

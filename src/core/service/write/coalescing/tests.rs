@@ -50,7 +50,7 @@ impl Node {
                 idempotency: IdempotencyKeys::new(60, 1).into(),
                 ..RequestContext::default()
             },
-            features: Features::new(Schema::CORE, &[]),
+            features: Features::new(&[]),
         };
         let writes = commands
             .iter()

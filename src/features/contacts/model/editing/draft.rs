@@ -103,7 +103,7 @@ impl ContactDraft {
 
     /// Applies the JSON merge patch `patch` (RFC 7396) to `current`. Read-only fields are ignored,
     /// but `"photo": null` deletes the photo. An object in place of a list patches its entries by
-    /// id.
+    /// id, or its groups by name.
     pub fn patched(current: &Contact, patch: &Value) -> Result<Self, InvalidField> {
         if !patch.is_object() {
             return Err(InvalidField::new("body", "must be an object"));
@@ -114,6 +114,17 @@ impl ContactDraft {
             if let Some(Value::Object(changes)) = patch.get(kind.list()) {
                 patch[kind.list()] = patch_entries(&target, kind, changes)?.into();
             }
+        }
+        if let Some(Value::Object(changes)) = patch.get("groups") {
+            let mut groups: BTreeSet<_> = current.groups.iter().collect();
+            for (group, change) in changes {
+                if read_membership(group, change)? {
+                    groups.insert(group);
+                } else {
+                    groups.remove(group);
+                }
+            }
+            patch["groups"] = json!(groups);
         }
         merge_patch(&mut target, &patch);
         let mut draft = Self::from_json(Some(&current.id), &target)?;
@@ -266,6 +277,14 @@ pub(crate) fn fit_group(text: &str) -> Option<String> {
 
 pub(crate) fn check_group(text: &str) -> Result<(), String> {
     TextRule::line(MAX_GROUP_CHARS).check_not_blank(text)
+}
+
+/// Reads the value of `group` in a patch. Returns true if the contact enters the group.
+pub(crate) fn read_membership(group: &str, value: &Value) -> Result<bool, InvalidField> {
+    let invalid = |detail: &str| InvalidField::new(format!("groups.{group}"), detail);
+    check_group(group).map_err(|detail| invalid(&detail))?;
+    let is_member = value.as_bool().or(value.is_null().then_some(false));
+    is_member.ok_or_else(|| invalid("must be true, false or null"))
 }
 
 /// A JSON merge patch (RFC 7396, section 2). Unlike there, the target must exist.

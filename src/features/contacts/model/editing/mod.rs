@@ -12,6 +12,6 @@ pub mod edits;
 #[cfg(test)]
 mod laws;
 pub(crate) mod merge;
-pub(crate) mod offline;
+pub mod offline;
 mod partial_edit;
 pub(crate) mod patch;

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
     DELETION_PREFIX, EditOutcome, EntityId, MergeContext, OfflineEdit, OfflineOperation,
-    ReadOperation,
-    offline_edit::{PreparedOperation, has_trace, remove, text, traced},
+    offline_edit::{PreparedOperation, has_trace, remove, traced},
 };
-use serde_json::{Map, Value};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::{
@@ -16,8 +15,8 @@ use super::{
     patch::{self, ContactPatch},
 };
 use crate::{
-    ContactDraft, Creation, NewContact, Region, WriteStamp, contact_key,
-    fields::attributes::NAME,
+    ContactDraft, Creation, NewContact, Region, WriteStamp,
+    fields::{attributes::NAME, rules::InvalidField},
     identity::uid::{derived, first},
     undo::trash::deletion_mark,
 };
@@ -27,30 +26,31 @@ use crate::{
 enum Operation {
     /// Creates the contact. The hash identifies the request.
     Create(Box<ContactDraft>, [u8; 32]),
+    Put(Box<ContactDraft>),
     Patch(ContactPatch),
     /// Creates the contact, or sets the fields that the draft has.
     Upsert(Box<ContactDraft>),
-    Remove,
+    Delete,
 }
 
 /// Returns the operation that creates a contact. `request` identifies the request that asked for
 /// it.
 #[must_use]
-pub fn offline_creation(draft: Box<ContactDraft>, request: [u8; 32]) -> Arc<dyn OfflineOperation> {
+pub fn creation(draft: Box<ContactDraft>, request: [u8; 32]) -> Arc<dyn OfflineOperation> {
     Arc::new(Operation::Create(draft, request))
 }
 
 /// Returns the operation for a `PUT` whose client has no version. It removes no field, because it
 /// cannot say which values the client has seen.
 #[must_use]
-pub fn offline_upsert(draft: Box<ContactDraft>) -> Arc<dyn OfflineOperation> {
+pub fn upsert(draft: Box<ContactDraft>) -> Arc<dyn OfflineOperation> {
     Arc::new(Operation::Upsert(draft))
 }
 
 /// Returns the operation for a JSON merge patch that only sets fields or entries; otherwise `None`.
 /// Without a version, a removal could not say which values it removes.
 #[must_use]
-pub fn offline_patch(patch: &Value) -> Option<Arc<dyn OfflineOperation>> {
+pub fn hinted_patch(patch: &Value) -> Option<Arc<dyn OfflineOperation>> {
     let read = ContactPatch::read(patch, &Value::Null).ok()?;
     (read.only_sets() && !has_null(patch)).then(|| Arc::new(Operation::Patch(read)) as _)
 }
@@ -60,41 +60,35 @@ fn has_null(json: &Value) -> bool {
     json.is_null() || members.is_some_and(|members| members.values().any(has_null))
 }
 
-pub(crate) fn read_operation(
-    op: &str,
-    edit: &Map<String, Value>,
-    id: Uuid,
-) -> Result<Option<ReadOperation>, String> {
-    let (operation, members): (Operation, &[&str]) = match op {
-        "create" => (create(edit, id)?, &["contact"]),
-        "patch" => {
-            let patch = edit.get("patch").ok_or("patch is missing")?;
-            let base = edit.get("base").unwrap_or(&Value::Null);
-            let patch = ContactPatch::read(patch, base).map_err(|error| error.to_string())?;
-            (Operation::Patch(patch), &["patch", "base"])
-        }
-        "remove" => (Operation::Remove, &[]),
-        _ => return Ok(None),
-    };
-    let key = match (&operation, edit.get("key")) {
-        (Operation::Create(..), None) => created_key(id),
-        _ => contact_key(text(edit, "key")?).map_err(|error| error.to_string())?,
-    };
-    Ok(Some(ReadOperation::new(operation, key, members)))
+/// Returns the operation that replaces or creates a contact.
+#[must_use]
+pub fn put(draft: Box<ContactDraft>) -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Put(draft))
 }
 
-fn create(edit: &Map<String, Value>, id: Uuid) -> Result<Operation, String> {
-    let contact = edit.get("contact").ok_or("contact is missing")?;
-    let draft = ContactDraft::from_json(None, contact).map_err(|error| error.to_string())?;
+/// Returns the operation for a merge patch. `base` has the entries that the client had read.
+pub fn patch(patch: &Value, base: &Value) -> Result<Arc<dyn OfflineOperation>, InvalidField> {
+    Ok(Arc::new(Operation::Patch(ContactPatch::read(patch, base)?)))
+}
+
+/// Returns the operation that deletes a contact.
+#[must_use]
+pub fn deletion() -> Arc<dyn OfflineOperation> {
+    Arc::new(Operation::Delete)
+}
+
+/// Identifies the request of the edit `id`, which creates `contact`.
+#[must_use]
+pub fn creation_hash(id: Uuid, contact: &Value) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new_derive_key("grapevine 2025 offline creation");
     hasher.update(id.as_bytes());
     hasher.update(contact.to_string().as_bytes());
-    let hash = *hasher.finalize().as_bytes();
-    Ok(Operation::Create(Box::new(draft), hash))
+    hasher.finalize().into()
 }
 
 /// Returns the key of a contact that the edit `id` creates without giving one.
-fn created_key(id: Uuid) -> String {
+#[must_use]
+pub fn created_key(id: Uuid) -> String {
     let hash = blake3::derive_key("grapevine 2025 offline contact", id.as_bytes());
     derived(u128::from_be_bytes(first(&hash.into())))
 }
@@ -111,6 +105,15 @@ fn deletions(entity: &Entity) -> impl Iterator<Item = Dot> {
 /// of the same client.
 fn is_deleted_online(entity: &Entity) -> bool {
     !entity.is_visible() && !deletions(entity).any(|dot| has_trace(entity, dot))
+}
+
+/// Returns true if somebody else has deleted the contact after the time of the edit.
+fn is_deleted_later(offline: &OfflineWrite<'_>, context: MergeContext<'_>) -> bool {
+    let marks = offline.entity.attributes(DELETION_PREFIX);
+    marks.flat_map(|(_, field)| field.cells()).any(|mark| {
+        let is_known = context.own.contains(&mark.dot) || offline.seen.covers(mark.dot);
+        !is_known && mark.rank.time().unix_ms() > context.edit_time.unix_ms()
+    })
 }
 
 fn stamp<'a>(offline: &OfflineWrite<'_>, context: MergeContext<'a>) -> WriteStamp<'a> {
@@ -187,7 +190,7 @@ impl OfflineOperation for Operation {
         let region = stamp.region;
         let trace = FieldKey::Attribute(edit.trace());
         let is_repeated = offline.entity.field(&trace).is_some();
-        if is_repeated && !matches!(self, Self::Remove) && is_deleted_online(offline.entity) {
+        if is_repeated && !matches!(self, Self::Delete) && is_deleted_online(offline.entity) {
             return (Vec::new(), EditOutcome::Gone);
         }
         let is_own = |dot| context.own.contains(&dot);
@@ -210,6 +213,21 @@ impl OfflineOperation for Operation {
             Self::Patch(patch) => traced(offline, trace, dot, || {
                 patch.decide(offline, context.own, edit.at_ms, (dot, region))
             }),
+            Self::Put(draft) => traced(offline, trace, dot, || {
+                let patch = ContactPatch::replacing(draft.clone());
+                let result = patch.decide(offline, context.own, edit.at_ms, (dot, region));
+                if result.1 != EditOutcome::Gone || is_deleted_later(offline, context) {
+                    return result;
+                }
+                // The new fields must win over those of a deleted contact.
+                let time = if offline.entity.is_empty() {
+                    stamp.time
+                } else {
+                    context.time
+                };
+                let (cells, _) = edits::put(offline.entity, draft, WriteStamp { time, ..stamp });
+                (cells, EditOutcome::Applied(Vec::new()))
+            }),
             Self::Upsert(draft) => traced(offline, trace, dot, || {
                 let entity = offline.entity;
                 if entity.is_visible() {
@@ -228,8 +246,8 @@ impl OfflineOperation for Operation {
                 (cells, EditOutcome::Applied(Vec::new()))
             }),
             // With a trace, an unused key would look like that of a deleted contact.
-            Self::Remove if offline.entity.is_empty() => (Vec::new(), EditOutcome::AlreadyThere),
-            Self::Remove => traced(offline, trace, dot, || {
+            Self::Delete if offline.entity.is_empty() => (Vec::new(), EditOutcome::AlreadyThere),
+            Self::Delete => traced(offline, trace, dot, || {
                 if !offline.entity.is_visible() {
                     return (Vec::new(), EditOutcome::AlreadyThere);
                 }

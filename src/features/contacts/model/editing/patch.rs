@@ -8,11 +8,12 @@ use grapevine_crdt::raw::{
     OfflineWrite, Value as CellValue,
 };
 use grapevine_model::{EditOutcome, WinningEdit, merged, offline_edit::restore_hidden, rfc3339};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::{
     conflicts,
-    draft::{check_element_id, check_group, check_scalar, element, read_json},
+    draft::{ContactDraft, check_element_id, check_scalar, element, read_json, read_membership},
+    edits::draft_attributes,
     partial_edit::PartialEdit,
 };
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
         entries::{Entry, StaleRead, complete_write, editable, is_entry},
         membership::Membership,
         name_parts::{NameParts, NamePartsExt as _},
+        photo::view as photo,
         raw_property::RAW_PREFIX,
         rules::{InvalidField, MAX_ELEMENTS, checked},
     },
@@ -35,6 +37,8 @@ enum Change {
     EditElement(Kind, String, PartialEdit),
     EditNameParts(PartialEdit),
     Delete,
+    /// A replacement lacks this attribute. A value that the client had not read stays.
+    DeleteIfRead,
     /// Enters or leaves the group with this name. The contact decides which attribute that is.
     Group(String, bool),
 }
@@ -49,7 +53,7 @@ impl Change {
     ) -> Result<(CellValue, CausalContext), InvalidField> {
         let (bytes, seen) = match self {
             Self::Set(bytes) => (Some(bytes.clone()), offline.seen.clone()),
-            Self::Delete | Self::Group(..) => (None, offline.seen.clone()),
+            Self::Delete | Self::DeleteIfRead | Self::Group(..) => (None, offline.seen.clone()),
             Self::EditElement(kind, id, edit) => {
                 let (json, seen) = edit.apply(attribute, offline);
                 let draft = element(&json, *kind, &format!("{}.{id}", kind.list()))?;
@@ -72,39 +76,78 @@ impl Change {
     }
 }
 
-/// The changes of a patch, by the names of their attributes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ContactPatch(Vec<(String, Change)>);
+/// The fields that a read shows, and that a write ignores.
+const READ_ONLY: [&str; 8] = [
+    "id",
+    "photo",
+    "created_at",
+    "updated_at",
+    "revived",
+    "conflicts",
+    "vcard",
+    "version",
+];
+const GROUPS: &str = "groups";
+
+/// The changes of a patch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ContactPatch {
+    /// By the names of their attributes.
+    changes: Vec<(String, Change)>,
+    /// The fields that are replaced as a whole by those of `draft`.
+    replaced: Vec<String>,
+    draft: Box<ContactDraft>,
+}
 
 impl ContactPatch {
-    /// Reads a patch: scalars (a text, or `null` to delete), the changed parts of the name and of
-    /// elements by id (`null` to delete), and groups by name (`null` or `false` to delete). `base`
-    /// has the shape of a patch, with these elements and the name as the client had read them.
+    /// Reads a patch in the form that [`ContactDraft::patched`] takes. `base` has the shape of a
+    /// patch, with the changed elements and the name as the client had read them.
     pub(crate) fn read(json: &Value, base: &Value) -> Result<Self, InvalidField> {
         let object = json
             .as_object()
             .ok_or_else(|| InvalidField::new("patch", "must be a JSON object"))?;
         let mut changes = Vec::new();
+        let mut replaced = Vec::new();
+        // A draft needs a name.
+        let mut lists = json!({ NAME: "unused" });
         for (field, value) in object {
-            if let Some(kind) = Kind::from_list(field) {
+            let kind = Kind::from_list(field);
+            if (kind.is_some() || field == GROUPS) && !value.is_object() {
+                lists[field] = value.clone();
+                replaced.push(field.clone());
+            } else if let Some(kind) = kind {
                 for (id, value) in bounded(field, value)? {
                     changes.push((kind.attribute(id), element_change(kind, id, value, base)?));
                 }
-            } else if field == "groups" {
+            } else if field == GROUPS {
                 for (group, value) in bounded(field, value)? {
-                    changes.push((
-                        format!("{GROUP_PREFIX}{group}"),
-                        group_change(group, value)?,
-                    ));
+                    let change = Change::Group(group.clone(), read_membership(group, value)?);
+                    changes.push((format!("{GROUP_PREFIX}{group}"), change));
                 }
-            } else {
+            } else if !READ_ONLY.contains(&field.as_str()) {
                 changes.push((field.clone(), field_change(field, value, base)?));
             }
         }
-        if changes.is_empty() {
-            return Err(InvalidField::new("patch", "must change at least one field"));
+        let mut draft = Box::new(ContactDraft::from_json(None, &lists)?);
+        draft.removes_photo = object.get(photo::FIELD).is_some_and(Value::is_null);
+        Ok(Self {
+            changes,
+            replaced,
+            draft,
+        })
+    }
+
+    /// Returns the patch that replaces all fields by those of `draft`.
+    pub(crate) fn replacing(draft: Box<ContactDraft>) -> Self {
+        let fields = SCALARS
+            .into_iter()
+            .chain(Kind::ALL.map(Kind::list))
+            .chain([NameParts::FIELD, GROUPS]);
+        Self {
+            changes: Vec::new(),
+            replaced: fields.map(str::to_owned).collect(),
+            draft,
         }
-        Ok(Self(changes))
     }
 
     /// Returns the patch that sets these attributes.
@@ -112,19 +155,52 @@ impl ContactPatch {
         let changes = attributes
             .into_iter()
             .map(|(name, bytes)| (name, Change::Set(bytes)));
-        Self(changes.collect())
+        Self {
+            changes: changes.collect(),
+            ..Self::default()
+        }
     }
 
-    /// Returns true if the patch removes nothing, and changes no groups.
+    /// Returns true if the patch sets something, removes nothing, and changes no groups.
     pub(crate) fn only_sets(&self) -> bool {
         let sets = |change: &Change| !matches!(change, Change::Delete | Change::Group(..));
-        self.0.iter().all(|(_, change)| sets(change))
+        self.replaced.is_empty()
+            && !self.changes.is_empty()
+            && self.changes.iter().all(|(_, change)| sets(change))
+    }
+
+    /// Returns the changes that replace whole fields of `entity`.
+    fn replacements(&self, entity: &Entity, region: Option<Region>) -> Vec<(String, Change)> {
+        let is_replaced = |attribute: &str| {
+            let field = attribute.split('/').next();
+            self.replaced
+                .iter()
+                .any(|replaced| Some(replaced.as_str()) == field)
+        };
+        let mut target = draft_attributes(entity, &self.draft, region);
+        target.retain(|name, _| is_replaced(name));
+        let mut changes: Vec<_> = entity
+            .attributes("")
+            .filter(|(name, field)| {
+                is_replaced(name) && !target.contains_key(*name) && field.winner().bytes().is_some()
+            })
+            .map(|(name, _)| (name.to_owned(), Change::DeleteIfRead))
+            .collect();
+        if self.draft.removes_photo {
+            changes.extend(photo::photos(entity).map(|name| (name, Change::DeleteIfRead)));
+        }
+        changes.extend(
+            target
+                .into_iter()
+                .map(|(name, bytes)| (name, Change::Set(bytes))),
+        );
+        changes
     }
 
     /// Returns the changes, with the attributes of `entity` in place of the names of groups.
-    fn changes(&self, entity: &Entity) -> Vec<(String, Change)> {
-        let mut changes: Vec<(String, Change)> = Vec::new();
-        for (name, change) in &self.0 {
+    fn changes(&self, entity: &Entity, region: Option<Region>) -> Vec<(String, Change)> {
+        let mut changes = self.replacements(entity, region);
+        for (name, change) in &self.changes {
             let Change::Group(group, is_member) = change else {
                 changes.push((name.clone(), change.clone()));
                 continue;
@@ -156,7 +232,9 @@ impl ContactPatch {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let entity = offline.entity;
         // The view differs only in its entries. A contact that comes back writes all of them.
-        let needs_view = !entity.is_visible() || self.0.iter().any(|(name, _)| is_entry(name));
+        let needs_view = !entity.is_visible()
+            || !self.replaced.is_empty()
+            || self.changes.iter().any(|(name, _)| is_entry(name));
         let entries = if needs_view {
             Entry::read_seen(entity, offline.seen)
         } else {
@@ -202,13 +280,14 @@ impl ContactPatch {
         let mut cells = Vec::new();
         let mut later = Vec::new();
         let mut any_set = false;
-        for (index, (name, change)) in self.changes(entity).iter().enumerate() {
+        for (index, (name, change)) in self.changes(entity, region).iter().enumerate() {
             let position = position.saturating_add_unsigned(index as u64);
             let (value, seen) = match change.apply(name, offline, (position, region)) {
                 Ok(applied) => applied,
                 Err(error) => return (Vec::new(), EditOutcome::Rejected(error.to_string())),
             };
-            any_set |= value != CellValue::Tombstone;
+            let is_removal = value == CellValue::Tombstone;
+            any_set |= !is_removal;
             // `seen` cannot cover an own write that follows an unseen write of the same replica.
             // The edit must still win over it.
             let key = FieldKey::Attribute(name.clone());
@@ -221,7 +300,19 @@ impl ContactPatch {
                 frontier: own_ranks.fold(offline.frontier, Ord::max),
                 ..*offline
             };
-            match offline.decide(key, value, dot) {
+            let is_read = |cell: &Cell| seen.covers(cell.dot) || own.contains(&cell.dot);
+            let outcome = match entity.field(&key).map(Field::winner) {
+                Some(winner) if *change == Change::DeleteIfRead && !is_read(winner) => {
+                    FieldOutcome::Lost(winner)
+                }
+                _ => offline.decide(key, value, dot),
+            };
+            match outcome {
+                FieldOutcome::Beaten(..) | FieldOutcome::Lost(_)
+                    if is_removal && seen.is_empty() && own.is_empty() =>
+                {
+                    return (Vec::new(), EditOutcome::without_version());
+                }
                 FieldOutcome::Written(cell) => cells.push(cell),
                 FieldOutcome::Beaten(cell, winner) => {
                     cells.push(cell);
@@ -317,14 +408,6 @@ fn element_change(
     }
     let edit = PartialEdit::read(json, base[kind.list()].get(id), &at)?;
     Ok(Change::EditElement(kind, id.to_owned(), edit))
-}
-
-fn group_change(group: &str, value: &Value) -> Result<Change, InvalidField> {
-    let invalid = |detail: &str| InvalidField::new(format!("groups.{group}"), detail);
-    check_group(group).map_err(|detail| invalid(&detail))?;
-    let is_member = value.as_bool().or(value.is_null().then_some(false));
-    let is_member = is_member.ok_or_else(|| invalid("must be true, false or null"))?;
-    Ok(Change::Group(group.to_owned(), is_member))
 }
 
 fn bounded<'a>(field: &str, json: &'a Value) -> Result<&'a Map<String, Value>, InvalidField> {

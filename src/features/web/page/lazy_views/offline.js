@@ -1,5 +1,5 @@
 // Work without a network: whether it is possible here, what waits, and what became of edits.
-import { isMerged } from "../../../../../clients/javascript/src/copy/edits.js";
+import { editedMember, isMerged, isRemoval } from "../../../../../clients/javascript/src/copy/edits.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
 import { copy, mayWrite, readContact } from "../data.js";
 import { texts } from "../texts/maps.js";
@@ -110,7 +110,7 @@ function OutcomeCard({ outcome }) {
     : html`${
         mayWrite &&
         html`${button(t.offline.resend, () => resend([outcome]))}
-          ${isContact && edit.op !== "remove" && html`<a class="button" href=${link("offline", "edit", String(seq))}>${t.common.edit}</a>`}`
+          ${isContact && edit.op !== "delete" && html`<a class="button" href=${link("offline", "edit", String(seq))}>${t.common.edit}</a>`}`
       }
       ${button(t.common.discard, () => discard(forget))}`;
   return html`<li class="card">
@@ -156,14 +156,15 @@ function rowsOf({ collection, contact, fields: whole = {}, patch = whole }) {
 
 /** Shows all of an edit, so that a person can copy it. @param {{ edit: PendingEdit }} properties */
 function What({ edit }) {
-  const { key, op, contact, name, by, text, member, at } = edit;
+  const { key, contact, name, by, text, at } = edit;
+  const member = edit.collection === "sets" ? editedMember(edit) : undefined;
   return html`<p class="what">
-      <strong>${contact?.name ?? name ?? key}</strong> ${by && `${op === "decrement" ? "−" : "+"}${by}`}
-      ${["remove", "delete"].includes(op) && t.common.delete} ${member !== undefined && html`<${Value} value=${member} />`}
+      <strong>${contact?.name ?? name ?? key}</strong> ${by && `${by < 0 ? "−" : "+"}${Math.abs(by)}`}
+      ${isRemoval(edit) && t.common.delete} ${member !== undefined && html`<${Value} value=${member} />`}
       <span class="muted"><${Ago} at=${at} /></span>
     </p>
     ${text !== undefined && html`<textarea class="mono" readonly rows="4" aria-label=${t.keys.value} value=${text}></textarea>`}
-    ${rowsOf(edit).map(
+    ${(member === undefined ? rowsOf(edit) : []).map(
       ([field, text]) => html`<p class="change"><span class="muted">${field}</span> <span class="note-text">${text}</span></p>`,
     )}`;
 }

@@ -144,11 +144,15 @@ test("the first load is below 80 kB and quick", async () => {
   await context.close();
 });
 
-test("the API page shows every operation", async () => {
+test("the API page opens with the data API, and has the other operations apart", async () => {
   const { page, context, errors } = await visit(browser, `${urls[0]}/docs`);
   const { paths } = await (await fetch(`${urls[0]}/openapi.json`)).json();
-  const operations = Object.values(paths).flatMap(Object.keys).length;
-  await until(async () => (await page.locator(".opblock").count()) === operations, "all operations are shown");
+  const operations = Object.values(paths).flatMap(Object.values);
+  for (const section of ["data", "leases"]) {
+    if (section !== "data") await page.locator(".topbar select").selectOption({ label: section });
+    const { length } = operations.filter(({ tags }) => tags[0].startsWith(section));
+    await until(async () => (await page.locator(".opblock").count()) === length, `the operations of ${section} are shown`);
+  }
   assert.deepEqual(errors, []);
   await context.close();
 });
@@ -491,7 +495,7 @@ test("two people change a map, one of them offline, and settle the field that bo
   await page.keyboard.press("Enter");
   await page.getByText("2 edits wait").waitFor();
   await later();
-  await grapevine.maps.set("ship", "name", "Eastern Light");
+  await grapevine.maps.patch("ship", { name: "Eastern Light" });
   await context.setOffline(false);
   await page.locator(".card", { hasText: "Southern Light" }).getByRole("button", { name: "Keep this one" }).click();
   await until(async () => {

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::*;
 use crate::{
-    Collection, EditOutcome, EntityVersion, Frontier, MergeContext, OfflineEdit, Schema,
-    data::register::marker, offline_edit::without_duplicates,
+    Collection, EditOutcome, EntityId, EntityVersion, Frontier, MergeContext, OfflineEdit,
+    data::register::marker, map, offline_edit::without_duplicates,
 };
 
 const NAMES: [&str; 8] = ["a", "a", "a.x", "a.y", "a.x.x", "a.y.y", "b", "c.x"];
@@ -54,22 +54,22 @@ fn online_cells(map: &MapEdit<'_>, kind: u8, name: &str, now_ms: u64) -> Vec<Fie
 
 /// Returns an edit of one client. Its `number` can repeat, which makes retries and duplicates.
 fn offline_edit(number: u64, kind: u8, name: &str, version: &EntityVersion) -> OfflineEdit {
-    let mut json = match kind {
-        8 => json!({"op": "remove"}),
-        9 => json!({"op": "put", "fields": {name: 1}}),
-        10 => json!({"op": "patch", "patch": {name: 1}, "creates": [[]]}),
-        13 => json!({"op": "patch", "patch": change(kind, name), "creates": [["a", "y"]]}),
-        11..13 | 14..16 => json!({"op": "patch", "patch": change(kind, name), "creates": []}),
-        _ => json!({"op": "patch", "patch": change(kind, name)}),
+    let read = |json| Patch::from_json(serde_json::from_value(json).expect("an object"));
+    let one = read(json!({name: 1})).expect("a valid patch");
+    let patch = || read(json!(change(kind, name))).expect("a valid patch");
+    let operation = match kind {
+        8 => map::offline_deletion(),
+        9 => map::offline_put(one),
+        10 => map::offline_patch(one, Some(vec![vec![]])),
+        13 => map::offline_patch(patch(), Some(vec![vec!["a".into(), "y".into()]])),
+        11..13 | 14..16 => map::offline_patch(patch(), Some(vec![])),
+        _ => map::offline_patch(patch(), None),
     };
-    json["id"] = Uuid::from_u64_pair(0x8000, (1 << 63) + number)
-        .to_string()
-        .into();
-    json["at"] = 0.into();
-    json["collection"] = "maps".into();
-    json["key"] = "k".into();
-    json["version"] = version.to_text().into();
-    OfflineEdit::from_json(&json, Schema::CORE).expect("a valid edit")
+    let id = Uuid::from_u64_pair(0x8000, (1 << 63) + number);
+    let target = EntityId::new(Collection::Maps, "k").expect("a valid key");
+    let mut edit = OfflineEdit::without_version(id, target, 0, operation);
+    edit.version = version.clone();
+    edit
 }
 
 fn apply(

@@ -263,15 +263,15 @@ impl Search<'_> {
         let Some(index) = self.index(prefix, field) else {
             return Ok(None);
         };
-        let rows = match (filter.only_term(field), filter.index_range(field)) {
-            (Some(term), _) => rows_of(&term, prefix),
-            (None, Some(rows)) if self.may_read(&index) => rows,
+        let ranges = match (filter.index_terms(field), filter.index_range(field)) {
+            (Some(terms), _) => terms.iter().map(|term| rows_of(term, prefix)).collect(),
+            (None, Some(rows)) if self.may_read(&index) => vec![rows],
             (None, _) => return Ok(None),
         };
         let mut keys = Vec::new();
         let mut bytes = 0;
         let mut is_too_many = false;
-        if !rows.is_empty() {
+        for rows in ranges.iter().filter(|rows| !rows.is_empty()) {
             index.scan(
                 self.snapshot,
                 &rows.start,
@@ -287,8 +287,11 @@ impl Search<'_> {
                     break_if(is_too_many)
                 },
             )?;
+            if is_too_many {
+                return Ok(None);
+            }
         }
-        Ok((!is_too_many).then_some(keys))
+        Ok(Some(keys))
     }
 
     fn read(&mut self, key: &str) -> Result<(), ServiceError> {

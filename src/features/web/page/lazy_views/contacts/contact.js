@@ -31,7 +31,7 @@ export default function ContactView({ id, part, back }) {
     if (!(await ask(t.contacts.confirmDelete(contact.name), { help: t.contacts.confirmDeleteHelp, yes: t.common.delete })))
       return;
     location.hash = back;
-    await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "remove" }, contact));
+    await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "delete" }, contact));
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
     notify(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
   };

@@ -40,7 +40,7 @@ export default function Selection({ selection, query, check, close }) {
   const remove = async () => {
     const question = t.selection.confirmDelete(contacts.length);
     if (!(await ask(question, { help: t.contacts.confirmDeleteHelp, yes: t.common.delete }))) return;
-    const { ids, isSent } = await editAll(contacts, { op: "remove" });
+    const { ids, isSent } = await editAll(contacts, { op: "delete" });
     const undo = { label: t.common.undo, act: () => grapevine.trash.restore(ids) };
     notify(report(t.selection.deleted(ids.length), contacts.length - ids.length), isSent ? undo : undefined);
     close();

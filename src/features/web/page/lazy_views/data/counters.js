@@ -41,8 +41,12 @@ function CounterView({ name }) {
   const { run, isRunning, error: failure } = useAction();
   const count = (/** @type {number} */ change) =>
     run(async () => {
-      const [op, by] = change < 0 ? /** @type {const} */ (["decrement", -change]) : /** @type {const} */ (["increment", change]);
-      await now(() => grapevine.counters[op](name, by), { collection: "counters", key: name, op, by });
+      await now(() => grapevine.counters.increment(name, change), {
+        collection: "counters",
+        key: name,
+        op: "increment",
+        by: change,
+      });
       reload();
     });
   const reset = async () => {

@@ -57,7 +57,7 @@ function SetView({ name }) {
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   useUnsaved(() => {
     const member = input.current?.value;
-    return member ? { edit: { collection: "sets", key: name, op: "add", member } } : undefined;
+    return member ? { edit: { collection: "sets", key: name, op: "patch", patch: { add: [member] } } } : undefined;
   });
   if (!data) return html`<${Failure} error=${error} />`;
   const add = (/** @type {SubmitEvent} */ event) => {
@@ -65,12 +65,14 @@ function SetView({ name }) {
     const form = /** @type {HTMLFormElement} */ (event.target);
     const member = String(new FormData(form).get("member"));
     run(async () => {
-      await now(() => grapevine.sets.add(name, member), { collection: "sets", key: name, op: "add", member });
+      await now(() => grapevine.sets.add(name, member), { collection: "sets", key: name, op: "patch", patch: { add: [member] } });
       form.reset();
     });
   };
   const remove = (/** @type {Member} */ member) =>
-    run(() => now(() => grapevine.sets.remove(name, member), { collection: "sets", key: name, op: "remove", member }));
+    run(() =>
+      now(() => grapevine.sets.remove(name, member), { collection: "sets", key: name, op: "patch", patch: { remove: [member] } }),
+    );
   const clear = async () => {
     if (!(await ask(t.sets.confirmDelete(name), { yes: t.common.delete }))) return;
     await deleteOpenItem(() => grapevine.sets.delete(name), "sets");

@@ -107,7 +107,7 @@ export function RecordForm({ name, schemas }) {
   };
   const remove = async () => {
     if (!(await ask(texts.confirmDelete(name), { yes: t.common.delete }))) return;
-    await deleteOpenItem(() => send({ collection: "maps", key: name, op: "remove" }, map).then(discard), "maps");
+    await deleteOpenItem(() => send({ collection: "maps", key: name, op: "delete" }, map).then(discard), "maps");
   };
 
   const others = [...Object.keys(map?.fields ?? {}), ...drafts.map(({ field }) => field)].sort();
