@@ -2,9 +2,7 @@
 
 import { exactInteger, formatJson, readJson, uuid, writeJson } from "../util.js";
 
-/** @import { GrapevineError } from "../error.js" */
-/** @import { Grapevine } from "../grapevine.js" */
-/** @import { Conflict, Edit, Fields, Outcome, PendingEdit } from "../types.js" */
+/** @import { Edit, Fields, PendingEdit } from "../types.js" */
 
 /** @param {unknown} value @returns {value is Record<string, unknown>} */
 export const isObject = (value) =>
@@ -182,41 +180,6 @@ export function baseOf(contact, patch) {
     for (const { id, ...entry } of entriesOf(contact, list))
       if (memberOf(patch[list], id)) base[list] = { ...base[list], [id]: entry };
   return base;
-}
-
-/**
- * Returns the fields in which an edit lost. A node says that once, and the response may have been
- * lost.
- * @param {Grapevine} client
- * @param {PendingEdit} edit
- * @returns {Promise<Pick<Outcome, "later" | "deleted">>}
- */
-export async function lostFields(client, { collection, key, fields, patch = fields }) {
-  // A URL cannot name the keys "." and "..".
-  if (!patch || collection === "sets" || /^\.\.?$/.test(key)) return {};
-  const isMap = collection === "maps";
-  const isOurs = (/** @type {Conflict} */ { field, path = [field], element, value }) => {
-    if (element) return memberOf(patch[field], element) !== undefined;
-    /** @type {unknown} */
-    let written = patch;
-    for (const name of path) written = literal(memberOf(written, name));
-    return isSame(written, value);
-  };
-  try {
-    const { items } = await client[isMap ? "maps" : "contacts"].conflicts(key);
-    const later = items.filter(isOurs).map(({ field, path, shown }) => ({
-      field,
-      ...(path && { path }),
-      value: shown.value,
-      at: shown.at,
-    }));
-    if (later.length === 0) return {};
-    return { later, deleted: isMap && !(await client.maps.get(key)) };
-  } catch (error) {
-    // Somebody has deleted it since. That must not hold up the queue.
-    if (/** @type {GrapevineError} */ (error).kind !== "not-found") throw error;
-    return {};
-  }
 }
 
 /**

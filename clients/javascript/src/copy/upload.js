@@ -4,7 +4,7 @@
 // `meta` retains them under "recent", and the copy sends them again when a node needs them.
 
 import { entityOf } from "./database.js";
-import { isMerged, isRefused, isRemoval, lostFields } from "./edits.js";
+import { isMerged, isRefused, isRemoval } from "./edits.js";
 import { fitting, isSuspended, jsonBytes, predecessors, readUnits, unitsOf } from "./queue.js";
 import { isOverQuota, readClockOffset, readRecent, storeResults } from "./results.js";
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
@@ -205,7 +205,8 @@ export class Uploader {
 
   /** Completes the result of an edit whose first response was lost. @param {PendingEdit} edit */
   async #readLostDetails(edit) {
-    if (!edit.group || edit.collection !== "counters") return lostFields(this.#client, edit);
+    if (!edit.group || edit.collection !== "counters")
+      return (await this.#loadRecovery()).lostFields(this.#client, edit);
     // While the group was suspended, a download may have brought its count already.
     const counter = await this.#client.counters.get(edit.key).catch((error) => {
       if (error.kind !== "not-found") throw error;

@@ -4,5 +4,6 @@
 // which is missing after a reload without a network.
 
 export * from "./deferred.js";
+export * from "./lost_fields.js";
 export * from "./set_aside.js";
 export * from "./suspension.js";
