@@ -60,7 +60,8 @@ const ALIASES: &[(&str, &[&str])] = &[
 #[command(
     name = "grapevine",
     version,
-    after_help = format!("To try it, run `grapevine dev`, and beside it `grapevine kv put greeting hi`.\n\
+    after_help = format!("To try it, run `grapevine dev`, and beside it \
+        `grapevine kv put greeting hi`.\n\
         `grapevine COMMAND --help` explains a command.\n\n{}", failure::EXIT_CODES)
 )]
 struct Cli {

@@ -9,7 +9,8 @@ use grapevine_node::NodeError;
 use super::output::{ReaderGone, printable};
 
 /// The exit codes, for the help text.
-pub(crate) const EXIT_CODES: &str = "Exit codes: 0 success; 1 failure, or not found; 2 wrong command line or setting;\n\
+pub(crate) const EXIT_CODES: &str = "\
+    Exit codes: 0 success; 1 failure, or not found; 2 wrong command line or setting;\n\
     3 no node responded; 4 a write may or may not have happened; 75 lease lost.";
 
 /// The command failed to start, failed while it ran, or got an error as answer.

@@ -1,7 +1,8 @@
 //! Lets a key in a path have plain slashes, as in `/v1/maps/tasks/oil/conflicts`.
 //!
 //! A parameter of axum matches one segment, and a wildcard allows nothing after it. So the slashes
-//! of the key are escaped for the router. If the end of a path fits a route, it is not part of the key.
+//! of the key are escaped for the router. If the end of a path fits a route, it is not part of
+//! the key.
 
 use std::cmp::Reverse;
 

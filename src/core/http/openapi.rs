@@ -33,7 +33,7 @@ const PROBLEM: &str = "#/components/schemas/Problem";
     ),
     servers((url = "/", description = "This node; every other node takes the same requests")),
     tags(
-        (name = "data: maps", description = "Your records: JSON objects whose fields merge one by one"),
+        (name = "data: maps", description = "JSON records whose fields merge one by one"),
         (name = "data: key-values", description = "Values of any content type under keys"),
         (name = "data: counters", description = "Counters that every node can change at any time"),
         (name = "data: sets", description = "Sets of members that every node can add and remove"),

@@ -145,8 +145,11 @@ fn any_contact(is_patch: bool) -> impl Strategy<Value = Value> {
         .prop_map(move |fields| fields.into_iter().chain(name.clone()).collect())
 }
 
+fn write(op: &'static str, name: &'static str) -> impl Fn(Value) -> Value {
+    move |content| json!({"op": op, name: content})
+}
+
 fn any_write(collection: &str) -> BoxedStrategy<Value> {
-    let write = |op: &'static str, name: &'static str| move |content: Value| json!({"op": op, name: content});
     let delete = Just(json!({"op": "delete"}));
     match collection {
         "maps" => prop_oneof![

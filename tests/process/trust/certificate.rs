@@ -30,7 +30,7 @@ async fn an_expired_certificate_is_a_warning_and_the_good_one_stays() {
     issue(&operator, &key, 2020);
     until_logged(&node, &["WARN", "has expired", "the previous one stays"]).await;
     let address = node.http;
-    stdout_of(&operator.run(&format!("ping --node https://{address} --ca 2100.pem")));
+    stdout_of(&operator.run(&format!("health --node https://{address} --ca 2100.pem")));
 
     let health = format!("health --http {address}");
     stdout_of(&operator.run(&health));

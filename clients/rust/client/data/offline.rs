@@ -17,7 +17,7 @@ use crate::{
 /// all. A write may have the `version` that was read, and the other [`EditOptions`].
 ///
 /// Each edit gets a new id and the current time. Save the edits until [`Client::merge`] has returned
-/// their results: the same edits take effect once, but a second call of this function makes new ones.
+/// their results: the same edits take effect once, but a second call makes new ones.
 ///
 /// ```no_run
 /// # use serde_json::json;

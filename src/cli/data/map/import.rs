@@ -25,8 +25,8 @@ const BATCH_BYTES: usize = 512 * 1_024;
 /// A record replaces the map with its key, so a second import makes no duplicates. The output names
 /// each refused row. The other rows are stored, and the exit code is then 1.
 ///
-/// In CSV, an empty cell is a missing field. A column has numbers, booleans, arrays or objects if all
-/// its cells are such JSON, and otherwise text. So a postcode 01067 stays a text.
+/// In CSV, an empty cell is a missing field. A column has numbers, booleans, arrays or objects if
+/// all its cells are such JSON, and otherwise text. So a postcode 01067 stays a text.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  grapevine map import shops.csv --prefix shops/ --key id")]
 pub(crate) struct Import {
@@ -140,7 +140,11 @@ async fn store(client: &Client, batch: &Batch) -> Result<Vec<(u64, String)>, Cli
     let writes: Vec<Value> = batch
         .iter()
         .filter_map(|(_, record)| record.as_ref().ok())
-        .map(|Record { key, fields }| json!({ "collection": "maps", "op": "put", "key": key, "fields": fields }))
+        .map(|Record { key, fields }| {
+            json!({
+                "collection": "maps", "op": "put", "key": key, "fields": fields,
+            })
+        })
         .collect();
     let results = match client.batch(&writes).await {
         Err(error) if has_status(&error, &[400, 413, 422]) => Vec::new(),

@@ -31,7 +31,8 @@ const REQUEST_HEADERS: HeaderValue = HeaderValue::from_static(
 );
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "ETag, Location, Retry-After, Allow, Grapevine-Token, Grapevine-Expires, Grapevine-Version, \
-     Idempotent-Replayed, WWW-Authenticate, X-Request-Id, Content-Disposition, Accept-Encoding, Grapevine-Api",
+     Idempotent-Replayed, WWW-Authenticate, X-Request-Id, Content-Disposition, Accept-Encoding, \
+     Grapevine-Api",
 );
 /// How long a browser may cache the response to a preflight request, in seconds.
 const MAX_AGE_S: HeaderValue = HeaderValue::from_static("86400");
