@@ -65,10 +65,12 @@ impl Replicas {
         let values = cells.filter_map(|(key, cell)| {
             let is_time = matches!(key.attribute(), Some("created" | "touched"));
             let bytes = cell.bytes().filter(|_| !is_time)?;
-            if key.attribute() == Some("name_parts") {
+            let name = key.attribute().unwrap_or_default();
+            if name == "name_parts" || name.starts_with("emails/") {
                 // The bytes of an entry also have dots, which differ between the replicas.
                 let contact = read_contact("k", &self.entities[0])?;
-                return Some(json!([contact.name_parts, contact.conflicts]).to_string());
+                let entries = json!([contact.name_parts, contact.emails, contact.conflicts]);
+                return Some(entries.to_string());
             }
             Some(format!("{key:?} {}", bytes.escape_ascii()))
         });
@@ -98,7 +100,18 @@ fn choices(collection: Collection, exists: bool, text: &str) -> Vec<Value> {
         "sets" => ["add", "remove"]
             .map(|list| json!({"op": "patch", "patch": {list: ["m"]}}))
             .into(),
-        "contacts" if !exists => vec![json!({"op": "create", "contact": {"name": text}})],
+        "contacts" if !exists => ["create", "put"]
+            .map(|op| json!({"op": op, "contact": {"name": text}}))
+            .into(),
+        "contacts" => {
+            let mut edits = choices(Collection::Maps, exists, text);
+            edits.extend([
+                json!({"op": "put", "contact": {"name": text, "groups": [text]}}),
+                patch(&json!({"groups": [text]})),
+                patch(&json!({"emails": [{"address": text}]})),
+            ]);
+            edits
+        }
         _ => vec![
             patch(&json!({"name": text})),
             patch(&json!({"note": text})),
@@ -185,4 +198,27 @@ fn trimming_keeps_a_value_that_two_nodes_have_written() {
         };
         assert!(!has_stale_duplicates(collection, &merged(entity, &cells)));
     }
+}
+
+#[test]
+fn a_put_after_an_own_deletion_brings_back_nothing_of_a_duplicate_creation() {
+    let collection = Collection::Contacts;
+    let write = |number, op| {
+        edit(
+            1,
+            number,
+            collection,
+            json!({"op": op, "contact": {"name": op}}),
+        )
+    };
+    let mut replicas = Replicas::default();
+    replicas.apply(1, &write(0, "create"), 0);
+    replicas.apply(0, &write(0, "create"), 0);
+    replicas.apply(0, &edit(1, 1, collection, json!({"op": "delete"})), 0);
+    replicas.merge(collection, 1, 0);
+    replicas.apply(0, &write(2, "put"), 0);
+    assert_eq!(
+        Vec::from_iter(replicas.values()),
+        [r#"Attribute("name") put"#]
+    );
 }

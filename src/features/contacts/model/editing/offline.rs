@@ -214,10 +214,13 @@ impl OfflineOperation for Operation {
                 patch.decide(offline, context.own, edit.at_ms, (dot, region))
             }),
             Self::Put(draft) => traced(offline, trace, dot, || {
-                let patch = ContactPatch::replacing(draft.clone());
-                let result = patch.decide(offline, context.own, edit.at_ms, (dot, region));
-                if result.1 != EditOutcome::Gone || is_deleted_later(offline, context) {
-                    return result;
+                // After its own deletion, the client wants a new contact, without the old photo.
+                if offline.entity.is_visible() || !deletions(offline.entity).any(is_own) {
+                    let patch = ContactPatch::replacing(draft.clone());
+                    let result = patch.decide(offline, context.own, edit.at_ms, (dot, region));
+                    if result.1 != EditOutcome::Gone || is_deleted_later(offline, context) {
+                        return result;
+                    }
                 }
                 // The new fields must win over those of a deleted contact.
                 let time = if offline.entity.is_empty() {
