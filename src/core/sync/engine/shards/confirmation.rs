@@ -60,7 +60,9 @@ impl Confirmations {
         {
             let barrier = step.request_ids.allocate();
             self.waiting.insert(key, Confirmation { release, barrier });
-            cluster.shards.wake();
+            if !has_all {
+                cluster.shards.wake();
+            }
         }
         if has_all {
             self.respond(step, cluster, sender, partition, true);

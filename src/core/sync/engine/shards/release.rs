@@ -27,6 +27,9 @@ const MAX_RELEASES: usize = 64;
 /// A release ends without its confirmations after this time, in milliseconds.
 const CONFIRMED_WITHIN_MS: u64 = 10_000;
 
+/// A request is repeated after so many times the age of its release.
+const REPEAT_BACKOFF: u64 = 3;
+
 /// The pause after a release that has failed, in milliseconds.
 const RELEASE_RETRY_MS: u64 = 1_000;
 
@@ -174,7 +177,11 @@ impl Releases {
             return self.commit(step, cluster, partition);
         }
         if now_ms >= request.due_ms {
-            request.due_ms = now_ms + cluster.config.report_period_ms;
+            // A slow owner may only not have read the request yet. Frequent repeats would fill its
+            // queue until each response comes after the end of its release.
+            let waited_ms = now_ms.saturating_sub(release.began_ms);
+            request.due_ms =
+                now_ms + (REPEAT_BACKOFF * waited_ms).max(cluster.config.report_period_ms);
             let message = Message::Confirm {
                 release: request.id,
                 layout: stored.id,
