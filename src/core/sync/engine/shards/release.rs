@@ -27,7 +27,7 @@ const MAX_RELEASES: usize = 64;
 /// A release ends without its confirmations after this time, in milliseconds.
 const CONFIRMED_WITHIN_MS: u64 = 10_000;
 
-/// A request is repeated after so many times the age of its release.
+/// The pause before a request is repeated, as a multiple of the age of its release.
 const REPEAT_BACKOFF: u64 = 3;
 
 /// The pause after a release that has failed, in milliseconds.
@@ -177,7 +177,7 @@ impl Releases {
             return self.commit(step, cluster, partition);
         }
         if now_ms >= request.due_ms {
-            // A slow owner may only not have read the request yet. Frequent repeats would fill its
+            // The request may still wait in the queue of a slow owner. Frequent repeats fill that
             // queue until each response comes after the end of its release.
             let waited_ms = now_ms.saturating_sub(release.began_ms);
             request.due_ms =
