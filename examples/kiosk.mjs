@@ -24,11 +24,11 @@ for await (const code of createInterface({ input: process.stdin })) {
     continue;
   }
   await copy.batch((batch) => {
-    batch.collection(sales).put(uuid(), { code, cents: product.cents });
+    batch.create(sales, uuid(), { code, cents: product.cents });
     batch.counter(`kiosks/${KIOSK}/cents`).increment(product.cents);
   });
   console.log(`sold: ${product.name}`);
 }
 
-await copy.sync().catch(({ message }) => console.log(`sales wait for the next start: ${message}`));
+await copy.flush().catch(({ message }) => console.log(`sales wait for the next start: ${message}`));
 copy.close();

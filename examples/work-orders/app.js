@@ -39,6 +39,7 @@ function showForms(name, items, idField, show) {
 function showOrder(form, order) {
   const approval = "approved_hours" in order ? `${order.approved_hours} hours` : "not";
   form.ariaLabel = order.title;
+  form.className = order._state;
   form.querySelector("h2").textContent = order.title;
   form.querySelector("p").textContent = `${order.status}, ${approval} approved`;
   showPhotos(form.querySelector("figure"), attachmentsOf(order.photos));
@@ -46,10 +47,18 @@ function showOrder(form, order) {
     for (const file of form.photo.files) await orders.attach(order._id, "photos", file);
     form.photo.value = "";
   };
-  // An edited form keeps its draft, so that a value which arrives meanwhile gives a conflict.
+  // An edited form keeps its reading, so that a value which arrives meanwhile gives a conflict.
   if ([form.hours, form.note].some((input) => input.value !== input.defaultValue)) return;
-  const draft = orders.draft(order);
-  editWork(form, order, (patch) => orders.update(order._id, patch, draft));
+  const work = orders.form(order);
+  form.hours.defaultValue = order.hours ?? "";
+  form.note.defaultValue = order.note ?? "";
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    const note = form.note.value || undefined;
+    await work.save({ status: "done", hours: form.hours.valueAsNumber, note });
+    form.reset();
+    showOrder(form, (await orders.get(order._id)) ?? order);
+  };
 }
 
 function showPhotos(figure, photos) {
@@ -65,24 +74,12 @@ function showPhotos(figure, photos) {
   figure.replaceChildren(...images);
 }
 
-/** Refused edits have their own list, because their orders may have left the device. */
+/** The copy also lists the refused changes of orders that have left the device. */
 async function showRefusals() {
-  const refusals = (await copy.outcomes()).filter(({ status }) => status === "rejected");
-  showForms("refusal", refusals, "seq", (form, { seq, edit, why }) => {
-    form.ariaLabel = `Refused edit ${seq}`;
-    form.querySelector("p").textContent = `${edit.key} was not saved: ${why}`;
-    form.discard.onclick = () => copy.forget(seq);
-    editWork(form, edit.patch, (patch) => copy.resend(seq, { ...edit, patch }));
+  const refused = (await copy.pending()).filter(({ refusal }) => refusal);
+  showForms("refusal", refused, "key", (form, change) => {
+    form.ariaLabel = `Refused change of ${change.key}`;
+    form.querySelector("p").textContent = `${change.key} was not saved: ${change.refusal.reason}`;
+    form.discard.onclick = () => copy.discard(change);
   });
-}
-
-/** Fills in the hours and the note, and calls `save` with the patch that finishes the order. */
-function editWork(form, work, save) {
-  form.hours.defaultValue = work.hours ?? "";
-  form.note.defaultValue = work.note ?? "";
-  form.onsubmit = (event) => {
-    event.preventDefault();
-    save({ status: "done", hours: form.hours.valueAsNumber, note: form.note.value || null });
-    form.reset();
-  };
 }

@@ -20,9 +20,9 @@ export { Leadership } from "./cluster.js";
 export * from "./copy/app/collection.js";
 export { attachmentsOf } from "./copy/app/files/attachment.js";
 export { LiveFile } from "./copy/app/files/live_file.js";
+export { Form } from "./copy/app/form.js";
 export { Live, LiveCounter } from "./copy/app/live.js";
 export { LocalCopy } from "./copy/app/local_copy.js";
-export { applyEdit, isMerged } from "./copy/edits.js";
 export { sqliteStorage } from "./copy/storage/sqlite.js";
 export { GrapevineError } from "./error.js";
 export { Grapevine } from "./grapevine.js";
@@ -31,3 +31,4 @@ export * from "./types.js";
 export { throttle, uuid } from "./util.js";
 
 /** @typedef {import("./copy/app/batch.js").Batch} Batch */
+/** @template T @typedef {import("./copy/app/form.js").Changes<T>} Changes */

@@ -85,3 +85,9 @@ export function problemError(node, problem) {
   const mayHaveHappened = status >= 500 && !NOT_WRITTEN.includes(kind);
   return new GrapevineError(message, { kind, status, field, node, mayHaveHappened, problem });
 }
+
+/** True if a proxy has refused to forward the request. @param {unknown} error */
+export function isFromFirewall(error) {
+  const { proxyStatus } = /** @type {GrapevineError} */ (error);
+  return proxyStatus > 0 && proxyStatus < 500;
+}

@@ -163,20 +163,42 @@
  * @property {string} [content_type]
  */
 /**
- * @typedef {Edit & { seq: number, id: string, at: string, version?: string, name?: string,
- *   base?: Fields, creates?: string[][], not_after?: number, isSent?: boolean, needsRow?: boolean,
- *   mergedMs?: number, overQuota?: string, blocked?: string, draftId?: string,
- *   group?: { id: string, index: number, size: number } }} PendingEdit `name` is that of the contact
- *   before the edit. With `overQuota`, the edit waits for space on the nodes. With `blocked`, it does
- *   not reach a node, although other requests do. Both texts say why.
+ * @typedef {object} EditDetails What a copy adds to an edit. The first seven go to a node.
+ * @property {string} id
+ * @property {string} at
+ * @property {string} [version]
+ * @property {Fields} [base]
+ * @property {string[][]} [creates]
+ * @property {number} [not_after]
+ * @property {string} [group]
+ * @property {number} seq Its position in the queue.
+ * @property {"delayed" | "waiting" | "sent" | "refused" | "failed"} state A `sent` edit has no
+ *   response yet. The copy repeats a `refused` edit by itself, but not a `failed` one.
+ * @property {Refusal} [refusal] The result of its last try.
+ * @property {boolean} [mayHaveArrived] An earlier request has got no response.
+ * @property {string} [name] The name of the contact before the edit.
+ * @property {boolean} [isNew] The copy had nothing of the entity before the edit.
+ * @property {boolean} [needsRow] The copy shows this patch only on a record that it has.
+ * @property {number} [mergedMs] When a node has stored it.
  */
+/** @typedef {Edit & EditDetails} PendingEdit */
 /**
- * @typedef {{ seq: number, edit: PendingEdit, status: string, later?: { field: string, value: unknown,
- *   path?: string[], at?: string | null }[], deleted?: boolean, why?: string,
- *   errors?: { path: string, reason: string }[],
- *   mayHaveHappened?: boolean }} Outcome The result of an edit that was not simply applied. `deleted`
- *   says that somebody else had deleted the map. With `mayHaveHappened`, an earlier request may have
- *   stored this refused group.
+ * @typedef {object} Refusal
+ * @property {"rejected" | "over_quota" | "blocked" | "too_old" | "lost" | "gone"} kind
+ * @property {string} reason A text for people.
+ * @property {string} key The record that the reason is about. In a group, it can be another one.
+ * @property {{ path: string, reason: string }[]} errors Those of a schema.
+ * @property {boolean} mayHaveArrived A node may have stored the change from an earlier request.
+ */
+/** @typedef {{ state: "waiting" | "refused", refusal?: Refusal }} PendingStatus */
+/**
+ * @typedef {PendingStatus & { collection: string, key: string, edits: PendingEdit[] }} PendingChange
+ *   The edits of one entity that no node has stored. Each count is a change of its own.
+ */
+/** @typedef {{ seq: number, edit: Edit & { at: string }, isDraft?: boolean }} SetAside */
+/**
+ * @typedef {{ version?: string, versions?: Fields, fields?: Fields, name?: string }} ReadValue An
+ *   entity as a read has returned it.
  */
 /** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
 /**
@@ -186,7 +208,7 @@
  *   C extends "sets" ? { key: string, members: SetMember[] } : unknown} CopyValue
  */
 /**
- * @typedef {{ collection: string, key: string, current?: { value: unknown, lastEdit: string } }}
+ * @typedef {{ collection: string, key: string, current?: { value: unknown } }}
  *   CopyChange Without `current`, the value must be read from the database.
  */
 /** @typedef {import("./copy/storage/interface.js").CopyStorage} CopyStorage */
@@ -214,14 +236,13 @@
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
  *   copy then has only those that were given to `keep`, or edited.
  * @property {number} waiting The number of edits that wait.
- * @property {number} unread The number of outcomes that nobody has read.
- * @property {number} failed How many of these have an edit that was not applied.
+ * @property {number} refused The number of edits that were refused at their last try.
+ * @property {number} setAside The number of records that are set aside.
  * @property {number} waitingFiles The number of files that wait or are uploading.
  * @property {number} failedFiles The number of files that a node has refused.
  * @property {string} [syncedAt] When the copy last got all changes.
  * @property {GrapevineError} [error] Why the copy could not synchronize. For a full disk, it is
- *   the browser's `QuotaExceededError`. The kind `quota-exceeded` says that some edits wait for
- *   space on the nodes, while all else synchronizes.
+ *   the browser's `QuotaExceededError`.
  */
 /**
  * @typedef {{ file: string, size: number, type: string, sha256: string, name?: string }} Attachment

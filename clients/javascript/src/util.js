@@ -2,9 +2,7 @@
 
 export const MIN_BACKOFF_MS = 150;
 export const MAX_BACKOFF_MS = 5_000;
-/**
- * A subscription remembers this many messages, to leave out repeated ones; a copy as many versions.
- */
+/** A subscription remembers this many messages, to leave out repeated ones. */
 const MAX_CACHE_ENTRIES = 10_000;
 /** Half of a character, which UTF-8 cannot hold. */
 export const LONE_SURROGATE = /\p{Surrogate}/u;

@@ -12,7 +12,7 @@ import { Dictionary, seededChoice } from "./dictionary.js";
 
 const SEED = Number(process.env.SEED ?? 0);
 const HISTORIES = Number(process.env.HISTORIES ?? 2);
-const MAX_ENTITIES = 16;
+const MAX_ENTITIES = 17;
 /** A bad line breaks during any transfer with more characters. */
 const LINE_CHARS = 50_000;
 
@@ -32,7 +32,7 @@ class Device {
   root = `${uuid()}/`;
   /** The records that all nodes must have in the end. @type {Map<string, unknown>} */
   model = new Map();
-  /** The keys of the edits that each user must find in the outcomes. @type {Record<string, string[]>} */
+  /** The keys of the edits that each user must find refused. @type {Record<string, string[]>} */
   refused = { ann: [], bob: [] };
   /** @type {Record<string, string>} */
   tokens = {};
@@ -140,8 +140,7 @@ class Device {
     const expected = {
       records,
       listed: Object.keys(records).length,
-      edits: [],
-      outcomes: this.refused[this.user],
+      refused: this.refused[this.user],
       error: undefined,
     };
     for (const { copy } of this.tabs) {
@@ -150,9 +149,9 @@ class Device {
       const matches = async () => {
         const error = await copy.sync().catch(String);
         const rows = (await copy.list("maps")).map(({ key, value }) => [key.slice(this.root.length), value.fields]);
-        const outcomes = (await copy.outcomes()).map(({ edit }) => edit.key);
+        const refused = (await copy.pending()).map(({ key, refusal }) => refusal && key);
         const listed = (await copy.collection(this.root).list({ order: "title" })).length;
-        actual = { records: Object.fromEntries(rows), listed, edits: await copy.edits(), outcomes, error };
+        actual = { records: Object.fromEntries(rows), listed, refused, error };
         return isDeepStrictEqual(actual, expected);
       };
       await until(matches, "the copy catches up").catch(() => {});
@@ -207,9 +206,11 @@ const ACCIDENTS = {
   async "a deleted record is updated"(device) {
     await device.write("team/deleted", { title: "Van", status: "open" });
     await device.settle();
+    const records = device.copy.collection(device.root);
+    const form = records.form((await records.get("team/deleted")) ?? assert.fail());
     await device.write("team/deleted");
     await device.settle();
-    await assert.rejects(device.copy.collection(device.root).update("team/deleted", { status: "done" }));
+    await form.save({ status: "done" });
   },
   async "the line breaks during large transfers"(device) {
     device.fault = "bad line";
@@ -245,6 +246,8 @@ const ACCIDENTS = {
     const keys = await database.read(["entities"], ({ entities }) => entities.keys());
     database.close();
     assert.doesNotMatch(String(keys), /team/);
+    device.refused[device.user].pop();
+    device.model.set("team/unsent", { title: "Bus" });
     device.isInTeam = true;
     device.setToken();
   },

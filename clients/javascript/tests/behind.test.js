@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { after, before, describe, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, Playground, program, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, untilSynced, update } from "./device.js";
 import { plainValue } from "./dictionary.js";
 
 /** @import { LocalCopy } from "../src/client.js" */
@@ -49,7 +49,7 @@ describe("without a layout", () => {
     await ann.kv.put("a/value", "new");
     await ann.kv.delete("a/unset");
     for (const key of ["count", "sum"]) await ann.counters.decrement(`a/${key}`, 3);
-    await notes.put("own", { text: "own" });
+    await notes.create("own", { text: "own" });
     await copy.batch((batch) => {
       for (const key of ["a/repeated", "a/sum"]) batch.counter(key).increment(100);
     });
@@ -58,7 +58,7 @@ describe("without a layout", () => {
     client.addNode(cluster.urls[1]);
     link.set("partitioned");
     await until(() => copy.state.isBehind, "the copy notices it by itself", 60);
-    await notes.update("created", { rank: 2 });
+    await update(notes, "created", { rank: 2 });
     await untilSynced(copy);
     await bob.maps.patch("a/both", { x: null, y: { b: 2 } });
     await bob.maps.delete("a/doomed");
@@ -91,7 +91,7 @@ describe("without a layout", () => {
         return all.repeated === 100 && all.sum === 128 && all;
       }, "the nodes have merged the counts");
       assert.deepEqual(merged, { ...expected, sum: 128, unseen: { x: 3 } });
-      assert.deepEqual(await reloaded.outcomes(), []);
+      assert.deepEqual([await reloaded.pending(), await reloaded.setAside()], [[], []]);
     }
   });
 
@@ -137,7 +137,7 @@ for (const hasLayout of [false, true])
     await put(doomed, "a/newer", "new");
     const { copy, client, notes, link } = await openDevice(context, doomed, { prefix: "a/", isOffline: true });
     link.set("open");
-    await notes.put("own", { text: "own" });
+    await notes.create("own", { text: "own" });
     await untilSynced(copy, 60);
     await doomed.kill();
     await survivor.start(["--token-wait-ms", "50"]);
@@ -150,7 +150,7 @@ for (const hasLayout of [false, true])
     assert.deepEqual(await contents(copy), expected);
 
     run("forget", doomed.name);
-    await until(async () => (await untilSynced(copy, 60)) && copy.state.failed, "the loss is known", 60);
+    await until(async () => (await untilSynced(copy, 60)) && copy.state.setAside, "the loss is known", 60);
     for (const { seq } of await copy.setAside()) await copy.resend(seq);
     await untilSynced(copy);
     assert.deepEqual([copy.state.isBehind, await contents(copy)], [false, expected]);

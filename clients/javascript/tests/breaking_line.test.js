@@ -7,7 +7,7 @@ import { connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, refusals, untilSynced } from "./device.js";
 
 /** @import { TestContext } from "node:test" */
 
@@ -53,8 +53,8 @@ async function openBehindLine(t, prefix) {
 test("six photos and a status arrive on a node, and on another device", async (t) => {
   const prefix = `${uuid()}/`;
   const sender = await openBehindLine(t, prefix);
-  for (const id of "123456") await sender.notes.put(id, photo(250_000));
-  await sender.notes.put("status", { text: "done" });
+  for (const id of "123456") await sender.notes.create(id, photo(250_000));
+  await sender.notes.create("status", { text: "done" });
   sender.link.set("open");
   await until(() => untilSynced(sender.copy, 90).then(() => sender.copy.state.waiting === 0), "all edits are sent", 90);
   const receiver = await openBehindLine(t, prefix);
@@ -66,12 +66,12 @@ test("six photos and a status arrive on a node, and on another device", async (t
 test("an edit that cannot cross the line waits, and holds up no other record", async (t) => {
   const prefix = `${uuid()}/`;
   const { copy, link, notes, ids } = await openBehindLine(t, prefix);
-  await notes.put("large", photo(1_000_000));
-  await notes.put("status", { text: "done" });
+  await notes.create("large", photo(1_000_000));
+  await notes.create("status", { text: "done" });
   await direct.maps.put(`${prefix}theirs`, { text: "new" });
   link.set("open");
   await untilSynced(copy);
-  assert.deepEqual([copy.state.error?.kind, copy.state.waiting, copy.state.failed], ["blocked", 1, 0]);
+  assert.deepEqual([await refusals(copy), copy.state.waiting], [["blocked"], 0]);
   assert.deepEqual([await ids(), await direct.maps.get(`${prefix}status`)], [["large", "status", "theirs"], { text: "done" }]);
 });
 
@@ -118,6 +118,6 @@ for (const failure of ["in the body", "before the headers", "with a 502"])
 
 test("an edit that is too large for a node is refused at the call", async (t) => {
   const { copy, notes } = await openBehindLine(t, `${uuid()}/`);
-  await assert.rejects(notes.put("1", photo(6_500_000)), RangeError);
-  assert.deepEqual(await copy.edits(), []);
+  await assert.rejects(notes.create("1", photo(6_500_000)), RangeError);
+  assert.deepEqual(await copy.pending(), []);
 });

@@ -171,7 +171,7 @@ test("an edit of any field of any card contains and changes only that field", as
     }
     link.set("open");
     await copy.sync();
-    assert.deepEqual(await copy.outcomes(), []);
+    assert.deepEqual(await copy.pending(), []);
     for (const check of checks) await check();
   }
   console.log(`# ${turns.length} contacts, ${turns.flatMap(({ paths }) => paths).length} fields`);

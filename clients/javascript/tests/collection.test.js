@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, remove, untilSynced, update } from "./device.js";
 import { seededChoice } from "./dictionary.js";
 
 /** @type {Cluster} */
@@ -31,7 +31,7 @@ async function openNote(context) {
     await device.read();
   };
   const conflicts = async () => {
-    await device.copy.sync();
+    await untilSynced(device.copy);
     return (await device.notes.conflicts()).map(({ path, shown, other }) => [...path, ...[shown.value, other.value].sort()]);
   };
   return { ...device, prefix, key, draft: await device.read(), bobWrites, conflicts };
@@ -46,19 +46,16 @@ function liveRecord(notes) {
 
 /** @type {Record<string, (ann: Awaited<ReturnType<typeof openNote>>) => Promise<unknown>>} */
 const SAVES = {
-  update: ({ notes }) => notes.update("1", { text: "Ann" }),
-  "update with the record": ({ notes, draft }) => notes.update("1", { text: "Ann" }, draft),
-  "put of a spread copy": ({ notes, draft }) => notes.put({ ...draft, text: "Ann" }),
-  "put of a JSON copy": ({ notes, draft }) => notes.put({ ...JSON.parse(JSON.stringify(draft)), text: "Ann" }),
-  "put of the changed record": ({ notes, draft }) => notes.put("1", Object.assign(draft, { text: "Ann" })),
-  "put of the record that a live query shows now": ({ notes }) => notes.put({ ...liveRecord(notes), text: "Ann" }),
-  "update with the record that a live query shows now": ({ notes }) => notes.update("1", { text: "Ann" }, liveRecord(notes)),
-  edit: ({ copy, key }) => copy.edit({ collection: "maps", key, op: "patch", patch: { text: "Ann" } }),
-  "saving at each key": async ({ notes, copy, draft, read }) => {
-    await notes.put({ ...draft, text: "A" });
-    await notes.put({ ...(await read()), text: "An" });
+  "one field": ({ notes, draft }) => notes.form(draft).save({ text: "Ann" }),
+  "all fields": ({ notes, draft }) => notes.form(draft).save({ ...draft, text: "Ann" }),
+  "a JSON copy": ({ notes, draft }) => notes.form(JSON.parse(JSON.stringify(draft))).save({ text: "Ann" }),
+  "the changed record": ({ notes, draft }) => notes.form(Object.assign(draft, { text: "Ann" })).save(draft),
+  "an edit without a reading": ({ copy, key }) => copy.edit({ collection: "maps", key, op: "patch", patch: { text: "Ann" } }),
+  "a new form at each key": async ({ notes, copy, draft }) => {
+    await notes.form(draft).save({ text: "A" });
+    await update(notes, "1", { text: "An" });
     await copy.sync();
-    await notes.put({ ...(await read()), text: "Ann" });
+    await update(notes, "1", { text: "Ann" });
   },
 };
 for (const [name, save] of Object.entries(SAVES))
@@ -73,86 +70,72 @@ for (const [name, save] of Object.entries(SAVES))
 
 for (const side of /** @type {const} */ (["shown", "other"]))
   test(`a conflict is resolved with the ${side} value`, async (context) => {
-    const { notes, bobWrites, conflicts, read } = await openNote(context);
+    const { notes, bobWrites, conflicts, read, draft } = await openNote(context);
     await bobWrites({ text: "Bob" });
-    await notes.put("1", { text: "Ann" });
+    await notes.form(draft).save({ text: "Ann" });
     assert.deepEqual(await conflicts(), [["text", "Ann", "Bob"]]);
     const [conflict] = await notes.conflicts("1");
     await notes.resolve(conflict, side);
     const { text, _conflicts } = await read();
     assert.deepEqual([text, _conflicts], [conflict[side].value, 0]);
-    await notes.update("1", { text: "next" });
+    await update(notes, "1", { text: "next" });
     assert.deepEqual(await conflicts(), []);
   });
 
 test("people who take turns have no conflict", async (context) => {
   const { notes, bobWrites, conflicts, read, key } = await openNote(context);
   await bobWrites({ checks: { oil: true } });
-  await notes.update("1", { checks: { oil: false } });
+  await update(notes, "1", { checks: { oil: false } });
   await bobWrites({ text: "Bob" });
-  await notes.put({ ...(await read()), text: "Ann" });
+  await notes.form(await read()).save({ text: "Ann" });
   assert.deepEqual(await conflicts(), []);
-  await notes.delete("1");
+  await remove(notes, "1");
   assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], undefined]);
 });
 
-test("ticks, drafts and own edits of a live record give no conflict", async (context) => {
+test("ticks, texts and own edits of a live record give no conflict", async (context) => {
   const { notes, bobWrites, conflicts, key } = await openNote(context);
   for (const text of ["A", "An", "old"]) {
-    await notes.put({ ...liveRecord(notes), text });
+    await notes.form(liveRecord(notes)).save({ text });
     assert.deepEqual(await conflicts(), []);
   }
   await bobWrites({ text: "Bob", checks: { oil: true } });
-  await notes.put({ ...liveRecord(notes), checks: { oil: false } });
-  await notes.put({ ...notes.draft(liveRecord(notes)), text: "Ann" });
+  await notes.form(liveRecord(notes)).save({ checks: { oil: false } });
+  await notes.form(liveRecord(notes)).save({ text: "Ann" });
   assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], { title: "old", text: "Ann", checks: { oil: false } }]);
 });
 
-test("an edit without any reading knows only the own edits", async (context) => {
-  const prefix = `${uuid()}/`;
-  const { notes, copy, link } = await openDevice(context, cluster.nodes[0], { prefix });
-  await notes.put("1", { text: "first" });
-  await copy.sync();
-  const [{ version }] = (await bob.maps.list({ prefix })).items;
-  await bob.maps.patch(`${prefix}1`, { text: "Bob" });
-  await copy.sync();
-  link.set("partitioned");
-  await notes.put("1", { text: "second" });
-  assert.equal((await copy.edits())[0].version, version);
-});
-
-test("one person who saves old readings gets a plain dictionary", async (context) => {
-  const { notes, link, copy, draft, conflicts, key } = await openNote(context);
+test("one person who saves old readings never conflicts with themselves", async (context) => {
+  const { notes, link, copy, draft, conflicts, key, read } = await openNote(context);
   const choose = seededChoice(Number(process.env.SEED ?? 0));
-  const drafts = [draft];
+  const forms = [notes.form(draft)];
+  let fields = { title: "old", text: "old", checks: {} };
   for (let step = 1; step <= 60; step++) {
     link.set(choose(["open", "deaf", "partitioned"]));
-    if (choose([true, false, false, false])) await notes.delete("1", choose(drafts));
-    const { _id, _version, _conflicts } = choose(drafts);
-    const checks = choose([{}, { checks: {} }, { checks: { [choose(["a", "b"])]: choose([true, false]) } }]);
-    const fields = { text: choose(["old", "new"]), title: choose(["old", null]), ...checks };
-    await notes.put({ _id, _version, _conflicts, ...fields });
-    drafts.push(...(await notes.list()));
+    const changes = { [choose(["text", "title"])]: `${step}`, checks: { [step]: true } };
+    await choose(forms).save(changes);
+    fields = { ...fields, ...changes, checks: { ...fields.checks, ...changes.checks } };
+    forms.push(notes.form(await read()));
     assert.deepEqual((await copy.get("maps", key))?.fields, fields);
     if (step % 4) continue;
     link.set("open");
     await untilSynced(copy);
-    assert.deepEqual([await conflicts(), await bob.maps.get(key), await copy.outcomes()], [[], fields, []]);
+    assert.deepEqual([await conflicts(), await bob.maps.get(key), await copy.pending()], [[], fields, []]);
   }
 });
 
 for (const mode of /** @type {const} */ (["open", "partitioned"]))
-  test(`a draft saves only its own changes, also if one is taken back: ${mode} link`, async (context) => {
+  test(`a form saves only its own changes, also if one is taken back: ${mode} link`, async (context) => {
     const { notes, link, copy, conflicts, key } = await openNote(context);
     link.set(mode);
-    const [textForm, titleForm] = [notes.draft(liveRecord(notes)), notes.draft(liveRecord(notes))];
-    await notes.update("1", { checks: { oil: true } });
-    await notes.put({ ...titleForm, title: "new" });
-    await notes.put({ ...liveRecord(notes), rank: 1 });
+    const [textForm, titleForm] = [notes.form(liveRecord(notes)), notes.form(liveRecord(notes))];
+    await update(notes, "1", { checks: { oil: true } });
+    await titleForm.save({ ...titleForm.value, title: "new" });
+    await notes.form(liveRecord(notes)).save({ rank: 1 });
     const others = { title: "new", rank: 1, checks: { oil: true } };
     for (const text of ["Ann", "old"]) {
       if (mode === "open") await copy.sync();
-      await notes.put({ ...textForm, text });
+      await textForm.save({ ...textForm.value, text });
       assert.deepEqual((await copy.get("maps", key))?.fields, { ...others, text });
     }
     link.set("open");
@@ -160,24 +143,28 @@ for (const mode of /** @type {const} */ (["open", "partitioned"]))
     assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], { ...others, text: "old" }]);
   });
 
-test("a draft of a draft knows what was saved", async (context) => {
-  const { notes, read } = await openNote(context);
-  const form = notes.draft(liveRecord(notes));
-  for (const text of ["Ann", "old"]) await notes.put({ ...notes.draft(form), text });
-  assert.equal((await read()).text, "old");
+test("saves that nobody waits for keep their order and their values", async (context) => {
+  const { notes, read, draft } = await openNote(context);
+  const form = notes.form(draft);
+  const saves = ["Ann", "old"].map((text) => form.save(Object.assign(draft, { text, title: undefined })));
+  draft.text = "not saved";
+  await Promise.all(saves);
+  assert.deepEqual(notes.form(await read()).value, { text: "old" });
 });
 
-test("a draft of a record that its author has deleted brings back the whole record", async (context) => {
-  const { notes, conflicts, key } = await openNote(context);
-  const form = notes.draft(liveRecord(notes));
-  await notes.delete("1");
-  await notes.put({ ...form, text: "Ann" });
-  assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], { title: "old", text: "Ann" }]);
+test("create replaces no record, but can follow a deletion", async (context) => {
+  const { notes, conflicts, key, draft, link } = await openNote(context);
+  link.set("partitioned");
+  await assert.rejects(notes.create("1", { text: "Ann" }), { kind: "conflict" });
+  await notes.delete(draft);
+  await notes.create("1", { text: "Ann" });
+  link.set("open");
+  assert.deepEqual([await conflicts(), await bob.maps.get(key)], [[], { text: "Ann" }]);
 });
 
 test("a live query filters, orders and limits, and looks only at what has changed", async (context) => {
   const { notes, copy, prefix } = await openNote(context);
-  for (const rank of [2, 10, 3, 4]) await notes.put(`n${rank}`, { text: "x", rank });
+  for (const rank of [2, 10, 3, 4]) await notes.create(`n${rank}`, { text: "x", rank });
   await copy.sync();
   const filter = context.mock.fn((/** @type {{ text: string }} */ { text }) => text === "x");
   const { subscribe, getSnapshot } = notes.query({ filter, order: "rank", descending: true, limit: 2 });
@@ -189,13 +176,13 @@ test("a live query filters, orders and limits, and looks only at what has change
   await bob.maps.patch(`${prefix}n2`, { rank: 1 });
   await until(() => filter.mock.callCount(), "the change arrives");
   assert.deepEqual([getSnapshot() === snapshot, filter.mock.callCount()], [true, 1]);
-  await notes.delete("n4");
+  await remove(notes, "n4");
   assert.deepEqual([ids, getSnapshot()[0] === snapshot[0]], ["n10,n3", true]);
   const tab = await openDevice(context, cluster.nodes[0], { prefix, name: prefix, isOffline: true });
-  await tab.notes.put("tab", { text: "x", rank: 5 });
+  await tab.notes.create("tab", { text: "x", rank: 5 });
   await until(() => ids === "n10,tab", "the edit of another tab is visible");
   unsubscribe();
-  await notes.delete("tab");
+  await remove(notes, "tab");
   assert.equal(ids, "n10,tab");
 });
 
@@ -206,7 +193,7 @@ test("a subscriber that throws is reported, and does not disturb the others", as
   let count = 0;
   const unsubscribe = subscribe(() => assert.fail("a bug"));
   subscribe(({ length }) => (count = length));
-  await notes.put("2", { text: "x" });
+  await notes.create("2", { text: "x" });
   unsubscribe();
   assert.deepEqual([count, report.mock.callCount() > 1], [2, true]);
 });
@@ -226,8 +213,8 @@ test("one copy follows several prefixes, with counters", async (context) => {
 test("each way to save a record keeps a null", async (context) => {
   const { copy, prefix, key, draft } = await openNote(context);
   const notes = copy.collection(prefix);
-  await notes.put({ ...draft, text: null, due: null });
-  await notes.put("2", { due: null });
+  await notes.form(draft).save({ text: null, due: null });
+  await notes.create("2", { due: null });
   assert.equal((await notes.get("2"))?.due, null);
   await copy.sync();
   assert.deepEqual(await bob.maps.get(key), { title: "old", text: null, due: null });

@@ -37,3 +37,24 @@ export function untilSynced(copy, seconds) {
     );
   return until(attempt, "the copy synchronizes", seconds);
 }
+
+/** Reads a record, and saves a change at once. @template {object} T @param {Collection<T>} records @param {string} id @param {import("../src/client.js").Changes<T>} changes */
+export async function update(records, id, changes) {
+  await records.form((await records.get(id)) ?? assert.fail(`${id} is missing`)).save(changes);
+}
+
+/** Deletes a record, if the copy has it. @template {object} T @param {Collection<T>} records @param {string} id */
+export async function remove(records, id) {
+  const record = await records.get(id);
+  if (record) await records.delete(record);
+}
+
+/** Edits an entity as a person who sees what the copy has. @param {LocalCopy} copy @param {import("../src/client.js").Edit} edit */
+export async function editCurrent(copy, edit) {
+  await copy.edit(edit, /** @type {{}} */ (await copy.get(edit.collection, edit.key)));
+}
+
+/** Returns the kind of each refusal. @param {LocalCopy} copy */
+export async function refusals(copy) {
+  return (await copy.pending()).flatMap(({ refusal }) => refusal?.kind ?? []);
+}

@@ -7,7 +7,7 @@ import { attachmentsOf, Grapevine, sqliteStorage, uuid } from "../src/client.js"
 import { PART_BYTES, partKey } from "../src/copy/app/files/attachment.js";
 import { Sha256 } from "../src/copy/app/files/sha256.js";
 import { Cluster, program, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, untilSynced, update } from "./device.js";
 import { Database, temporaryPath } from "./sqlite.js";
 
 /** @import { TestContext } from "node:test" */
@@ -141,7 +141,7 @@ test("records pass a file, whose state both devices show", async (t) => {
   await untilSynced(ann.copy);
   const release = await held;
   await until(() => ours.getSnapshot().state === "uploading", "it is uploading");
-  await ann.orders.update("1", { status: "done" });
+  await update(ann.orders, "1", { status: "done" });
   await until(async () => (await bob.orders.get("1"))?.status === "done", "the status arrives");
   await until(() => theirs.getSnapshot().transferredBytes === PART_BYTES, "the first part arrives");
   assert.deepEqual(theirs.getSnapshot(), { state: "on_its_way", transferredBytes: PART_BYTES });
@@ -193,7 +193,7 @@ test("parts are sent again if their node dies alone with them, during the upload
   const [first, second] = pair.nodes;
   await second.kill();
   const ann = await openOrders(t, first, "orders/");
-  await ann.orders.put("1", { status: "open" });
+  await ann.orders.create("1", { status: "open" });
   const blobs = [photo(), photo(PART_BYTES + 1)];
   const attachments = [await ann.attach(blobs[0])];
   await ann.sent();
@@ -269,15 +269,19 @@ test("prefetch fetches the files that fit the cache, also later ones", async (t)
   for (const attachment of small) await bob.orders.file(attachment).blob({ signal: AbortSignal.timeout(30_000) });
 });
 
-test("a refused attach stores nothing, and detach ends an upload", async (t) => {
+test("a refused attach stores nothing, and discardFile ends an upload", async (t) => {
   const { open } = await newTeam(t);
   const ann = await open({ maxFileBytes: 10_000 });
   ann.link.set("partitioned");
   await assert.rejects(ann.attach(photo(10_001)), { kind: "too-large" });
   await assert.rejects(ann.orders.attach("2", "photos", photo()), { kind: "not-found" });
+  await ann.orders.create("x".repeat(970), { status: "open" });
   await assert.rejects(ann.orders.attach("x".repeat(970), "photos", photo()), /too long/);
-  assert.deepEqual([await ann.copy.edits(), await ann.copy.unsentFiles()], [[], []]);
-  await ann.orders.detach("1", "photos", await ann.attach());
+  await ann.orders.discard("x".repeat(970));
+  assert.deepEqual([await ann.copy.pending(), await ann.copy.unsentFiles()], [[], []]);
+  const mistake = await ann.attach();
+  await ann.orders.detach("1", "photos", mistake);
+  await ann.copy.discardFile(mistake);
   assert.deepEqual(await ann.copy.unsentFiles(), []);
   ann.link.set("open");
   await ann.sent();
@@ -307,20 +311,20 @@ test("a file that exceeds the quota waits with its reason, while others pass", a
   const large = await ann.attach(photo(60_000));
   await until(async () => (await ann.copy.unsentFiles())[0].error, "it has a reason");
   await ann.attach();
-  await until(() => ann.copy.state.waitingFiles === 1, "the small one is sent");
+  await until(() => ann.copy.state.waitingFiles === 0, "the small one is sent");
   const [{ key, attachment, state, error }] = await ann.copy.unsentFiles();
-  assert.deepEqual([key, attachment, state, error?.kind], [`${prefix}1`, large, "waiting", "quota-exceeded"]);
+  assert.deepEqual([key, attachment, state, error?.kind], [`${prefix}1`, large, "failed", "quota-exceeded"]);
   await setQuota(500_000);
   await ann.sent();
 });
 
-test("detaching a file that exceeds the quota frees the space of its first parts", async (t) => {
+test("discarding a file that exceeds the quota frees the space of its first parts", async (t) => {
   const { prefix, open } = await newTeam(t);
   await admin.request("PUT", "/v1/admin/users/quota", { json: { prefix, bytes: 1.5 * PART_BYTES } });
   const ann = await open();
   const large = await ann.attach(photo(2 * PART_BYTES));
   await until(async () => (await ann.copy.unsentFiles())[0].error?.kind === "quota-exceeded", "the quota is full");
-  await ann.orders.detach("1", "photos", large);
+  await ann.copy.discardFile(large);
   await ann.attach(photo(PART_BYTES));
   await ann.sent();
   assert.deepEqual(ann.moved, ["PUT 0", "DELETE 0", "PUT 0"]);

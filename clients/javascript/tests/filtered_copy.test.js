@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { attachmentsOf, Grapevine, uuid } from "../src/client.js";
 import { Cluster, Playground, program, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, untilSynced, update } from "./device.js";
 
 /** @import { TestContext } from "node:test" */
 /** @import { Attachment, Collection, CopyOptions } from "../src/client.js" */
@@ -44,7 +44,7 @@ test("a reassigned order moves by itself, and an offline edit and a photo still 
   );
   assert.deepEqual([await red.ids(), await blue.ids()], [["orders/1", "site"], ["site"]]);
   away.link.set("partitioned");
-  await away.orders.update("1", { note: 1 });
+  await update(away.orders, "1", { note: 1 });
   await away.orders.attach("1", "photos", new Blob(["photo"]));
   for (const team of ["green", "blue"]) await office.maps.patch("a/orders/1", { team });
   await until(async () => (await red.ids()).length === 1 && blue.orders.get("1"), "the order moves");
@@ -55,7 +55,7 @@ test("a reassigned order moves by itself, and an offline edit and a photo still 
   const order = await blue.orders.get("1");
   assert.equal(order?.note, 1);
   assert.equal(await (await blue.orders.file(attachmentsOf(order?.photos)[0]).blob()).text(), "photo");
-  assert.deepEqual([await away.ids(), await away.copy.outcomes()], [["site"], []]);
+  assert.deepEqual([await away.ids(), await away.copy.setAside()], [["site"], []]);
 });
 
 test("edits of an order that has left are delivered, and show no part of it", async (t) => {
@@ -66,14 +66,14 @@ test("edits of an order that has left are delivered, and show no part of it", as
   await office.maps.patch(key, { team: "blue" });
   await copy.sync();
   link.set("partitioned");
-  await orders.update("1", { note: 1 }, record);
+  await orders.form(record ?? assert.fail()).save({ note: 1 });
   await copy.edit({ collection: "maps", key, op: "patch", patch: { hours: 2 } }, entry);
   await copy.edit({ collection: "maps", key, op: "patch", patch: { site: { room: 3 } } });
   assert.deepEqual(await ids(), []);
   link.set("open");
   await untilSynced(copy);
   assert.deepEqual(await office.maps.get(key), { team: "blue", note: 1, hours: 2, site: { floor: 1, room: 3 } });
-  assert.deepEqual([await ids(), await copy.outcomes()], [[], []]);
+  assert.deepEqual([await ids(), await copy.setAside()], [[], []]);
 });
 
 test("a node that is behind takes no order away, and leaves no wrong one", async (t) => {
@@ -100,7 +100,7 @@ test("a node that is behind takes no order away, and leaves no wrong one", async
   );
   await cluster.heal();
   await until(async () => (await untilSynced(copy)) && !copy.state.isBehind, "the node has caught up");
-  assert.deepEqual([await ids(), await copy.outcomes()], [["arrived"], []]);
+  assert.deepEqual([await ids(), await copy.setAside()], [["arrived"], []]);
 });
 
 test("a restore sets aside the orders that it has lost, but not those that have left", async (t) => {
@@ -205,11 +205,11 @@ for (const seed of (process.env.SEEDS ?? "1").split(",").map(Number))
         );
         const record = await orders.get(id);
         if (!record) continue;
-        await orders.update(id, patch, record);
+        await orders.form(record).save(patch);
         Object.assign(model[id], patch);
         assert.equal(Boolean(await orders.get(id)), matches(model[id]), `step ${step}`);
         await untilSynced(copy);
       }
     }
-    assert.deepEqual(await tabs[0].copy.outcomes(), []);
+    assert.deepEqual(await tabs[0].copy.setAside(), []);
   });

@@ -29,7 +29,7 @@ for (const page of PAGES)
     const onUnauthorized = context.mock.fn();
     client.onUnauthorized = onUnauthorized;
     for (const waiting of [0, 1]) {
-      if (waiting) await notes.put("new", { text: "waits" });
+      if (waiting) await notes.create("new", { text: "waits" });
       for (const status of [200, 204, 302, 400, 401, 403, 410, 413, 429, 511]) {
         proxy.set(status);
         await assert.rejects(copy.sync(), { kind: "unreachable" });
@@ -41,7 +41,7 @@ for (const page of PAGES)
     proxy.set("open");
     await untilSynced(copy);
     assert.deepEqual(await direct.maps.get(`${prefix}new`), { text: "waits" });
-    assert.deepEqual([await copy.outcomes(), onUnauthorized.mock.callCount()], [[], 0]);
+    assert.deepEqual([await copy.pending(), onUnauthorized.mock.callCount()], [[], 0]);
   });
 
 /** Opens a device whose sync loop has nothing left to do. @param {import("node:test").TestContext} context */
@@ -66,7 +66,7 @@ test("a copy retries by itself while its stream stays open, also if the proxy ha
 test("a tab sends the edit that a closed tab has left", async (context) => {
   const { options } = await openIdleDevice(context);
   const other = await openDevice(context, cluster.nodes[0], { ...options, isOffline: true });
-  await other.notes.put("1", { text: "left" });
+  await other.notes.create("1", { text: "left" });
   other.copy.close();
   const direct = new Grapevine({ nodes: cluster.nodes[0].url });
   await until(() => direct.maps.get(`${options.prefix}1`), "the edit arrives", 60);

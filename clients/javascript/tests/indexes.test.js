@@ -6,7 +6,7 @@ import { Grapevine, uuid } from "../src/client.js";
 import { Indexes } from "../src/copy/app/indexes.js";
 import { compareValues, matches, parseWhere } from "../src/copy/app/where.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, remove, untilSynced, update } from "./device.js";
 import { seededChoice } from "./dictionary.js";
 
 /** @import { TestContext } from "node:test" */
@@ -143,9 +143,9 @@ test("lists and live queries equal a scan after random edits, downloads and chan
       const patch = choose([{ a: value() }, { b: { c: value() } }]);
       await choose([
         async () => void (await bob.maps.put(prefix + id, fields)),
-        async () => void (await records.put(id, fields)),
-        async () => void (await ((await records.get(id)) ? records.update(id, patch) : records.put(id, fields))),
-        async () => void (await choose([records, writer.records]).delete(id)),
+        async () => void (await remove(records, id).then(() => records.create(id, fields))),
+        async () => void (await ((await records.get(id)) ? update(records, id, patch) : records.create(id, fields))),
+        async () => void (await remove(choose([records, writer.records]), id)),
       ])();
       if (choose([true, false])) {
         writer.link.set("open");

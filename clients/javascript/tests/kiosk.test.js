@@ -105,7 +105,7 @@ test("a kiosk that is killed while it sells loses no sale, and counts none twice
   // A kill can come between a sale and its line of output.
   assert(counted >= sold && counted <= sold + states.length, `${sold} sold, ${counted} counted`);
   const copy = await openOffline(context);
-  assert.deepEqual([(await copy.list("maps", "kiosks/")).length, copy.state.waiting, copy.state.unread], [counted, 0, 0]);
+  assert.deepEqual([(await copy.list("maps", "kiosks/")).length, copy.state.waiting, copy.state.refused], [counted, 0, 0]);
 });
 
 test("two kiosks share one file, and a third process sees their sales live", async (context) => {

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { Cluster, until } from "./cluster.js";
+import { refusals, remove, update } from "./device.js";
 import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.js";
 
 const LARGE = "x".repeat(30_000);
@@ -38,43 +39,43 @@ async function newUser(t, collection = "maps") {
 
 test("an edit that exceeds the quota waits with its reason, until a deletion makes space", async (t) => {
   const { prefix, copy: closed, open, stored } = await newUser(t);
-  for (const id of ["a", "b"]) await closed.collection(prefix).put(id, { text: LARGE });
+  for (const id of ["a", "b"]) await closed.collection(prefix).create(id, { text: LARGE });
   await closed.sync();
   closed.close();
   const copy = await open();
   const notes = copy.collection(prefix);
-  await notes.put("c", { text: "small" });
+  await notes.create("c", { text: "small" });
   await admin.maps.put(`${prefix}d`, { text: "theirs" });
   await copy.sync();
-  assert.deepEqual([copy.state.error?.kind, copy.state.waiting, copy.state.failed], ["quota-exceeded", 1, 0]);
-  await until(async () => (await copy.edits())[0].overQuota?.includes(prefix), "the edit has its reason");
+  assert.deepEqual([await refusals(copy), copy.state.waiting], [["over_quota"], 0]);
+  assert((await notes.get("b"))?._refusal?.reason.includes(prefix));
   assert.equal((await notes.list()).length, 4);
   assert.deepEqual([await stored("b"), await stored("c")], [undefined, { text: "small" }]);
-  await notes.delete("a");
-  await until(() => !copy.state.error, "all edits are sent");
+  await remove(notes, "a");
+  await until(() => !copy.state.refused, "all edits are sent");
   assert.deepEqual(await stored("b"), { text: LARGE });
 });
 
 test("a record whose edit exceeds the quota can be shortened or deleted", async (t) => {
   const { prefix, copy, stored } = await newUser(t);
   const notes = copy.collection(prefix);
-  for (const id of ["a", "b"]) await notes.put(id, { title: "old" });
+  for (const id of ["a", "b"]) await notes.create(id, { title: "old" });
   await copy.sync();
-  for (const id of ["a", "b"]) await notes.update(id, { title: "new", text: LARGE + LARGE });
-  for (const id of ["c", "d"]) await notes.put(id, { title: "new", text: LARGE + LARGE });
+  for (const id of ["a", "b"]) await update(notes, id, { title: "new", text: LARGE + LARGE });
+  for (const id of ["c", "d"]) await notes.create(id, { title: "new", text: LARGE + LARGE });
   await copy.sync();
-  assert.equal(copy.state.waiting, 4);
-  for (const id of ["a", "c"]) await notes.update(id, { text: null });
-  for (const id of ["b", "d"]) await notes.delete(id);
+  assert.equal(copy.state.refused, 4);
+  for (const id of ["a", "c"]) await update(notes, id, { text: undefined });
+  for (const id of ["b", "d"]) await remove(notes, id);
   await copy.sync();
   assert.deepEqual(await Promise.all([..."abcd"].map(stored)), [{ title: "new" }, undefined, { title: "new" }, undefined]);
-  assert.deepEqual([copy.state.error, await copy.edits(), await copy.outcomes()], [undefined, [], []]);
+  assert.deepEqual([copy.state.error, await copy.pending()], [undefined, []]);
 });
 
 test("a copy notices a larger quota by itself", async (t) => {
   const { prefix, copy, stored, setQuota } = await newUser(t);
-  await copy.collection(prefix).put("a", { text: LARGE + LARGE });
-  await until(() => copy.state.error, "the edit is refused");
+  await copy.collection(prefix).create("a", { text: LARGE + LARGE });
+  await until(() => copy.state.refused, "the edit is refused");
   await setQuota(1_000_000);
   await until(() => stored("a"), "the edit is sent", 90);
 });
@@ -94,7 +95,7 @@ for (const collection of new Set(COLLECTIONS.filter((name) => name !== "contacts
       await copy.sync();
       for (const [key, { value }] of models) assert.deepEqual(plainValue(collection, await copy.get(collection, key)), value);
     }
-    assert.deepEqual([await copy.edits(), await copy.outcomes()], [[], []]);
+    assert.deepEqual(await copy.pending(), []);
   });
 
 test("requests and streams wait after a 429", async () => {

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy } from "../src/client.js";
 import { Cluster, Link, later, until } from "./cluster.js";
+import { editCurrent, refusals } from "./device.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -44,7 +45,12 @@ test("edits that were made without a network survive a restart, and are merged o
   await until(() => copy.get("contacts", "ada"), "the copy has the contact");
   disconnect();
   await until(() => !copy.state.isOnline, "the copy notices that it is alone");
-  await copy.edit({ collection: "contacts", key: "ada", op: "patch", patch: { title: "Countess", phones: { home: null } } });
+  await editCurrent(copy, {
+    collection: "contacts",
+    key: "ada",
+    op: "patch",
+    patch: { title: "Countess", phones: { home: null } },
+  });
   await copy.edit({ collection: "contacts", key: "joan", op: "create", contact: { name: "Joan Clarke" } });
   await copy.edit({ collection: "contacts", key: "joan", op: "patch", patch: { groups: { friends: true } } });
   await copy.edit({ collection: "counters", key: "visits", op: "increment", by: 3 });
@@ -60,7 +66,7 @@ test("edits that were made without a network survive a restart, and are merged o
   ]);
   assert.deepEqual((await reopened.get("contacts", "joan"))?.groups, ["friends"]);
   assert.equal((await reopened.get("counters", "visits"))?.value, 5);
-  assert.equal(reopened.state.waiting, 5);
+  assert.equal(reopened.state.waiting, 4);
 
   await cluster.agreed();
   // The first node takes the edits, but its response is lost.
@@ -70,7 +76,7 @@ test("edits that were made without a network survive a restart, and are merged o
   connect();
   await cluster.agreed();
   assert.equal(reopened.state.waiting, 0);
-  assert.deepEqual(await reopened.outcomes(), []);
+  assert.deepEqual(await reopened.pending(), []);
   const ada = await client().contacts.get("ada");
   assert.deepEqual([ada.title, ada.phones.length, ada.conflicts], ["Countess", 0, 0]);
   assert.deepEqual((await client().contacts.get("joan")).groups, ["friends"]);
@@ -78,7 +84,7 @@ test("edits that were made without a network survive a restart, and are merged o
   assert.equal(await (await client().kv.get("draft"))?.text(), "hello");
 });
 
-test("an edit that lost against a later one is reported, and stays as a conflict", async () => {
+test("an edit that lost against a later one stays as a conflict", async () => {
   const copy = await open();
   await client().contacts.put("grace", { name: "Grace Hopper" });
   await until(() => copy.get("contacts", "grace"), "the copy has the contact");
@@ -90,19 +96,12 @@ test("an edit that lost against a later one is reported, and stays as a conflict
   connect();
   await copy.sync();
   await cluster.agreed();
-  const [outcome] = await copy.outcomes();
-  assert.equal(outcome.status, "applied");
-  assert.deepEqual(
-    outcome.later?.map(({ field, value }) => [field, value]),
-    [["title", "Admiral"]],
-  );
   const { items } = await client().contacts.conflicts("grace");
   assert.deepEqual(
     items.map(({ field, value }) => [field, value]),
     [["title", "Captain"]],
   );
-  await copy.forget(outcome.seq);
-  assert.deepEqual(await copy.outcomes(), []);
+  assert.deepEqual(await copy.pending(), []);
 });
 
 test("maps and sets are changed without a network, field by field and member by member", async () => {
@@ -112,7 +111,7 @@ test("maps and sets are changed without a network, field by field and member by 
   await until(() => copy.get("maps", "profile"), "the copy has the map");
   await until(async () => (await copy.get("sets", "online"))?.members.length === 2, "the copy has the set");
   disconnect();
-  await copy.edit({ collection: "maps", key: "profile", op: "patch", patch: { theme: "light", lang: null } });
+  await editCurrent(copy, { collection: "maps", key: "profile", op: "patch", patch: { theme: "light", lang: null } });
   await copy.edit({ collection: "maps", key: "new", op: "patch", patch: { size: { width: 3 } } });
   await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { add: ["joan"] } });
   await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { remove: ["grace"] } });
@@ -130,8 +129,6 @@ test("maps and sets are changed without a network, field by field and member by 
   assert.deepEqual(await client().maps.get("profile"), { size: 12, theme: "blue" });
   assert.deepEqual(await client().maps.get("new"), { size: { width: 3 } });
   assert.deepEqual((await client().sets.members("online")).items, ["ada", "hedy", "joan"]);
-  const outcomes = (await copy.outcomes()).map(({ status, later }) => [status, later?.[0].field, later?.[0].value]);
-  assert.deepEqual(outcomes, [["applied", "theme", "blue"]]);
   assert.deepEqual(
     (await client().maps.conflicts("profile")).items.map(({ field, value }) => [field, value]),
     [["theme", "light"]],
@@ -177,10 +174,7 @@ test("an edit that no node accepts is reported, and does not hold up the others"
   connect();
   await copy.sync();
   await cluster.agreed();
-  assert.deepEqual(
-    (await copy.outcomes()).map(({ status }) => status),
-    ["gone", "rejected"],
-  );
+  assert.deepEqual(await refusals(copy), ["gone", "rejected"]);
   assert.equal(await (await client().kv.get("good"))?.text(), "good");
 });
 
@@ -193,7 +187,7 @@ test("a copy of too large a cluster has only what was given to it", async () => 
   assert.equal((await copy.list("contacts")).length, 1);
 });
 
-test("a lost value is reported even if the first response was lost", async () => {
+test("a lost value is a conflict even if the first response was lost", async () => {
   const copy = await open();
   await client().contacts.put("hedy", { name: "Hedy Lamarr" });
   await until(() => copy.get("contacts", "hedy"), "the copy has the contact");
@@ -207,8 +201,8 @@ test("a lost value is reported even if the first response was lost", async () =>
   await cluster.agreed();
   connect();
   await copy.sync();
-  const [outcome] = await copy.outcomes();
-  assert.deepEqual([outcome.status, outcome.later?.[0].value], ["already_there", "Inventor"]);
+  const hedy = await copy.get("contacts", "hedy");
+  assert.deepEqual([hedy?.title, hedy?.conflicts], ["Inventor", 1]);
 });
 
 test("an edit keeps its time if the request is sent again after a timeout", async () => {
@@ -224,7 +218,7 @@ test("an edit keeps its time if the request is sent again after a timeout", asyn
   connect();
   await until(() => copy.state.waiting === 0, "the retry has arrived");
   assert.equal((await other.contacts.get("mary"))?.title, "Engineer");
-  assert.equal((await copy.outcomes())[0].later?.[0].value, "Engineer");
+  assert.equal((await other.contacts.conflicts("mary")).items[0].value, "Teacher");
 });
 
 test("a copy has what the access token allows, and tells which edits it does not", async () => {
@@ -238,8 +232,8 @@ test("a copy has what the access token allows, and tells which edits it does not
   copies.push(copy);
   await until(async () => (await copy.get("counters", "visits"))?.value === 1, "the copy has the counter");
   await copy.edit({ collection: "contacts", key: "ada", op: "create", contact: { name: "Ada" } });
-  await until(() => copy.state.unread === 1, "the person is notified");
-  assert.deepEqual([copy.state.waiting, (await copy.outcomes())[0].status], [0, "rejected"]);
+  await until(() => copy.state.refused === 1, "the person is notified");
+  assert.deepEqual([copy.state.waiting, ...(await refusals(copy))], [0, "rejected"]);
   copy.close();
   await closed.close();
 });
@@ -251,8 +245,8 @@ test("counts without a network become one edit, so that the counter takes them a
   await until(() => !copy.state.isOnline, "the copy notices that it is alone");
   for (let count = 0; count < 1_100; count++) await copy.edit({ collection: "counters", key: "guests", op: "increment" });
   connect();
-  await until(async () => (await copy.edits()).length === 0, "the edits are sent");
-  assert.deepEqual(await copy.outcomes(), []);
+  await until(async () => (await copy.pending()).length === 0, "the edits are sent");
+  assert.deepEqual(await copy.pending(), []);
   await cluster.agreed();
   assert.equal((await client().counters.get("guests")).value, 1_100);
 });

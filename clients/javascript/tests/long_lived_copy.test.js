@@ -119,6 +119,6 @@ test("a copy asks for persistent storage once, at its first edit", async (contex
   Object.defineProperty(globalThis, "navigator", { value: { storage: { persist } }, configurable: true });
   const notes = (await open(context, "persist/")).collection("persist/");
   assert.equal(persist.mock.callCount(), 0);
-  for (const id of ["1", "2"]) await notes.put(id, { title: "Van" });
+  for (const id of ["1", "2"]) await notes.create(id, { title: "Van" });
   assert.equal(persist.mock.callCount(), 1);
 });

@@ -6,6 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { Playground, until } from "./cluster.js";
+import { editCurrent, refusals } from "./device.js";
 import { COLLECTIONS, Dictionary, plainValue, seededChoice } from "./dictionary.js";
 
 const SEED = Number(process.env.SEED ?? 0);
@@ -50,7 +51,7 @@ class Device {
   async edit(edit) {
     this.log.push(JSON.stringify(edit));
     this.model.apply(edit);
-    await this.copy.edit({ collection: this.collection, key: this.key, ...edit });
+    await editCurrent(this.copy, { collection: this.collection, key: this.key, ...edit });
   }
 
   /** Synchronizes once, and goes offline again. @param {string} node */
@@ -86,7 +87,7 @@ class Device {
 
   async checkCopy() {
     const value = plainValue(this.collection, await this.copy.get(this.collection, this.key));
-    this.#assertEqual([value, await this.copy.outcomes()], [this.model.value, []]);
+    this.#assertEqual([value, await refusals(this.copy)], [this.model.value, []]);
   }
 
   /** Checks the value and the conflicts on a node. @param {string} node */
@@ -169,7 +170,7 @@ for (const layout of [[], ["--replication-factor", "2"]])
     test("an edit follows its predecessors from earlier requests", { skip: layout.length > 0 }, async () => {
       const device = new Device("maps");
       await device.reload();
-      for (let number = 0; number < 520; number++) await device.edit({ op: "patch", patch: { [number % 70]: number } });
+      for (let number = 0; number < 520; number++) await device.edit({ op: "patch", patch: { [number]: number } });
       await device.sync(cluster.urls[0], "lost response");
       await device.reload();
       await device.edit({ op: "delete" });

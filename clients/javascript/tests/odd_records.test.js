@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
 import { Cluster } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, remove, untilSynced } from "./device.js";
 
 /** @type {Cluster} */
 let cluster;
@@ -23,7 +23,7 @@ async function open(context) {
 
 const NAMES = [
   ...["toString", "valueOf", "toJSON", "__proto__", "constructor", "then", "length"],
-  ...["_id", "_version", "_conflicts", "$replace", "$bigint", "", "..", "a\u0000b", "\uffff!", "😀"],
+  ...["_id", "_version", "_conflicts", "_state", "_refusal", "$replace", "$bigint", "", "..", "a\u0000b", "\uffff!", "😀"],
 ];
 
 test("records with odd ids and fields are listed and edited, and lose no field", async (context) => {
@@ -33,7 +33,7 @@ test("records with odd ids and fields are listed and edited, and lose no field",
   await copy.sync();
   assert.deepEqual((await ids()).sort(), NAMES.toSorted());
   for (const order of ["title", ...NAMES]) assert.equal((await copy.collection(prefix).list({ order })).length, NAMES.length);
-  for (const name of NAMES) await notes.put({ ...(await read(name)), text: "Ann" });
+  for (const name of NAMES) await notes.form(await read(name)).save({ ...(await read(name)), text: "Ann" });
   await copy.sync();
   for (const name of NAMES) {
     const expected = { ...fieldsOf(name), text: "Ann" };
@@ -57,15 +57,15 @@ test("a record for which a filter or an order throws does not hide the others", 
 test("an own patch of the field $replace leaves the record readable", async (context) => {
   const { prefix, copy, notes, link, read } = await open(context);
   link.set("partitioned");
-  await notes.put("1", { text: "x" });
-  await copy.collection(prefix).update("1", { $replace: null });
+  await notes.create("1", { text: "x" });
+  await copy.edit({ collection: "maps", key: `${prefix}1`, op: "patch", patch: { $replace: null } });
   assert.equal((await read()).text, "x");
   link.set("open");
   await untilSynced(copy);
   assert.deepEqual(await bob.maps.get(`${prefix}1`), { text: "x" });
 });
 
-test("an edit of a deleted record gives an error or an outcome, and the record stays deleted", async (context) => {
+test("an edit of a deleted record is a conflict, and the record stays deleted", async (context) => {
   const { prefix, copy, notes, link, ids, read } = await open(context);
   for (const id of ["1", "own"]) await bob.maps.put(prefix + id, { text: "x" });
   await copy.sync();
@@ -73,17 +73,14 @@ test("an edit of a deleted record gives an error or an outcome, and the record s
   await bob.maps.delete(`${prefix}1`);
   await copy.sync();
   link.set("partitioned");
-  await notes.delete("own");
-  for (const id of ["1", "own", "never"]) await assert.rejects(notes.update(id, { rank: 1 }), { kind: "not-found" });
-  await assert.rejects(notes.update("own", { rank: 1 }, own), { kind: "not-found" });
-  await notes.update("1", { rank: 1 }, draft);
-  await notes.put({ ...draft, rank: 1, title: "late" });
+  await remove(notes, "own");
+  for (const record of [draft, own]) await notes.form(record).save({ title: "late" });
   assert.deepEqual(await ids(), []);
   link.set("open");
   await untilSynced(copy);
   assert.deepEqual(
-    (await copy.outcomes()).map(({ deleted }) => deleted),
-    [true, true],
+    (await notes.conflicts()).map(({ other }) => other.value),
+    ["late", "late"],
   );
   assert.deepEqual([await ids(), (await bob.maps.list({ prefix })).items], [[], []]);
 });

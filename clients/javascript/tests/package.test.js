@@ -10,7 +10,7 @@ import { API_TYPES, generate } from "../scripts/api_types.js";
 
 const SOURCE = fileURLToPath(new URL("..", import.meta.url));
 const PROGRAM = `
-import { type Contact, Grapevine, type Schemas } from "grapevine-client";
+import { type Collection, type Contact, Grapevine, type Schemas } from "grapevine-client";
 
 const grapevine = new Grapevine({ nodes: ["localhost:7801", "https://example.org/gv/"] });
 console.log(grapevine.nodes.join(" "));
@@ -20,6 +20,13 @@ export async function firstStreet(): Promise<string | null | undefined> {
   // @ts-expect-error An address has no such part.
   contact.addresses[0].planet;
   return contact.addresses[0].street;
+}
+
+export async function tick(tasks: Collection<{ checks: { oil: boolean; horn: boolean } }>) {
+  const form = tasks.form((await tasks.list({ where: { _state: "refused" } }))[0]);
+  await form.save({ checks: { oil: !form.value.checks.oil } });
+  // @ts-expect-error A tick is a boolean.
+  await form.save({ checks: { oil: "yes" } });
 }
 
 export async function responses() {

@@ -3,6 +3,8 @@
 import "fake-indexeddb/auto";
 import { Grapevine, LocalCopy } from "../src/client.js";
 import { resultOf } from "../src/copy/storage/indexed_db.js";
+import { saveDraft } from "../src/copy/sync/pending.js";
+import { editCurrent } from "./device.js";
 
 const [nodes, token] = process.argv.slice(2);
 const copy = await LocalCopy.open(new Grapevine({ nodes, token, rounds: 1 }), { prefix: "logged" });
@@ -16,13 +18,13 @@ globalThis.fetch = async (url, options) => {
   throw new TypeError("the network is down");
 };
 const key = "logged";
-await copy.edit({ collection: "contacts", key, op: "patch", patch: { nickname: "offline" } });
-await copy.edit({ collection: "contacts", key: "joan", op: "create", contact: { name: "Joan" } });
-await copy.edit({ collection: "kv", key, op: "put", text: "offline" });
-await copy.edit({ collection: "counters", key, op: "increment", by: 7 });
-await copy.edit({ collection: "maps", key, op: "patch", patch: { offline: true } });
-await copy.edit({ collection: "sets", key, op: "patch", patch: { remove: ["b"] } });
-await copy.saveDraft({ collection: "kv", key, op: "put", text: "unfinished" });
+await editCurrent(copy, { collection: "contacts", key, op: "patch", patch: { nickname: "offline" } });
+await editCurrent(copy, { collection: "contacts", key: "joan", op: "create", contact: { name: "Joan" } });
+await editCurrent(copy, { collection: "kv", key, op: "put", text: "offline" });
+await editCurrent(copy, { collection: "counters", key, op: "increment", by: 7 });
+await editCurrent(copy, { collection: "maps", key, op: "patch", patch: { offline: true } });
+await editCurrent(copy, { collection: "sets", key, op: "patch", patch: { remove: ["b"] } });
+await copy.session.changeQueue((tables) => saveDraft(tables, { collection: "kv", key, op: "put", text: "unfinished" }));
 await copy.sync().catch(() => {});
 copy.close();
 

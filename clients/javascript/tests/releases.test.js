@@ -56,7 +56,7 @@ for (const name of readdirSync(RELEASES))
     assert.deepEqual(sent, recorded.request.edits.map(current));
     const { nickname, title } = (await copy.get("contacts", "logged")) ?? assert.fail();
     assert.deepEqual([nickname, title], ["offline", "Captain"]);
-    assert.deepEqual([copy.state.waiting, copy.state.failed], [6, 1]);
+    assert.deepEqual([copy.state.waiting, copy.state.setAside], [6, 1]);
     await copy.discardAll();
     assert.deepEqual(await copy.get("counters", "logged"), { key: "logged", value: 43 });
   });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Grapevine } from "../src/client.js";
 import { Cluster, program } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, untilSynced, update } from "./device.js";
 
 test("records that a restore has lost are set aside, and can be sent again", async (context) => {
   const cluster = await Cluster.start(1);
@@ -26,12 +26,13 @@ test("records that a restore has lost are set aside, and can be sent again", asy
   await other.sets.add("set", "device");
   const { copy, notes, link, ids } = await openDevice(context, node, { collections: undefined });
   await ids();
-  for (const id of ["older", "diverged", "lost", "unwanted"]) await notes.put(id, { text: "device", title: null });
+  for (const id of ["older", "diverged"]) await update(notes, id, { text: "device", title: null });
+  for (const id of ["lost", "unwanted"]) await notes.create(id, { text: "device", title: null });
   await copy.counter("count").increment(3);
   await copy.sync();
   (await openDevice(context, node, { name: "narrow", prefix: "lost" })).copy.close();
   link.set("partitioned");
-  await notes.update("edited", { rank: 1 });
+  await update(notes, "edited", { rank: 1 });
 
   await node.kill();
   await rm(data, { recursive: true });
@@ -45,14 +46,14 @@ test("records that a restore has lost are set aside, and can be sent again", asy
 
   const setAside = await copy.setAside();
   const keys = setAside.map(({ edit }) => edit.key).sort();
-  assert.deepEqual(keys, ["ada", "count", "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
+  assert.deepEqual(keys, ["ada", "diverged", "edited", "joan", "lost", "older", "set", "unwanted", "value"]);
   assert.deepEqual(await ids(), ["diverged", "newer", "older", "same"]);
   const wider = await openDevice(context, node, { name: "narrow" });
   assert.equal((await wider.copy.setAside()).length, 1, "a new prefix notices the loss too");
 
   for (const { seq, edit } of setAside) await (edit.key === "unwanted" ? copy.forget(seq) : copy.resend(seq));
   await copy.sync();
-  assert.equal(copy.state.failed, 0, JSON.stringify(await copy.outcomes()));
+  assert.deepEqual([await copy.pending(), copy.state.setAside], [[], 0]);
   const device = { text: "device", title: null };
   const maps = await Promise.all(["older", "lost", "edited", "diverged", "unwanted"].map((key) => other.maps.get(key)));
   assert.deepEqual(maps, [device, device, { text: "device", rank: 1 }, { ...device, rank: 7 }, undefined]);

@@ -5,6 +5,7 @@ import { after, before, beforeEach, test } from "node:test";
 import { Grapevine, LocalCopy, uuid } from "../src/client.js";
 import { openDatabase } from "../src/copy/database.js";
 import { Cluster, Link, ReverseProxy, until } from "./cluster.js";
+import { editCurrent, refusals } from "./device.js";
 
 const DAY_MS = 86_400_000;
 
@@ -54,7 +55,7 @@ async function age(copy, name, days) {
   await assert.rejects(copy.sync());
 }
 
-test("an edit of a map that somebody has deleted says so, also after a lost response", async () => {
+test("an edit of a map that somebody has deleted is a conflict, also after a lost response", async () => {
   for (const state of /** @type {const} */ (["open", "deaf"])) {
     const key = uuid();
     await direct.maps.put(key, { title: "Van", checks: { horn: false } });
@@ -78,8 +79,8 @@ test("an edit of a map that somebody has deleted says so, also after a lost resp
     );
     link.set("open");
     await copy.sync();
-    const [{ deleted, later }] = await copy.outcomes();
-    assert.deepEqual([deleted, later?.[0].path, await copy.get("maps", key)], [true, ["checks", "horn"], undefined]);
+    const [{ path }] = (await direct.maps.conflicts(key)).items;
+    assert.deepEqual([path, await copy.get("maps", key)], [["checks", "horn"], undefined]);
   }
 });
 
@@ -101,22 +102,26 @@ test("an edit is good for 30 days, and an older one stays whole until it is sent
   /** @type {string[]} */
   const merged = [];
   copy.addEventListener("merged", (/** @type {any} */ { detail }) =>
-    merged.push(...detail.map((/** @type {any} */ outcome) => outcome.key)),
+    merged.push(...detail.map((/** @type {any} */ { edit }) => edit.key)),
   );
+  await assert.rejects(copy.sync());
   const contact = { name: "Ida Holm", note: "met at the fair" };
   await copy.edit({ collection: "contacts", key: "old", op: "create", contact });
   await copy.edit({ collection: "contacts", key: "old", op: "patch", patch: { note: "calls on Mondays" } });
   await copy.edit({ collection: "contacts", key: "young", op: "create", contact });
-  await age(copy, "old", [31, 29, 29]);
+  await age(copy, "old", [31, 29]);
   link.set("open");
   await copy.sync();
-  const outcomes = await copy.outcomes();
-  assert.deepEqual([merged, outcomes.map(({ status }) => status), copy.state.failed], [["young"], ["too_old", "gone"], 2]);
-  assert.deepEqual(outcomes[0].edit.contact, contact);
-  for (const { seq } of [...outcomes, ...outcomes]) await copy.resend(seq);
+  await copy.sync();
+  assert.deepEqual(
+    [merged, await refusals(copy), (await copy.get("contacts", "old"))?.name],
+    [["young"], ["too_old"], "Ida Holm"],
+  );
+  const [change] = await copy.pending();
+  await Promise.all([copy.retry(change), copy.retry(change)]);
   await copy.sync();
   const { name, note, conflicts } = await direct.contacts.get("old");
-  assert.deepEqual([name, note, conflicts, await copy.outcomes()], ["Ida Holm", "calls on Mondays", 0, []]);
+  assert.deepEqual([name, note, conflicts, await copy.pending()], ["Ida Holm", "calls on Mondays", 0, []]);
 });
 
 test("an old edit that is sent again keeps a colleague's later value as a conflict", async () => {
@@ -128,7 +133,7 @@ test("an old edit that is sent again keeps a colleague's later value as a confli
   await direct.contacts.patch("bo", { title: "Theirs" });
   link.set("open");
   await copy.sync();
-  await copy.resend((await copy.outcomes())[0].seq);
+  await copy.retry((await copy.pending())[0]);
   await copy.sync();
   const [{ value, shown }] = (await direct.contacts.conflicts("bo")).items;
   assert.deepEqual([value, shown.value].sort(), ["Mine", "Theirs"]);
@@ -142,11 +147,10 @@ test("all rejected edits stay, however many there are", async () => {
   await assert.rejects(copy.sync());
   link.set("open");
   await copy.sync();
-  const outcomes = await copy.outcomes();
-  assert.deepEqual([outcomes.length, outcomes[0].edit.key], [210, "c0"]);
-  await copy.resend(outcomes[0].seq, { ...outcomes[0].edit, contact: { name: "A", birthday: "1990-04-25" } });
+  assert.deepEqual(await refusals(copy), Array(210).fill("rejected"));
+  await editCurrent(copy, { collection: "contacts", key: "c0", op: "patch", patch: { birthday: "1990-04-25" } });
   await copy.sync();
-  assert.deepEqual([(await direct.contacts.get("c0")).birthday, copy.state.failed], ["1990-04-25", 209]);
+  assert.deepEqual([(await direct.contacts.get("c0")).birthday, copy.state.refused], ["1990-04-25", 209]);
 });
 
 test("a value comes back as it was sent, directly and as an offline edit", async () => {
@@ -200,7 +204,7 @@ test("values that cannot be stored are refused at the call", async () => {
   await copy.edit({ collection: "maps", key: "m", op: "patch", patch: { day: new Date(0), absent: undefined, text: "😀" } });
   await copy.sync();
   assert.deepEqual(await direct.maps.get("m"), { day: "1970-01-01T00:00:00.000Z", text: "😀" });
-  assert.deepEqual([copy.state.waiting, copy.state.unread], [0, 0]);
+  assert.deepEqual([copy.state.waiting, copy.state.refused], [0, 0]);
 });
 
 test("a copy that is opened with another prefix has exactly the data of that prefix", async () => {
@@ -233,7 +237,7 @@ test("a cleared copy has no data, but the edits that are not sent", async () => 
   await copy.clear();
   link.set("open");
   await copy.sync();
-  assert.deepEqual([await copy.list("contacts"), copy.state.waiting, copy.state.failed], [[], 1, 1]);
+  assert.deepEqual([await copy.list("contacts"), copy.state.waiting, copy.state.refused], [[], 1, 1]);
   const reopened = await open({ name: "cleared" });
   await reopened.sync();
   const { name, title } = (await reopened.get("contacts", "secret")) ?? assert.fail();

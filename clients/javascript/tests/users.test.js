@@ -8,7 +8,7 @@ import { Grapevine, uuid } from "../src/client.js";
 import { openDatabase } from "../src/copy/database.js";
 import { indexedDbStorage as storage } from "../src/copy/storage/indexed_db.js";
 import { Cluster, until } from "./cluster.js";
-import { openDevice, untilSynced } from "./device.js";
+import { openDevice, untilSynced, update } from "./device.js";
 
 const ISSUER = "https://login.example";
 const { publicKey, privateKey } = generateKeyPairSync("ed25519");
@@ -69,7 +69,7 @@ for (const [kind, tokenOf] of Object.entries(KINDS))
     live.subscribe(() => {});
     link.set("partitioned");
     const draft = await read("users/ann/1");
-    await notes.put({ ...draft, text: kind });
+    await notes.form(draft).save({ text: kind });
     paused.subscribe(() => {})();
     for (const token of [bob, "", ann]) {
       const offline = await openDevice(context, node, { name, token, isOffline: true });
@@ -80,9 +80,9 @@ for (const [kind, tokenOf] of Object.entries(KINDS))
     link.set("open");
     client.token = bob;
     await copy.sync();
-    assert.deepEqual([await ids(), await copy.edits(), await copy.outcomes()], [["users/bob/1"], [], []]);
+    assert.deepEqual([await ids(), await copy.pending(), await copy.setAside()], [["users/bob/1"], [], []]);
     assert.deepEqual([live.getSnapshot().map(({ _id }) => _id), paused.getSnapshot()], [["users/bob/1"], []]);
-    await assert.rejects(notes.put({ ...draft, text: "late" }), /another user/);
+    await assert.rejects(notes.form(draft).save({ text: "late" }), /another user/);
     client.token = await tokenOf("ann");
     await copy.sync();
     assert.deepEqual([await ids(), await admin.maps.get("users/ann/1")], [["users/ann/1"], { text: kind }]);
@@ -119,7 +119,7 @@ test("with an unknown token and no network, a used copy refuses edits until a no
   const name = uuid();
   (await openDevice(context, node, { name, token: await named("ann") })).copy.close();
   const { notes, link, ids } = await openDevice(context, node, { name, token: await named("ann"), isOffline: true });
-  await assert.rejects(notes.put("users/ann/2", { text: "x" }), /unknown/);
+  await assert.rejects(notes.create("users/ann/2", { text: "x" }), /unknown/);
   link.set("open");
   await until(async () => (await ids()).length === 1, "the copy knows its user");
 });
@@ -127,7 +127,7 @@ test("with an unknown token and no network, a used copy refuses edits until a no
 test("edits without an owner go to the first user who has their keys", async (context) => {
   const name = uuid();
   const old = await openDevice(context, node, { name, isOffline: true });
-  await old.notes.put("users/cy/1", { text: "waits" });
+  await old.notes.create("users/cy/1", { text: "waits" });
   old.copy.close();
   const offline = await openDevice(context, node, { name, token: await named("cy"), isOffline: true });
   assert.deepEqual(await offline.ids(), ["users/cy/1"]);
@@ -158,7 +158,7 @@ for (const action of /** @type {const} */ (["clear", "delete"]))
       const live = other.notes.query();
       live.subscribe(() => {});
       for (const { link } of tabs) link.set("partitioned");
-      await one.notes.put(`users/${first}/2`, { text: "unsent" });
+      await one.notes.create(`users/${first}/2`, { text: "unsent" });
       await until(() => live.getSnapshot().length === 2, "the other tab has both records");
       await one.ids();
       await one.copy[action]();
@@ -168,10 +168,10 @@ for (const action of /** @type {const} */ (["clear", "delete"]))
       assert.deepEqual(visible, []);
       await until(() => live.getSnapshot().length === 0, "the other tab is empty");
       for (const { copy, notes, link, ids } of tabs) {
-        await assert.rejects(notes.put("users/late", { text: "x" }), { kind: "signed-out" });
+        await assert.rejects(notes.create("users/late", { text: "x" }), { kind: "signed-out" });
         link.set("open");
         await copy.sync();
-        assert.deepEqual([await ids(), await copy.edits()], [[], []]);
+        assert.deepEqual([await ids(), await copy.pending()], [[], []]);
       }
       assert.doesNotMatch(await storedText(name), /private/);
 
@@ -179,10 +179,10 @@ for (const action of /** @type {const} */ (["clear", "delete"]))
       await one.client.renewToken();
       await until(() => other.client.token === token, "the other tab has the next token");
       await untilSynced(other.copy);
-      await other.notes.put(`users/${next}/1`, { text: "next" });
+      await other.notes.create(`users/${next}/1`, { text: "next" });
       for (const { copy, ids } of tabs) {
         await untilSynced(copy);
-        assert.deepEqual([await ids(), copy.state.waiting, await copy.outcomes()], [[`users/${next}/1`], 0, []]);
+        assert.deepEqual([await ids(), copy.state.waiting, await copy.pending()], [[`users/${next}/1`], 0, []]);
       }
       token = await tokenOf(first);
       await one.client.renewToken();
@@ -234,7 +234,7 @@ test("an edit with an empty token is refused, and clear() still finds the last u
   const reloaded = await openDevice(context, node, { name, isOffline: true });
   const fresh = await openDevice(context, node, { token: () => "", isOffline: true });
   for (const { copy, notes } of [used, refused, reloaded, fresh]) {
-    await assert.rejects(notes.put("users/ann/2", { text: "x" }), { kind: "signed-out" });
+    await assert.rejects(notes.create("users/ann/2", { text: "x" }), { kind: "signed-out" });
     await assert.rejects(copy.counter("users/ann/count").increment(), { kind: "signed-out" });
   }
   await used.copy.clear();
@@ -244,17 +244,17 @@ test("an edit with an empty token is refused, and clear() still finds the last u
 test("the records of a former team leave the disk, and its waiting edits stay listed", async (context) => {
   const name = uuid();
   const { copy, client, notes, link, ids } = await openDevice(context, node, { name, token: await jwt("dee", ["red"]) });
-  await notes.put("crews/red/1", { text: "private" });
+  await notes.create("crews/red/1", { text: "private" });
   await copy.sync();
   link.set("partitioned");
-  await notes.update("crews/red/1", { rank: 1 });
+  await update(notes, "crews/red/1", { rank: 1 });
   await assert.rejects(copy.sync());
   client.token = await jwt("dee");
   link.set("open");
   await untilSynced(copy);
   assert.doesNotMatch(await storedText(name), /private|crews\/red/);
   assert.deepEqual(
-    (await copy.outcomes()).map(({ status, edit }) => [status, edit.patch]),
+    (await copy.pending()).map(({ refusal, edits }) => [refusal?.kind, edits[0].patch]),
     [["rejected", { rank: 1 }]],
   );
   client.token = await jwt("dee", ["red"]);

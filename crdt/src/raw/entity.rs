@@ -373,7 +373,7 @@ impl Entity {
     /// Returns true if an attribute has a value among its conflicts. Tombstones among the conflicts
     /// do not count, because each replica garbage-collects them at a different time.
     ///
-    /// A map can store concurrent values of one field in separate attributes. Such a value counts
+    /// Concurrent values of one field can be stored in separate attributes. Such a value counts
     /// too, even if the others are gone.
     #[must_use]
     pub fn has_conflicts(&self) -> bool {

@@ -12,6 +12,10 @@ use crate::{
 /// The start of the name of a *trace*: an attribute which records that an offline edit was applied.
 pub const TRACE_PREFIX: &str = "edit/";
 
+/// The start of the name of an attribute with one of the concurrent values of another attribute.
+/// Stored alone, that value can be cancelled without the other values of its replica.
+pub const SINGLE_VALUE_PREFIX: &str = "~";
+
 /// How the cells of a field merge. Each rule is commutative, associative and idempotent.
 ///
 /// ```

@@ -1,50 +1,53 @@
-// One inspection: its ticks, its photos, its note, and its conflicts.
-import type { Doc, DocConflict } from "grapevine-client";
+// One inspection: its items, its photos, its note, its result, and its conflicts.
+import type { Doc, DocConflict, Form } from "grapevine-client";
 import { useEffect, useState } from "react";
 import { copy, type Inspection, inspections, useLive } from "./data.ts";
+import { Items } from "./items.tsx";
+import { Note } from "./note.tsx";
 import { Photos } from "./photos.tsx";
 
 type Props = { inspection: Doc<Inspection> };
 
 export function Card({ inspection }: Props) {
-  const tick = (group: string, item: string, isDone: boolean) =>
-    inspections.update(inspection._id, { checks: { [group]: { [item]: isDone } } });
   return (
     <article>
-      <h2>{inspection.vehicle}</h2>
-      {Object.entries(inspection.checks).map(([group, items]) => (
-        <fieldset key={group}>
-          <legend>{group}</legend>
-          {Object.entries(items).map(([item, isDone]) => (
-            <label key={item}>
-              <input type="checkbox" checked={isDone} onChange={() => tick(group, item, !isDone)} />
-              {item}
-            </label>
-          ))}
-        </fieldset>
-      ))}
+      <header>
+        <h2>{inspection.vehicle}</h2>
+        <small>{inspection._state}</small>
+      </header>
+      {inspection._refusal && (
+        <p role="alert">
+          {inspection._refusal.reason}
+          <button type="button" onClick={() => inspections.discard(inspection._id)}>
+            Discard my changes
+          </button>
+        </p>
+      )}
+      <Items inspection={inspection} />
       <Photos inspection={inspection} />
-      <Note inspection={inspection} />
+      <Note id={inspection._id} />
+      <Result inspection={inspection} />
       {inspection._conflicts > 0 && <Conflicts inspection={inspection} />}
     </article>
   );
 }
 
-function Note({ inspection }: Props) {
-  // The draft keeps the version at which typing began, so it cannot erase a note that came later.
-  const [draft, setDraft] = useState<Doc<Inspection>>();
-  const shown = draft ?? inspections.draft(inspection);
+function Result({ inspection }: Props) {
+  // The form begins with the first key, so it cannot erase a result that arrives later.
+  const [draft, setDraft] = useState<{ form: Form<Inspection>; result: string }>();
+  const type = (result: string) =>
+    setDraft({ form: draft?.form ?? inspections.form(inspection), result });
   async function save() {
-    if (draft) await inspections.put(draft);
-    setDraft(undefined);
+    await draft?.form.save({ result: draft.result });
+    setDraft((current) => (current === draft ? undefined : current));
   }
   return (
     <form action={save}>
       <input
-        aria-label="Note"
-        placeholder="Note"
-        value={shown.note}
-        onChange={(event) => setDraft({ ...shown, note: event.target.value })}
+        aria-label="Result"
+        placeholder="Result"
+        value={(draft ?? inspection).result}
+        onChange={(event) => type(event.target.value)}
       />
       <button type="submit" disabled={!draft}>
         Save

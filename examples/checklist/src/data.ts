@@ -2,10 +2,11 @@
 import { type Attachment, Grapevine, type Live, LocalCopy } from "grapevine-client";
 import { useSyncExternalStore } from "react";
 
+export type Item = { title: string; isDone: boolean; position: string };
 export type Inspection = {
   vehicle: string;
-  note: string;
-  checks: { [group: string]: { [item: string]: boolean } };
+  result: string;
+  items: { [id: string]: Item };
   photos?: { [id: string]: Attachment };
 };
 
@@ -19,7 +20,8 @@ async function token() {
   return localStorage.getItem(`token of ${user}`) ?? "";
 }
 
-const client = new Grapevine({ nodes: "http://127.0.0.1:7801", token });
+const nodes = user === "ann" ? "http://127.0.0.1:7801" : "http://127.0.0.1:7802";
+const client = new Grapevine({ nodes, token });
 export const copy = await LocalCopy.open(client, {
   name: "checklist",
   collections: ["maps", "counters"],

@@ -1,16 +1,19 @@
 // The page: the state of the synchronization, the counter, and the list of inspections.
+import { generateNKeysBetween } from "fractional-indexing";
 import { createRoot } from "react-dom/client";
 import { Card } from "./card.tsx";
 import { bulbs, byVehicle, copy, inspections, useLive, user } from "./data.ts";
 
 async function add(form: FormData) {
-  await inspections.put(crypto.randomUUID(), {
+  const titles = ["Coolant", "Oil", "Lights"];
+  const items = generateNKeysBetween(null, null, titles.length).map((position, index) => [
+    crypto.randomUUID(),
+    { title: titles[index], isDone: false, position },
+  ]);
+  await inspections.create(crypto.randomUUID(), {
     vehicle: String(form.get("vehicle")),
-    note: "",
-    checks: {
-      Engine: { Coolant: false, Oil: false },
-      Lights: { Front: false, Rear: false },
-    },
+    result: "",
+    items: Object.fromEntries(items),
   });
 }
 

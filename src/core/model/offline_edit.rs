@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier};
+use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier, map::MapConflicts};
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
 pub use retries::{MAX_TRACE_BYTES, traced};
@@ -50,6 +50,11 @@ pub trait OfflineOperation: fmt::Debug + Send + Sync {
     /// Returns what the operation adds to a counter, if it is a count.
     fn count(&self) -> Option<i128> {
         None
+    }
+
+    /// Returns true if the operation says that its client did not have the entity.
+    fn assumes_absence(&self) -> bool {
+        false
     }
 
     /// Prepares an operation that creates the entity `id`. `region` is as in [`MergeContext`].
@@ -234,7 +239,8 @@ impl OfflineEdit {
         }
         let own = &self.own_writes(entity, context.own);
         let context = MergeContext { own, ..context };
-        let is_other = || own.is_empty() && !self.version.is_of(entity) && is_unknown(self.id);
+        let is_other =
+            || own.is_empty() && !self.version.observation.is_of(entity) && is_unknown(self.id);
         if self.target.collection().rules().is_removed_whole && is_other() {
             // The entity that the client had read was removed and forgotten. Another one now has
             // its key.
@@ -293,11 +299,12 @@ impl OfflineEdit {
         outcome: &EditOutcome,
     ) -> EntityVersion {
         let own = &self.own_writes(after, own);
+        let hidden = self.version.hidden.clone();
         if self.target.collection().rules().is_removed_whole {
             let seen = self.seen(after, own);
             let has_seen_all = unseen(after, &seen).next().is_none();
             return if has_seen_all {
-                EntityVersion::from_entity(after)
+                EntityVersion::from_entity(after).with_hidden(hidden)
             } else {
                 self.version.clone()
             };
@@ -311,15 +318,18 @@ impl OfflineEdit {
         // A deleted key has an empty version, but the client's next put must win over its delete.
         let is_deleted = register.is_some() && !after.is_visible();
         if !is_deleted && self.version.lacking(vector) == 0 && observation.covers_all(after) {
-            return EntityVersion::from_entity(after);
+            return EntityVersion::from_entity(after).with_hidden(hidden);
         }
         observation.truncate();
-        EntityVersion(observation)
+        EntityVersion {
+            observation,
+            hidden,
+        }
     }
 
     /// Returns what the client had read, and the writes of its `own` earlier edits.
     pub(super) fn observation(&self, own: &BTreeSet<Dot>) -> Observation {
-        let mut observation = self.version.0.clone();
+        let mut observation = self.version.observation.clone();
         observation.extend(own.iter().copied());
         observation
     }
@@ -338,7 +348,11 @@ impl OfflineEdit {
         if !self.is_version_trusted {
             write.limit_generation(&mut observation);
         }
+        let hidden = self.hidden_values(context, || {
+            MapConflicts::from_view(map, context.time.unix_ms()).hidden_values()
+        });
         let mut write = write.offline(&observation, *offline, is_behind);
+        write.keep(&hidden);
         if let Some(fields) = context.protected {
             write.protect(fields);
         }

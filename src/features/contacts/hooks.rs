@@ -78,7 +78,7 @@ impl FeatureCollection for Hooks {
         let was_online = context.now_ms.saturating_sub(time.unix_ms()) <= MAX_ONLINE_DELAY_MS;
         ContactWriter::scope(writer, |writer| {
             let reply = writer.write(id, |edit| {
-                command.merge(edit, context, |cells| {
+                command.merge(edit, context, None, |cells| {
                     if was_online {
                         Ok(assign_groups_at(edit, cells, time)?)
                     } else {

@@ -53,13 +53,15 @@ const PLACEHOLDER: &str = "/web/VERSION/";
 /// they import each other.
 const PRELOADS: &str = "<!-- preloads -->";
 /// The scripts that the page imports on demand, or never.
-const NOT_PRELOADED: [&str; 9] = [
+const NOT_PRELOADED: [&str; 11] = [
     "page/texts/",
     "page/lazy_views/",
     "page/vendor/qr.js",
     SERVICE_WORKER,
     CLIENT,
     "client/copy/app/",
+    "client/copy/sync/",
+    "client/yjs.js",
     "client/copy/storage/interface.js",
     "client/copy/storage/sqlite",
     "client/types.js",

@@ -11,7 +11,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::ClusterView;
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, Seq, Timestamp};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, SINGLE_VALUE_PREFIX, Seq, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MAX_CONFLICT_AGE_MS, generations,
     map::{MapConflicts, MapEdit},
@@ -125,7 +125,13 @@ fn next_due_ms(collection: Collection, entity: &Entity, now: Timestamp) -> Optio
         MapConflicts::new(entity, now.unix_ms()).times().collect()
     } else {
         let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
-        conflicts.map(|cell| cell.rank.time()).collect()
+        let moved = entity
+            .attributes(SINGLE_VALUE_PREFIX)
+            .map(|(_, field)| field.winner());
+        conflicts
+            .chain(moved)
+            .map(|cell| cell.rank.time())
+            .collect()
     };
     times
         .into_iter()

@@ -162,10 +162,15 @@ async fn one_call_chooses_or_dismisses_a_conflict() {
     let contact = expect(chosen, 200).await;
     assert_eq!(
         (&contact["note"], &contact["conflicts"]),
-        (&json!("two"), &json!(1))
+        (&json!("two"), &json!(2))
     );
     assert_eq!(etag(&server.get("/v1/contacts/ada").await), tag);
-    // The other conflict of the same field is settled too.
+    // The other conflict of the same field has stayed.
+    expect(
+        send(server.request("POST", &path(&items[1], "dismiss"))).await,
+        200,
+    )
+    .await;
     for item in &items[..2] {
         let gone = send(server.request("POST", &path(item, "choose"))).await;
         expect_problem(gone, 404, None).await;
@@ -260,7 +265,7 @@ async fn the_conflicts_of_all_contacts_are_in_one_list() {
     server.delete("/v1/contacts/bob").await;
     let rest = listed(&server, &format!("/v1/conflicts?cursor={next}")).await;
     let left: Vec<Value> = all[2..3].iter().chain(&all[6..]).cloned().collect();
-    assert_eq!(rest, left);
+    assert_eq!((&rest[0]["id"], &rest[1..]), (&all[1]["id"], &left[..]));
 }
 
 #[tokio::test]

@@ -18,3 +18,4 @@ mod retries;
 mod schema_language;
 mod sets;
 mod topics;
+mod typing;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::raw::{Rank, Timestamp, VersionVector};
-use grapevine_model::{EditOutcome, EntityVersion, RejoinCause};
+use grapevine_model::{EditOutcome, EntityVersion, RejoinCause, map::MapConflicts};
 use grapevine_service::{Command, EditSource, OfflineCommand, Reply, Write};
 use grapevine_test_support::edits;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     node::{KEY, Node, Protocol},
-    reference::{DataType, Event, EventSet, History, NAMES, NEVER, Name, Operation},
+    reference::{DataType, Event, EventSet, HiddenValue, History, NAMES, NEVER, Name, Operation},
 };
 
 /// A lifetime that ends in a [`Step::Wait`].
@@ -69,6 +69,7 @@ struct OfflineClient {
     /// The version of each of [`NAMES`].
     versions: [EntityVersion; 2],
     observed: EventSet,
+    hidden: Vec<HiddenValue>,
     edits: Vec<(u64, Operation)>,
     missed_clean_up: bool,
     /// True if the key was absent at such a clean-up.
@@ -349,6 +350,7 @@ impl Cluster {
                 arrival_ms: now_ms,
                 now_ms,
                 observed,
+                hidden: Vec::new(),
                 offline: None,
             });
         }
@@ -360,7 +362,11 @@ impl Cluster {
         }
         let node = &self.nodes[node];
         let has_version = has_version && self.history.exists(&node.known, self.now_ms);
-        let version = |name| has_version.then(|| EntityVersion::from_entity(&node.entity(name)));
+        let version = |name| {
+            let entity = node.entity(name);
+            let hidden = MapConflicts::new(&entity, self.now_ms).hidden_values();
+            has_version.then(|| EntityVersion::from_entity(&entity).with_hidden(hidden))
+        };
         let mut client = OfflineClient {
             versions: NAMES.map(|name| version(name).unwrap_or_default()),
             observed: if has_version {
@@ -368,6 +374,7 @@ impl Cluster {
             } else {
                 EventSet::new()
             },
+            hidden: self.history.hidden_values(&node.known, self.now_ms),
             edits: Vec::new(),
             missed_absence: false,
             // The node may have yet to receive a clean-up.
@@ -462,6 +469,7 @@ impl Cluster {
                 arrival_ms: self.now_ms + CLOCK_OFFSETS_MS[index],
                 now_ms: at_ms,
                 observed: client.observed.clone(),
+                hidden: client.hidden.clone(),
                 offline: Some((node.known.clone(), has_version)),
             };
             // An offline count is a count at the time of its arrival.
@@ -492,15 +500,18 @@ impl Cluster {
             matches!(event.operation, Operation::Expire(_)) && !client.observed.contains(&id)
         });
         let has_arrived = client.observed.is_subset(&self.nodes[node].known);
-        let creates_all = client
-            .edits
-            .iter()
-            .any(|(_, operation)| matches!(operation, Operation::PatchCreatingAll(_)));
+        let creates_objects = client.edits.iter().any(|(_, operation)| match operation {
+            Operation::Patch(patch) => !self
+                .history
+                .created_objects(patch, &client.observed, 0)
+                .is_empty(),
+            other => matches!(other, Operation::PatchCreatingAll(_)),
+        });
         !self.is_behind(node)
             && match self.history.data_type {
                 DataType::KeyValue | DataType::Counter => true,
                 DataType::Map => {
-                    (has_arrived || !creates_all)
+                    (has_arrived || (!creates_objects && client.hidden.is_empty()))
                         && !(client.missed_clean_up && (missed_renewal || client.missed_absence))
                 }
                 DataType::Set | DataType::Contact => has_arrived,

@@ -11,7 +11,7 @@ use super::{
         },
         SHORT_MS, Step,
     },
-    histories::{check_evictions, check_random_history, check_short_histories, step_with},
+    histories::{check_evictions, check_random_history, check_short_histories, run, step_with},
     node::Protocol,
     reference::{DataType, NEVER},
 };
@@ -71,6 +71,47 @@ fn an_offline_patch_that_creates_the_map_keeps_the_counts_of_other_fields() {
             Step::EditOffline(1, false, vec![Patch(PATCHES[0])]),
         ],
     );
+}
+
+#[test]
+fn each_edit_of_a_client_that_has_read_a_conflict_matches_the_model() {
+    let concurrent = [
+        PutRecord(RECORDS[1]),
+        Patch(PATCHES[1]),
+        Patch(PATCHES[3]),
+        Patch(PATCHES[4]),
+        Patch(PATCHES[5]),
+    ];
+    for first in concurrent {
+        for second in concurrent {
+            for edit in [&edits()[..], &RECORDS.map(PutRecord)].concat() {
+                let steps = [
+                    run(0, PutRecord(RECORDS[0])),
+                    Step::Sync,
+                    run(1, first),
+                    run(0, second),
+                    Step::Sync,
+                    Step::EditOffline(0, true, vec![edit, edit]),
+                ];
+                check_random_history(DataType::Map, &steps);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_put_removes_the_hidden_values_of_a_record_that_was_created_twice() {
+    for first in PATCHES {
+        for second in PATCHES {
+            let steps = [
+                run(0, Patch(first)),
+                run(1, Patch(second)),
+                Step::Sync,
+                Step::EditOffline(0, true, vec![PutRecord(RECORDS[1])]),
+            ];
+            check_random_history(DataType::Map, &steps);
+        }
+    }
 }
 
 proptest! {

@@ -22,6 +22,8 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) type Name = &'static str;
 /// The fields of maps and contacts, and the members of sets.
 pub(super) const NAMES: [Name; 2] = ["title", "note"];
+/// The event and the path of a conflict.
+pub(super) type HiddenValue = (usize, Vec<String>);
 /// Indexes into a history.
 pub(super) type EventSet = BTreeSet<usize>;
 
@@ -87,6 +89,8 @@ pub(super) struct Event {
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
+    /// The conflicts that an offline client had when it read.
+    pub(super) hidden: Vec<HiddenValue>,
     /// For an offline edit: the events of the node that merged it, and whether it had a version.
     pub(super) offline: Option<(EventSet, bool)>,
 }
@@ -106,6 +110,8 @@ struct Write {
     name: Name,
     /// The path inside the field.
     members: Vec<String>,
+    /// The length of the path at which its event has stored a value as a whole.
+    root_depth: usize,
     kind: Kind,
     value: Option<String>,
     increment: i64,
@@ -143,6 +149,7 @@ impl History {
             event: id,
             name,
             members: Vec::new(),
+            root_depth: 1,
             kind: Kind::Leaf,
             value: value.cloned(),
             increment,
@@ -156,7 +163,7 @@ impl History {
             let observed = self
                 .writes
                 .iter_mut()
-                .filter(|write| event.observed.contains(&write.event));
+                .filter(|write| event.cancels(write, 0));
             observed.for_each(|write| write.cancelled_by.extend([id]));
         }
         let generation = joined.unwrap_or(id);
@@ -263,7 +270,7 @@ impl History {
                     && !known.iter().any(|other| is_later(&self.events[*other]))
             });
             if name.is_none_or(|name| name == write.name && write.kind != Kind::Map)
-                && (event.observed.contains(&write.event) || is_earlier_count)
+                && (event.cancels(write, 0) || is_earlier_count)
             {
                 write.cancelled_by.insert(id);
             }

@@ -183,6 +183,19 @@ impl SmallDisk {
             .is_ok_and(|output| output.status.success())
             .then(|| Self(at.to_owned()))
     }
+
+    /// Takes all the space that is left, as another program could. Returns the path of that file.
+    pub(crate) fn fill(&self, node: &NodeProcess) -> PathBuf {
+        let path = self.0.join("others");
+        let mut file = File::create(&path).expect("the disk has space for a name");
+        // A running node would free its reserve, and the file would take that space too.
+        node.signal("STOP");
+        for block in [1024 * 1024, 4096] {
+            while file.write_all(&vec![1; block]).is_ok() {}
+        }
+        node.signal("CONT");
+        path
+    }
 }
 
 impl Drop for SmallDisk {
@@ -227,14 +240,6 @@ async fn writes_work_again_without_a_restart_when_a_full_disk_has_space() {
     all_there(&NodeClient::new(node.url()), &acknowledged).await;
 }
 
-/// Takes all the space that a disk has left, as another program could.
-fn fill(disk: &Path) {
-    let mut file = File::create(disk.join("others")).expect("the disk has space for a name");
-    for block in [1024 * 1024, 4096] {
-        while file.write_all(&vec![1; block]).is_ok() {}
-    }
-}
-
 async fn delete(node: &NodeClient, keys: &[String]) {
     for key in keys {
         let path = format!("/v1/kv/{key}");
@@ -258,7 +263,7 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     let node = NodeProcess::start(start);
     let client = NodeClient::new(node.url());
     let keys = write_until_full(&client).await;
-    fill(&disk.0);
+    disk.fill(&node);
     let (first, rest) = keys.split_at(keys.len() / 3);
     let (second, retained) = rest.split_at(rest.len() - 3);
     delete(&client, first).await;
@@ -310,7 +315,7 @@ async fn a_full_disk_accepts_more_deletions_than_its_log_has_space_for() {
     assert!(compacted.status.success(), "{}", error_message(&compacted));
     let node = NodeProcess::start(start);
     let client = NodeClient::new(node.url());
-    fill(&disk.0);
+    disk.fill(&node);
     for path in paths() {
         let response = client.send(Method::DELETE, &path, None).await;
         assert_eq!(

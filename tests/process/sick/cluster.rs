@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io,
     path::PathBuf,
     process::Command,
 };
@@ -136,16 +135,14 @@ impl Cluster {
         let path = match fault {
             Fault::Fails => data.with_extension("fails"),
             Fault::Hangs => data.with_extension("hangs"),
-            Fault::Full if self.small_disk.is_some() => data.join("ballast"),
             Fault::Full => {
-                eprintln!("SKIPPED: a full disk, because this machine allows no mounts");
-                return None;
+                if self.small_disk.is_none() {
+                    eprintln!("SKIPPED: a full disk, because this machine allows no mounts");
+                }
+                return Some(self.small_disk.as_ref()?.fill(&self.nodes[&SICK]));
             }
         };
-        let mut file = File::create(&path).expect("the file can be made");
-        if fault == Fault::Full {
-            io::copy(&mut io::repeat(1), &mut file).expect_err("the disk fills up");
-        }
+        File::create(&path).expect("the file can be made");
         Some(path)
     }
 

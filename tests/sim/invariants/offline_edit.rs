@@ -3,7 +3,7 @@
 //! a conflict. Only a register with a later value ignores it. If the edit arrives again at a node
 //! that knows it, it changes nothing.
 
-use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, Value};
+use grapevine_crdt::raw::{Cell, Dot, FieldCell, FieldKey, Rank, SINGLE_VALUE_PREFIX, Value};
 use grapevine_model::{DELETION_PREFIX, EditOutcome};
 
 use super::Observation;
@@ -29,6 +29,9 @@ fn timed(decided: &DecidedEdit) -> impl Iterator<Item = &FieldCell> {
         let own = matches!(&cell.field, FieldKey::Attribute(name) if BOOKKEEPING.contains(&name.as_str()));
         // A deletion mark is not a value either. It records when the deletion arrived.
         let own = own || cell.field.attribute() == Some(DELETION_PREFIX);
+        // A conflict of a contact keeps its time when it moves.
+        let is_single = cell.field.attribute().is_some_and(|name| name.starts_with(SINGLE_VALUE_PREFIX));
+        let own = own || (is_single && matches!(cell.cell.value, Value::Bytes(_)));
         // An attribute that is restored with the entity keeps its value.
         let stored = decided.entity.field(&cell.field);
         let again = stored.is_some_and(|stored| {

@@ -3,7 +3,7 @@
 //! cells say.
 
 use grapevine_contacts::{Conflict, conflicts::conflicts};
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, Value};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, SINGLE_VALUE_PREFIX, Value};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::read_entity;
 
@@ -107,6 +107,7 @@ fn edit_mark(cells: &[FieldCell]) -> Option<&FieldKey> {
 /// Returns true for attributes that users do not edit. Their conflicts are not listed.
 fn is_bookkeeping(name: &str) -> bool {
     ["created", "touched", "source", "request"].contains(&name)
+        || name.starts_with(SINGLE_VALUE_PREFIX)
 }
 
 /// Returns true if users see `bytes` of the attribute, as its value or among the conflicts.

@@ -5,6 +5,7 @@ export function createStore(url) {
   const prefix = "inspections/";
   let copy;
   let inspections;
+  const openForm = async (id) => inspections.form(await inspections.get(id));
   return {
     async open(isIndexed) {
       const options = { collections: ["maps"], prefix };
@@ -14,12 +15,12 @@ export function createStore(url) {
     download: () => copy.sync(),
     sync: () => copy.sync(),
     async edit(ids, check) {
-      for (const id of ids) await inspections.update(id, { checks: { [check]: true } });
+      for (const id of ids) await (await openForm(id)).save({ checks: { [check]: true } });
     },
     editBatch: (ids, check) =>
-      copy.batch((batch) => {
-        const records = batch.collection(inspections);
-        for (const id of ids) records.update(id, { checks: { [check]: true } });
+      copy.batch(async (batch) => {
+        for (const form of await Promise.all(ids.map(openForm)))
+          batch.save(form, { checks: { [check]: true } });
       }),
     all: () => inspections.list(),
     scan: (site) => inspections.list({ filter: (record) => record.site === site }),

@@ -1,6 +1,7 @@
 // Keeps a change from replacing newer data. `docs/design/requests.md` explains the rules.
 
-import { memberOf, mergePatch } from "./edits.js";
+import { memberOf, mergePatch } from "./merge_patch.js";
+import { withVersion } from "./versions.js";
 
 /** @import { EntityClock } from "../api.js" */
 /** @import { MapEntry } from "../types.js" */
@@ -11,10 +12,6 @@ import { memberOf, mergePatch } from "./edits.js";
 /** Returns the writers of which `one` has more. @param {Clock} one @param {Clock} other */
 export const writersAhead = (one, other) =>
   Object.keys(one.writes).filter((writer) => one.writes[writer] > (other.writes[writer] ?? 0));
-
-/** True if the states have no writer in common. @param {RowState} one @param {RowState} other */
-export const isUnrelated = (one, other) =>
-  one.clock && !Object.keys(one.clock.writes).some((writer) => other.clock?.writes[writer]);
 
 /**
  * Returns the state of a row after a change.
@@ -43,6 +40,7 @@ export function newerState(collection, ours, theirs, isBehind) {
   const isEarlier = Date.parse(changed.updated_at) < Date.parse(stored.updated_at);
   /** @type {unknown} */
   let fields = stored.fields;
+  let versions = memberOf(stored, "versions");
   for (const { path, writer, seq } of remote.paths ?? []) {
     if (seq <= (local.writes[writer] ?? 0)) continue;
     const value = path.reduce(memberOf, changed.fields);
@@ -51,6 +49,7 @@ export function newerState(collection, ours, theirs, isBehind) {
     const leaf = /** @type {unknown} */ (value === undefined ? null : { $replace: value });
     const patch = path.reduceRight((inner, name) => ({ [name]: inner }), leaf);
     fields = mergePatch(fields, patch);
+    versions = withVersion(versions, Object(patch), changed.version);
   }
-  return { value: { ...stored, fields }, clock };
+  return { value: { ...stored, fields, versions }, clock };
 }

@@ -4,7 +4,7 @@ import { editedMember } from "./edits.js";
 import { indexedDbStorage } from "./storage/indexed_db.js";
 import { convertEdits } from "./v0_5.js";
 
-/** @import { Edit, PendingEdit, SetMember } from "../types.js" */
+/** @import { Edit, SetMember } from "../types.js" */
 
 /** @typedef {import("./storage/interface.js").Database<any>} Database */
 /** @typedef {import("./storage/interface.js").Table<any>} Table */
@@ -14,11 +14,22 @@ export const MEMBER_SEPARATOR = "\u0000";
 
 const QUEUE = { keyPath: "seq", autoIncrement: true };
 const SCHEMA = {
-  version: 4,
+  version: 5,
   minVersion: 2,
   tables: {
     entities: { keyPath: ["collection", "key"], indexes: { terms: "terms" }, multiEntry: true },
-    edits: { ...QUEUE, indexes: { entity: ["collection", "key"] } },
+    edits: {
+      ...QUEUE,
+      indexes: {
+        entity: ["collection", "key"],
+        group: "group",
+        state: "state",
+        refusal: "refusal.kind",
+      },
+    },
+    counts: QUEUE,
+    setAside: QUEUE,
+    // Only `v0_5.js` reads it.
     outcomes: QUEUE,
     meta: {},
     files: { keyPath: "id" },
@@ -49,8 +60,12 @@ export function prefixRange(collection, prefix) {
 /** The array keys that begin with `parts`. @param {(string | number)[]} parts */
 export const rangeOf = (...parts) => ({ from: parts, to: [...parts, []] });
 
-/** Returns the edits in `queue` for one key. @param {Table} queue @param {string[]} key */
-export const editsOf = (queue, key) => queue.list({ ...rangeOf(...key), index: "entity" });
+/** Returns the edits in `queue` for one key. @param {Table} queue @param {{ collection: string, key: string }} id */
+export const editsOf = (queue, { collection, key }) =>
+  queue.list({ ...rangeOf(collection, key), index: "entity" });
+
+/** The rows whose key in an index is `word`. @param {string} index @param {string} word */
+export const indexRange = (index, word) => ({ index, from: word, to: `${word} ` });
 
 /**
  * Returns the key under which a copy keeps what a change or an edit is about.
@@ -67,25 +82,6 @@ export const setKeyOf = (row) => row.split(MEMBER_SEPARATOR)[0];
 
 /** @param {Edit} edit */
 export const entityOf = (edit) => `${edit.collection} ${rowKey(edit)}`;
-
-/**
- * Returns the edits in `queue` for each entity of `edits`, the oldest first.
- * @param {Table} queue
- * @param {Edit[]} edits
- */
-export async function waitingEdits(queue, edits) {
-  /** @type {Map<string, PendingEdit[]>} */
-  const byEntity = new Map(edits.map((edit) => [entityOf(edit), []]));
-  // All members of a set have the same key.
-  const keys = new Map(
-    edits.map(({ collection, key }) => [`${collection} ${key}`, [collection, key]]),
-  );
-  // One request is cheaper than one for each key.
-  const isShort = (await queue.keys({}, keys.size + 1)).length <= keys.size;
-  const reads = isShort ? [queue.list()] : [...keys.values()].map((key) => editsOf(queue, key));
-  for (const edit of (await Promise.all(reads)).flat()) byEntity.get(entityOf(edit))?.push(edit);
-  return byEntity;
-}
 
 /** Puts the members of each set together. @param {{ key: string, value: any }[]} rows */
 export function withMembers(rows) {

@@ -1,23 +1,13 @@
 // Offline edits: checks them, and applies them to values as a node does.
 
-import { exactInteger, formatJson, readJson, uuid, writeJson } from "../util.js";
+import { exactInteger, readJson, uuid, writeJson } from "../util.js";
+import { hasMembers, isObject, literal, memberOf, mergeMembers } from "./merge_patch.js";
+import { withVersion } from "./versions.js";
 
 /** @import { Edit, Fields, PendingEdit } from "../types.js" */
 
-/** @param {unknown} value @returns {value is Record<string, unknown>} */
-export const isObject = (value) =>
-  typeof value === "object" && value !== null && !Array.isArray(value);
 /** @param {any} value */
 const isText = (value) => typeof value === "string";
-/** True for `{ $replace: value }`, which stores the value as a whole. @param {any} value */
-const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
-/** True if a patch merges it by members. @param {unknown} value @returns {value is Fields} */
-export const hasMembers = (value) => isObject(value) && !isReplacement(value);
-/** @param {unknown} value @returns {unknown} */
-export const literal = (value) => (isReplacement(value) ? memberOf(value, "$replace") : value);
-/** @param {unknown} object @param {string} name */
-export const memberOf = (object, name) =>
-  isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
 
 /** @typedef {[(edit: Fields) => boolean, string]} Rule A check, and what it asks for. */
 /** @type {Rule} */
@@ -74,6 +64,12 @@ const EMPTY_CONTACT = {
   },
 };
 
+/** Leaves out the properties that only the copy needs. @param {PendingEdit} stored */
+export function requestForm(stored) {
+  const { seq, state, refusal, mayHaveArrived, mergedMs, name, needsRow, isNew, ...edit } = stored;
+  return edit;
+}
+
 /**
  * Returns an edit as a node will get it, without what a copy adds. Throws if it cannot be sent.
  * @param {unknown} given
@@ -81,23 +77,9 @@ const EMPTY_CONTACT = {
  */
 export function checkEdit(given) {
   /** @type {PendingEdit} */
-  const {
-    seq,
-    id,
-    at,
-    version,
-    base,
-    creates,
-    not_after,
-    name,
-    isSent,
-    needsRow,
-    draftId,
-    overQuota,
-    blocked,
-    group,
-    ...edit
-  } = readJson(writeJson(given));
+  const json = readJson(writeJson(given));
+  const { id, at, version, base, creates, not_after, group, ...edit } = requestForm(json);
+  delete Object(edit.contact).versions;
   const rule = OPERATIONS[`${edit.collection} ${edit.op}`];
   if (!rule) throw new TypeError(`${edit.collection} has no operation ${edit.op}`);
   if (!isText(edit.key) || !edit.key) throw new TypeError("key must be a string, and not empty");
@@ -106,12 +88,22 @@ export function checkEdit(given) {
   return edit;
 }
 
+/** Returns the function that makes the ids of edits in one transaction. @param {import("./storage/interface.js").Table<string>} meta */
+export async function editIds(meta) {
+  let last = await meta.get("lastEdit");
+  return () => {
+    last = nextEditId(last);
+    meta.put(last, "lastEdit");
+    return last;
+  };
+}
+
 /**
  * Returns the id of the edit after `last`: a UUID of version 8. Its last group rises, and the others
  * name this copy. So a node knows that the person had seen the earlier edits.
  * @param {string} [last]
  */
-export function nextEditId(last) {
+function nextEditId(last) {
   const [high, low] = last ? [] : [uuid(), uuid()].map((random) => random.slice(24));
   const copy =
     last?.slice(0, 24) ??
@@ -129,23 +121,11 @@ export function nextEditId(last) {
  * @returns {string[][]}
  */
 export function createdPaths(value, patch, path = []) {
-  if (!isObject(patch) || (path.length > 0 && isReplacement(patch))) return [];
+  if (!isObject(patch) || (path.length > 0 && !hasMembers(patch))) return [];
   const inside = Object.entries(patch).flatMap(([name, change]) =>
     createdPaths(memberOf(value, name), change, [...path, name]),
   );
   return isObject(value) ? inside : [path, ...inside];
-}
-
-/**
- * True if two patches write values to the same path.
- * @param {unknown} one
- * @param {unknown} other
- * @returns {boolean}
- */
-export function overlaps(one, other) {
-  if (one === undefined || other === undefined || other === null) return false;
-  if (!hasMembers(one) || !hasMembers(other)) return true;
-  return Object.entries(other).some(([name, value]) => overlaps(memberOf(one, name), value));
 }
 
 /** @param {unknown} list @returns {unknown} */
@@ -157,14 +137,6 @@ export const editedMember = ({ patch }) => firstItem(patch?.add) ?? firstItem(pa
 /** @param {Edit} edit */
 export const isRemoval = ({ collection, op, patch }) =>
   collection === "sets" ? firstItem(patch?.add) === undefined : op === "delete";
-
-/** True if a node has stored the edit of an outcome. @param {{ status: string }} outcome */
-export function isMerged({ status }) {
-  return status === "applied" || status === "already_there";
-}
-
-/** True for a status that all edits of a group share. @param {{ status: string }} outcome */
-export const isRefused = ({ status }) => ["rejected", "too_old", "over_quota"].includes(status);
 
 /**
  * Returns the entries and the parts of the name that `patch` changes, as `contact` has them.
@@ -183,38 +155,31 @@ export function baseOf(contact, patch) {
 }
 
 /**
- * Compares JSON values. A node may have changed the order of members.
- * @param {unknown} one
- * @param {unknown} other
- * @returns {boolean}
- */
-export function isSame(one, other) {
-  if (Array.isArray(one) && Array.isArray(other))
-    return one.length === other.length && one.every((item, index) => isSame(item, other[index]));
-  if (!isObject(one) || !isObject(other)) return formatJson(one) === formatJson(other);
-  return Object.keys({ ...one, ...other }).every((name) =>
-    isSame(memberOf(one, name), memberOf(other, name)),
-  );
-}
-
-/**
- * Returns what a value is after an edit: the same as on a node that has merged it.
+ * Returns what a value is after some edits: the same as on a node that has merged them. An entity
+ * whose deletion was refused stays, so that the person sees the reason.
  * @template V
  * @param {V | undefined} value
- * @param {PendingEdit} edit
+ * @param {PendingEdit[]} edits
  * @returns {V | undefined}
  */
-export function applyEdit(value, edit) {
-  return editedValue(value, edit);
+export function applyEdits(value, edits) {
+  const end = edits.findLastIndex((edit) => !edit.refusal || !isRemoval(edit)) + 1;
+  const result = edits.slice(0, end).reduce(editedValue, value);
+  const fields = memberOf(result, "fields");
+  return fields && Object.keys(fields).length === 0 ? undefined : result;
 }
 
 /** @param {any} value @param {PendingEdit} edit */
 function editedValue(value, edit) {
-  const { op, key, at, by = 1 } = edit;
+  const { op, key, at, version, by = 1 } = edit;
+  // The edit may hide a newer value of somebody else, which the person then does not see.
+  const seen = edit.patch &&
+    value &&
+    version !== value.version && { versions: withVersion(value.versions, edit.patch, version) };
   switch (`${edit.collection} ${op}`) {
     case "contacts create":
     case "contacts put": {
-      const { photo = null, created_at = at, version } = value ?? {};
+      const { photo = null, created_at = at } = value ?? {};
       return {
         ...EMPTY_CONTACT,
         ...edit.contact,
@@ -226,57 +191,45 @@ function editedValue(value, edit) {
       };
     }
     case "contacts patch":
-      return value && { ...value, ...patchContact(value, edit), updated_at: at };
+      return value && { ...value, ...patchContact(value, edit), ...seen, updated_at: at };
     case "counters increment":
       return { key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
     case "kv put":
       return {
         content_type: edit.content_type ?? "text/plain",
         size: edit.text?.length,
+        ...(version && { version }),
         updated_at: at,
         ...(edit.base64 === undefined ? { text: edit.text } : { base64: edit.base64 }),
       };
-    case "maps patch":
     case "maps put": {
+      const { versions, ...rest } = value ?? {};
+      return {
+        key,
+        conflicts: 0,
+        ...rest,
+        version,
+        fields: putFields(edit.fields),
+        updated_at: at,
+      };
+    }
+    case "maps patch": {
       // Somebody has deleted the map, or it has left the filter. A patch brings back no part of it.
       const needsRow = edit.needsRow ?? edit.creates?.every((path) => path.length);
-      if (!value && op === "patch" && needsRow) return undefined;
-      const fields = /** @type {Fields} */ (
-        op === "put" ? putFields(edit.fields) : mergeMembers(value?.fields, edit.patch)
-      );
-      const isGone = Object.keys(fields).length === 0;
-      return isGone ? undefined : { key, conflicts: 0, ...value, fields, updated_at: at };
+      if (!value && needsRow) return undefined;
+      const fields = mergeMembers(value?.fields, edit.patch);
+      return { key, conflicts: 0, ...value, ...seen, fields, updated_at: at };
     }
     case "sets patch":
-      return isRemoval(edit) ? undefined : { member: editedMember(edit) };
+      return isRemoval(edit) ? undefined : { member: editedMember(edit), version };
     default:
       return undefined;
   }
 }
 
 /** Returns the fields of a map after a put. @param {Record<string, unknown>} [fields] */
-export function putFields(fields = {}) {
+function putFields(fields = {}) {
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, literal(value)]));
-}
-
-/**
- * Returns `value` after a merge patch (RFC 7396).
- * @param {unknown} value
- * @param {unknown} patch
- * @returns {unknown}
- */
-export function mergePatch(value, patch) {
-  return hasMembers(patch) ? mergeMembers(value, patch) : literal(patch);
-}
-
-/** At the top of a map, `$replace` is a name. @param {unknown} value @param {Fields} [patch] */
-function mergeMembers(value, patch = {}) {
-  const fields = new Map(Object.entries(isObject(value) ? value : {}));
-  for (const [name, change] of Object.entries(patch)) {
-    if (change === null) fields.delete(name);
-    else fields.set(name, mergePatch(fields.get(name), change));
-  }
-  return Object.fromEntries(fields);
 }
 
 /**
@@ -289,8 +242,13 @@ function entriesOf(contact, list) {
   return Array.isArray(contact[list]) ? contact[list].filter(Boolean) : [];
 }
 
-/** @param {any} contact @param {Partial<Record<"patch" | "base", Record<string, any>>>} edit */
-function patchContact(contact, { patch = {}, base }) {
+/**
+ * Returns the fields of a contact that a patch changes.
+ * @param {any} contact
+ * @param {Partial<Record<"patch" | "base", Record<string, any>>>} edit
+ * @internal
+ */
+export function patchContact(contact, { patch = {}, base }) {
   const changed = { ...patch };
   if (patch.name_parts) {
     const parts = { ...contact.name_parts, ...patch.name_parts };

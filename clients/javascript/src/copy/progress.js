@@ -5,7 +5,7 @@
 // those of earlier rounds are deleted. If the cluster may have lost writes, a full read sets aside
 // the rows that it would destroy.
 
-import { isUnrelated, newerState } from "./clocks.js";
+import { newerState } from "./clocks.js";
 import { prefixRange, rangeOf, rowKey } from "./database.js";
 import { rowWriter } from "./rows.js";
 
@@ -93,9 +93,10 @@ export async function overlappingKeys(meta, { collection, prefix }) {
  * @param {Scope} scope
  * @param {Progress} progress
  * @param {ChangesPage} page
- * @param {typeof import("./app/set_aside.js").setAside} [setAside]
+ * @param {typeof import("./sync/set_aside.js").setAside} [setAside]
  */
-export async function storePage({ entities, meta, outcomes }, scope, progress, page, setAside) {
+export async function storePage(tables, scope, progress, page, setAside) {
+  const { entities, meta } = tables;
   const { collection, prefix, maxEntities, access, filter } = scope;
   const isForeign = await filter?.readForeignRows(entities, meta, scope);
   let { hasDoubtfulRows } = progress;
@@ -114,7 +115,6 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
   const putRow = await rowWriter({ entities, meta });
   const deleted = new Map(progress.deletions);
   const omitted = new Set(deferredKeys(progress));
-  const unknown = new Set();
   const values = page.items.map((change, index) => {
     const key = keys[index];
     if (!change.value && !change.deleted && !change.left) {
@@ -128,11 +128,10 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
     if (change.left && (ours.value ? isForeign?.(ours) : !ours.clock)) return null;
     const state =
       compares && !replaces ? newerState(collection, ours, theirs, Boolean(awaited)) : theirs;
-    if (awaited && ours.value && !theirs.value && isUnrelated(ours, theirs)) unknown.add(key);
     if (state === ours) return ours.value;
     const mayBeLost = !change.left || filter?.isRolledBack(ours, theirs);
     if (!awaited && ours.value && isOld(ours) && mayBeLost)
-      setAside?.(outcomes, ours, theirs.value);
+      setAside?.(tables.setAside, ours, theirs.value);
     const { value, clock } = state;
     if (filter && awaited && value && (!ours.value || filter.excludes(ours)))
       hasDoubtfulRows = true;
@@ -145,15 +144,12 @@ export async function storePage({ entities, meta, outcomes }, scope, progress, p
     }
     return value;
   });
-  // A node that has never had a record reports an edit of it as that of a deleted one.
-  for (const { seq, edit, deleted } of unknown.size ? await outcomes.list() : [])
-    if (deleted && edit.collection === collection && unknown.has(edit.key)) outcomes.delete(seq);
   const isComplete = progress.isComplete || progress.detour?.isComplete || page.next === null;
   const hasSwept = isComplete && !compares && !wasEmpty;
   for (const row of hasSwept ? await entities.list(range) : []) {
     if (!isOld(row) || !access.allows(collection, row.key) || isForeign?.(row)) continue;
     if (omitted.has(row.key)) continue;
-    setAside?.(outcomes, row);
+    setAside?.(tables.setAside, row);
     entities.delete([collection, row.key]);
   }
   let excess = maxEntities === Infinity ? 0 : (await entities.count(range)) - maxEntities;

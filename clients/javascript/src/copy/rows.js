@@ -2,7 +2,7 @@
 //
 // The list of indexes is in the database, so each tab maintains all, whichever it has declared.
 
-import { memberOf } from "./edits.js";
+import { memberOf } from "./merge_patch.js";
 
 /** @import { Table } from "./storage/interface.js" */
 

@@ -2,22 +2,25 @@
 
 import { GrapevineError } from "../error.js";
 import { sleep, uuid } from "../util.js";
-import { MEMBER_SEPARATOR, prefixRange, rangeOf, rowKey, withMembers } from "./database.js";
-import { download } from "./download.js";
-import { applyEdit, checkEdit, isMerged } from "./edits.js";
-import { enqueue, takeOutcomes } from "./enqueue.js";
+import {
+  editsOf,
+  MEMBER_SEPARATOR,
+  prefixRange,
+  rangeOf,
+  rowKey,
+  withMembers,
+} from "./database.js";
+import { applyEdits, checkEdit } from "./edits.js";
 import { deferredKeys, readProgress } from "./progress.js";
-import { unitRange } from "./queue.js";
+import { groupBy, isMerged, orderKey, statusOf } from "./queue.js";
 import { rowWriter } from "./rows.js";
 import { runSyncLoop } from "./sync_loop.js";
-import { Uploader } from "./upload.js";
 
 /** @import { CopyFilter } from "./app/copy_filter.js" */
 /** @import { Database } from "./database.js" */
 /** @import { Grapevine } from "../grapevine.js" */
-/** @import { Basis, ReadValue } from "./prepare.js" */
 /** @import { CopyChange, CopyOptions, CopyState, CopyValue, Edit } from "../types.js" */
-/** @import { Outcome, PendingEdit } from "../types.js" */
+/** @import { PendingChange, PendingEdit, PendingStatus, ReadValue, SetAside } from "../types.js" */
 
 /**
  * @typedef {object} Access The rights of the access token.
@@ -37,29 +40,18 @@ import { Uploader } from "./upload.js";
  * @property {(tables: Record<string, import("./database.js").Table>) => unknown} run
  */
 
-/** @typedef {() => Promise<typeof import("./app/recovery.js")>} LoadRecovery */
-/** @typedef {CopyOptions & { loadRecovery: LoadRecovery, filter?: CopyFilter }} StoreOptions */
+/** @typedef {() => Promise<typeof import("./sync/index.js")>} LoadSync */
+/** @typedef {CopyOptions & { loadSync: LoadSync, filter?: CopyFilter }} StoreOptions */
 
-/** Maximum number of edits that wait or were not applied. None is dropped: new ones are refused. */
+/** Maximum number of edits that wait or were refused. None is dropped: new ones are refused. */
 const MAX_UNSENT_EDITS = 100_000;
+/** The default of a node's `max_body_bytes`. */
+const MAX_EDIT_BYTES = 8 * 1_024 * 1_024;
 /** Another tab has this time to send its own edits. */
 const TAKEOVER_MS = 3_000;
 export const COLLECTIONS = ["contacts", "counters", "kv", "maps", "sets"];
 /** @type {Access} */
 const FULL_ACCESS = { id: "", allows: () => true, verify: async () => {} };
-
-/**
- * Removes the values of other people from the outcomes, and the edits that the nodes have.
- * @param {import("./database.js").Table} outcomes
- * @param {(edit: Edit) => boolean} isExempt
- */
-export async function stripOutcomes(outcomes, isExempt) {
-  for (const { later, ...outcome } of await outcomes.list()) {
-    if (isExempt(outcome.edit)) continue;
-    if (isMerged(outcome)) outcomes.delete(outcome.seq);
-    else outcomes.put(outcome);
-  }
-}
 
 /** The data and the edits behind a `LocalCopy`, which describes the events and the methods. */
 export class SyncedStore extends EventTarget {
@@ -70,7 +62,8 @@ export class SyncedStore extends EventTarget {
   #access;
   #downloadAfter;
   #maxEditBytes;
-  #loadRecovery;
+  #loadSync;
+  /** @type {import("./sync/upload.js").Uploader | undefined} */
   #uploader;
   /** Ends the synchronization. */
   #stopping = new AbortController();
@@ -82,7 +75,8 @@ export class SyncedStore extends EventTarget {
    * @type {Promise<void> | undefined}
    */
   #queued;
-  #outcomeKeys = "";
+  /** @type {Promise<void> | undefined} */
+  #delay;
   /** @type {Promise<boolean> | undefined} */
   #persistence;
   #syncSoon = () => {};
@@ -96,8 +90,8 @@ export class SyncedStore extends EventTarget {
     complete: [],
     partial: [],
     waiting: 0,
-    unread: 0,
-    failed: 0,
+    refused: 0,
+    setAside: 0,
     waitingFiles: 0,
     failedFiles: 0,
   };
@@ -111,8 +105,8 @@ export class SyncedStore extends EventTarget {
     );
     this.#client = client;
     this.#database = database;
-    this.#uploader = new Uploader(client, database, this.#stopping.signal, options.loadRecovery);
-    this.#loadRecovery = options.loadRecovery;
+    this.#maxEditBytes = options.maxEditBytes ?? MAX_EDIT_BYTES;
+    this.#loadSync = options.loadSync;
     this.#collections = collections;
     this.#access = access;
     this.filter = options.filter;
@@ -125,7 +119,6 @@ export class SyncedStore extends EventTarget {
         filter: this.filter?.forScope(collection, prefix),
       })),
     );
-    this.#maxEditBytes = options.maxEditBytes;
     this.#downloadAfter = options.downloadAfter;
     database.onMessage = (data) => {
       this.#emit("rows", Array.isArray(data) ? data : undefined);
@@ -145,10 +138,10 @@ export class SyncedStore extends EventTarget {
   async start(opening) {
     await Promise.all([this.#count(), opening]);
     const { signal } = this.#stopping;
-    // No event says that the nodes have space again or the missing writes, or that a line is good.
+    // No event says that a refusal has ended, that missing writes have come, or that a line is good.
     const sync = () =>
       this.#queueSync().then(
-        () => !this.#uploader.suspensionError && !this.state.isBehind && !this.state.deferred,
+        () => !this.state.refused && !this.state.isBehind && !this.state.deferred,
       );
     if (!signal.aborted) this.#syncSoon = runSyncLoop(this.#client, this.#scopes, sync, signal);
   }
@@ -177,15 +170,15 @@ export class SyncedStore extends EventTarget {
   async clear() {
     this.stop();
     await this.#database.write(
-      ["entities", "meta", "outcomes"],
-      async ({ entities, meta, outcomes }) => {
+      ["entities", "meta", "counts"],
+      async ({ entities, meta, counts }) => {
         entities.clear();
         // With another series of ids, later edits would conflict with those that wait.
         const lastEdit = await meta.get("lastEdit");
         meta.clear();
         meta.put(lastEdit, "lastEdit");
         meta.put(uuid(), "cleared");
-        await stripOutcomes(outcomes, () => false);
+        counts.clear();
       },
     );
     await this.#changed();
@@ -199,21 +192,21 @@ export class SyncedStore extends EventTarget {
 
   /** @template {string} C @param {C} collection @param {string} key */
   async get(collection, key) {
-    return (await this.read(collection, [key])).items.at(0)?.value;
+    return (await this.read(collection, [key])).at(0)?.value;
   }
 
   /** @template {string} C @param {C} collection */
   async list(collection, prefix = "") {
-    return (await this.read(collection, prefix)).items;
+    return this.read(collection, prefix);
   }
 
   /**
-   * Reads a prefix or some keys. The values contain all own edits up to the id `lastEdit`.
+   * Reads a prefix or some keys. The values contain the pending changes.
    * @template {string} C
    * @param {C} collection
    * @param {string | string[]} keys
    * @param {RowReader} [readRows] Reads only some of the stored rows, in any order.
-   * @returns {Promise<{ items: { key: string, value: CopyValue<C> }[], lastEdit: string }>}
+   * @returns {Promise<{ key: string, value: CopyValue<C>, pending?: PendingStatus }[]>}
    */
   async read(collection, keys, readRows) {
     const ranges = (hasMembers = false) =>
@@ -224,36 +217,33 @@ export class SyncedStore extends EventTarget {
         : [prefixRange(collection, keys)];
     const concat = async (/** @type {Promise<any[]>[]} */ lists) =>
       (await Promise.all(lists)).flat();
-    const [rows, waiting, lastEdit = ""] = await this.#database.read(
+    const [rows, waiting] = await this.#database.read(
       ["entities", "edits", "meta"],
       ({ entities, edits, meta }) => {
         const waiting = concat(ranges().map((range) => edits.list({ ...range, index: "entity" })));
         const rows = readRows
           ? [readRows({ entities, meta }, waiting)]
           : ranges(collection === "sets").map((range) => entities.list(range));
-        return Promise.all([concat(rows), waiting, meta.get("lastEdit")]);
+        return Promise.all([concat(rows), waiting]);
       },
     );
     // Nothing updates the rows that were copied for another prefix.
     const current = rows.filter(({ key, round }) => !round || this.#hasPrefixOf(key));
     /** @type {Map<string, any>} */
     const values = new Map(current.map((row) => [row.key, row.value]));
-    waiting.sort((one, other) => one.seq - other.seq);
-    for (const edit of waiting) {
-      const value = applyEdit(values.get(rowKey(edit)), edit);
-      // The edit may hide a newer value of somebody else, which the reader then does not see.
-      if (value?.version) value.version = edit.version;
-      values.set(rowKey(edit), value);
-    }
-    const listed = [...values]
-      .map(([key, value]) => ({ key, value }))
-      .filter(({ key, value }) => value !== undefined && this.#access.allows(collection, key))
-      .filter((row) => collection !== "maps" || !this.filter?.excludes(row));
+    /** @type {Map<string, PendingEdit[]>} */
+    const changes = groupBy(waiting, rowKey);
+    for (const [key, edits] of changes) values.set(key, applyEdits(values.get(key), edits));
+    const listed = [...values].flatMap(([key, value]) => {
+      if (value === undefined || !this.#access.allows(collection, key)) return [];
+      const edits = changes.get(key);
+      const hasLeft = collection === "maps" && this.filter?.excludes({ key, value });
+      // The person must see a refusal, even if the change takes the record out of the filter.
+      if (hasLeft && !edits?.some(({ refusal }) => refusal)) return [];
+      return edits ? { key, value, pending: statusOf(edits) } : { key, value };
+    });
     if (waiting.length) listed.sort((one, other) => (one.key < other.key ? -1 : 1));
-    return {
-      items: collection === "sets" ? /** @type {typeof listed} */ (withMembers(listed)) : listed,
-      lastEdit,
-    };
+    return collection === "sets" ? /** @type {typeof listed} */ (withMembers(listed)) : listed;
   }
 
   /** @param {string} key */
@@ -262,63 +252,55 @@ export class SyncedStore extends EventTarget {
   }
 
   /** @param {Edit} edit @param {ReadValue} [read] */
-  edit(edit, read) {
-    return this.write(edit, { read });
-  }
-
-  /** @param {number} seq @param {Edit} [edit] @param {ReadValue} [read] */
-  resend(seq, edit, read) {
-    return this.write(edit, { read, replaces: seq });
-  }
-
-  /** @param {Edit} edit @param {ReadValue} [read] */
-  saveDraft(edit, read) {
-    return this.write(edit, { read, isDraft: true });
+  async edit(edit, read) {
+    return this.write([{ edit: checkEdit(edit), read }]);
   }
 
   /**
-   * @param {Edit | undefined} given
-   * @param {Basis & { replaces?: number, isDraft?: boolean, sideWrite?: SideWrite }} options
+   * Stores an edit, or several as a group.
+   * @param {import("./sync/enqueue.js").NewEdit[]} given
+   * @param {{ delayMs?: number, sideWrite?: SideWrite }} options
    */
-  async write(given, { replaces, isDraft, sideWrite, ...basis }) {
-    const edits = replaces === undefined || given ? [{ edit: checkEdit(given), basis }] : [];
-    return this.writeAll(edits, { replaces, isDraft, sideWrite });
-  }
-
-  /**
-   * Stores an edit, or several as a group. Returns the id of the first.
-   * @param {import("./enqueue.js").NewEdit[]} given
-   * @param {{ replaces?: number, isDraft?: boolean, sideWrite?: SideWrite }} options
-   */
-  async writeAll(given, { sideWrite, ...options } = {}) {
-    const { waiting, failed } = this.state;
-    if (options.replaces === undefined && waiting + failed + given.length > MAX_UNSENT_EDITS)
+  async write(given, { delayMs = 0, sideWrite } = {}) {
+    if (given.length === 0) return;
+    if (this.state.waiting + this.state.refused + given.length > MAX_UNSENT_EDITS)
       throw new RangeError(`${MAX_UNSENT_EDITS} edits are not sent: send or discard some first`);
-    const names = ["entities", "edits", "outcomes", "meta", ...(sideWrite?.tables ?? [])];
-    const { edits, isAppended } = await this.#database.write(names, async (tables) => {
-      const result = await enqueue(tables, given, {
-        ...options,
+    const { enqueue } = await this.#loadSync();
+    const names = ["entities", "edits", "meta", ...(sideWrite?.tables ?? [])];
+    const growth = await this.#database.write(names, async (tables) => {
+      await sideWrite?.run(tables);
+      return enqueue(tables, given, {
         isCopied: ({ collection, key }) =>
           this.state.complete.includes(collection) && this.#hasPrefixOf(key),
         isFiltered: (edit) => Boolean(this.filter?.appliesTo(edit)),
         keepsRead: !this.#stopping.signal.aborted,
         maxEditBytes: this.#maxEditBytes,
+        isDelayed: delayMs > 0,
       });
-      if (result.edits.length) await sideWrite?.run(tables);
-      return result;
     });
-    if (edits.length === 0) return undefined;
     // Only this device has the edit, so the browser should not evict the copy.
     this.#persistence ??= globalThis.navigator?.storage?.persist?.().catch(() => false);
     // Counting in the database takes longer with each edit that waits.
-    const counts = isAppended ? { waiting: this.state.waiting + edits.length } : undefined;
+    const counts = growth === undefined ? undefined : { waiting: this.state.waiting + growth };
     await this.#changed(
-      edits.map(({ collection, key }) => ({ collection, key })),
+      given.map(({ edit }) => edit),
       counts,
     );
+    if (delayMs > 0) this.#delay ??= this.#sendAfter(delayMs).catch(() => {});
+    else this.#sendSoon();
+  }
+
+  #sendSoon() {
     if (this.state.isOnline) this.#queueSync().catch(() => {});
     else this.#syncSoon();
-    return edits[0].id;
+  }
+
+  /** @param {number} delayMs */
+  async #sendAfter(delayMs) {
+    await sleep(delayMs, this.signal);
+    this.#delay = undefined;
+    this.#uploader?.endDelay();
+    this.#sendSoon();
   }
 
   /** @param {string} collection @param {string} key @param {unknown} value */
@@ -330,41 +312,42 @@ export class SyncedStore extends EventTarget {
     });
   }
 
-  /** Returns the edits that wait, the oldest first. @returns {Promise<PendingEdit[]>} */
-  edits() {
-    return this.#database.read(["edits"], ({ edits }) => edits.list());
-  }
-
-  /** Drops an edit that waits, with its group. @param {number} seq */
-  async drop(seq) {
-    await this.#database.write(["edits"], async ({ edits }) =>
-      edits.clear(unitRange(seq, await edits.get(seq))),
+  /** @param {{ collection: string, key: string }} [id] Without it, all. @returns {Promise<PendingChange[]>} */
+  async pending(id) {
+    /** @type {PendingEdit[]} */
+    const all = await this.#database.read(["edits"], ({ edits }) =>
+      id ? editsOf(edits, id) : edits.list(),
     );
-    await this.#changed();
-  }
-
-  /** @returns {Promise<Outcome[]>} */
-  outcomes() {
-    return this.#database.read(["outcomes"], ({ outcomes }) => outcomes.list());
-  }
-
-  /** Forgets an outcome, and so discards its edit or its refused group. @param {number} seq */
-  async forget(seq) {
-    await this.#database.write(["outcomes"], ({ outcomes }) => takeOutcomes(outcomes, seq));
-    await this.#changed([]);
-  }
-
-  /** Discards all edits that wait, and all outcomes. */
-  async discardAll() {
-    await this.#database.write(["edits", "outcomes"], ({ edits, outcomes }) => {
-      edits.clear();
-      outcomes.clear();
+    return [...groupBy(all, orderKey).values()].map((edits) => {
+      const [{ collection, key }] = edits;
+      return { collection, key, ...statusOf(edits), edits };
     });
+  }
+
+  /** @returns {Promise<SetAside[]>} */
+  setAside() {
+    return this.#database.read(["setAside"], ({ setAside }) => setAside.list());
+  }
+
+  /** Runs a function of `sync/pending.js`. @param {(tables: Record<string, import("./database.js").Table>) => unknown} change */
+  async changeQueue(change) {
+    await this.#database.write(["edits", "setAside", "meta"], change);
     await this.#changed();
+    this.#uploader?.endPause();
+    this.#sendSoon();
+  }
+
+  /** Discards all pending changes, and all that is set aside. */
+  discardAll() {
+    return this.changeQueue(({ edits, setAside }) => {
+      edits.clear();
+      setAside.clear();
+    });
   }
 
   sync() {
-    this.#uploader.endPause();
+    this.#uploader?.endPause();
+    this.#uploader?.endDelay();
     return this.#queueSync();
   }
 
@@ -372,6 +355,7 @@ export class SyncedStore extends EventTarget {
   async #takeOverEdits() {
     await sleep(TAKEOVER_MS, this.signal);
     this.#takeover = undefined;
+    this.#uploader?.endDelay();
     await this.#count();
     if (this.state.waiting && !this.state.error) this.#syncSoon();
   }
@@ -391,17 +375,20 @@ export class SyncedStore extends EventTarget {
     const { signal } = this.#stopping;
     try {
       signal.throwIfAborted();
+      const { download, Uploader } = await this.#loadSync();
+      this.#uploader ??= new Uploader(this.#client, this.#database, signal, this.#maxEditBytes);
+      const uploader = this.#uploader;
       await this.#access.verify();
       signal.throwIfAborted();
-      if (!this.state.isOnline) await this.#uploader.probe();
-      await this.#uploader.repeatMerged();
-      const upload = () => this.#uploader.sendAll((sent) => this.#onSent(sent));
+      await uploader.repeatMerged();
+      const upload = () =>
+        uploader.sendAll(this.state.isOnline, (results) => this.#onSent(results));
       await upload();
       await this.#downloadAfter;
       /** @type {Promise<boolean> | undefined} */
       let repetition;
       const repeat = () => {
-        repetition ??= this.#uploader.repeatMerged(true);
+        repetition ??= uploader.repeatMerged(true);
         return repetition;
       };
       const options = {
@@ -409,7 +396,6 @@ export class SyncedStore extends EventTarget {
         upload,
         repeat,
         onChange: this.#changed.bind(this),
-        loadRecovery: this.#loadRecovery,
       };
       const downloads = this.#scopes.map((scope) =>
         download(this.#client, this.#database, scope, options),
@@ -417,14 +403,11 @@ export class SyncedStore extends EventTarget {
       // If one fails, the others must not store an old page during the next upload.
       await Promise.allSettled(downloads);
       const areComplete = await Promise.all(downloads);
-      await this.#uploader.noteDownload();
+      await uploader.noteDownload();
       const partial = this.#collections.filter((name) => !this.#holdsForAll(name, areComplete));
       // Nothing tells what has changed in a collection that is not copied.
       if (partial.length) this.#emit("change");
-      const error = this.#uploader.suspensionError;
-      // The loop must begin to poll.
-      if (error && !this.state.error) this.#syncSoon();
-      this.#set({ isOnline: true, error, partial, syncedAt: new Date().toISOString() });
+      this.#set({ isOnline: true, error: undefined, partial, syncedAt: new Date().toISOString() });
     } catch (error) {
       if (signal.aborted) return;
       const { kind, field } = /** @type {GrapevineError} */ (error);
@@ -445,10 +428,13 @@ export class SyncedStore extends EventTarget {
     }
   }
 
-  /** @param {import("./upload.js").SentEdits} sent */
-  async #onSent(sent) {
-    await this.#changed([...sent.merged, ...sent.failed]);
-    for (const [name, detail] of Object.entries(sent)) if (detail.length) this.#emit(name, detail);
+  /** @param {import("./sync/results.js").EditResult[]} results */
+  async #onSent(results) {
+    await this.#changed(results.map(({ edit }) => edit));
+    const merged = results.filter(({ result }) => isMerged(result));
+    const refused = results.filter(({ edit, result }) => !isMerged(result) && !edit.refusal);
+    for (const [name, detail] of Object.entries({ merged, refused }))
+      if (detail.length) this.#emit(name, detail);
   }
 
   /**
@@ -467,27 +453,25 @@ export class SyncedStore extends EventTarget {
 
   async #count() {
     if (this.#isClosed) return;
-    await this.#database.read(["edits", "outcomes", "meta"], async ({ edits, outcomes, meta }) => {
-      const [waiting, unread, last, ...progress] = await Promise.all([
-        edits.count(),
-        outcomes.count(),
-        outcomes.lastKey(),
-        ...this.#scopes.map((scope) => readProgress(meta, scope)),
+    await this.#database.read(["edits", "setAside", "meta"], async (tables) => {
+      const [unsent, refused, setAside, ...progress] = await Promise.all([
+        tables.edits.count(),
+        tables.edits.count({ index: "refusal" }),
+        tables.setAside.count(),
+        ...this.#scopes.map((scope) => readProgress(tables.meta, scope)),
       ]);
-      let { failed } = this.state;
-      // Keys only rise, so the outcomes are the same if their number and their last key are.
-      const outcomeKeys = `${unread} ${last}`;
-      if (outcomeKeys !== this.#outcomeKeys)
-        failed = unread - (await outcomes.list()).filter(isMerged).length;
-      this.#outcomeKeys = outcomeKeys;
       const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
       const isBehind = progress.some(({ detour }) => detour);
       const deferred = progress.flatMap(deferredKeys).length;
       // The loop must begin to poll.
-      if ((isBehind && !this.state.isBehind) || (deferred && !this.state.deferred))
+      if (
+        (isBehind && !this.state.isBehind) ||
+        (deferred && !this.state.deferred) ||
+        (refused && !this.state.refused)
+      )
         this.#syncSoon();
       const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-      this.#set({ waiting, unread, failed, complete, isBehind, deferred });
+      this.#set({ waiting: unsent - refused, refused, setAside, complete, isBehind, deferred });
     });
   }
 

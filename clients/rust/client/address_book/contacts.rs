@@ -361,7 +361,7 @@ impl Contacts<'_> {
         List::new(self.0, call)
     }
 
-    /// Settles all conflicts of a field with the value of this conflict.
+    /// Settles a conflict with the value that had lost.
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -372,7 +372,7 @@ impl Contacts<'_> {
         self.settle(id, conflict, "choose").await
     }
 
-    /// Settles all conflicts of a field with the current value.
+    /// Settles a conflict with the current value.
     ///
     /// If cancelled, the change may still happen.
     ///

@@ -215,7 +215,7 @@ impl Maps<'_> {
         List::new(self.0, call.parameter("prefix", prefix))
     }
 
-    /// Settles all conflicts of a path with the value of this conflict.
+    /// Settles a conflict with the value that had lost.
     ///
     /// If cancelled, the change may still happen.
     ///
@@ -228,7 +228,7 @@ impl Maps<'_> {
         self.settle(key, conflict, "choose").await
     }
 
-    /// Settles all conflicts of a path with the current value.
+    /// Settles a conflict with the current value.
     ///
     /// If cancelled, the change may still happen.
     ///

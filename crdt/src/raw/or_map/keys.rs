@@ -4,7 +4,7 @@ use super::{
     part::{Content, Part},
     path::{self, Path},
 };
-use crate::raw::{Cell, Dot, FieldKey, Origin, Value};
+use crate::raw::{Cell, Dot, FieldKey, Origin, SINGLE_VALUE_PREFIX, Value};
 
 /// The length of an [`Origin`] as text.
 const ORIGIN_CHARS: usize = 12;
@@ -47,15 +47,15 @@ pub(super) fn is_value_key(key: &FieldKey) -> bool {
 
 /// Returns the key for a value that must be cancellable without the earlier values of its replica.
 fn single_value_key(name: &str, dot: Dot) -> FieldKey {
-    FieldKey::Attribute(format!("~{name}{}", dot_text(dot)))
+    FieldKey::Attribute(format!("{SINGLE_VALUE_PREFIX}{name}{}", dot_text(dot)))
 }
 
-/// Returns true for a value under a [`single_value_key`].
+/// Returns true for a value under a key with the [`SINGLE_VALUE_PREFIX`].
 pub(crate) fn is_single_value(key: &FieldKey, cell: &Cell) -> bool {
-    matches!(
-        content(cell),
-        Some(Content::Value(..) | Content::TaggedValue(_))
-    ) && key.attribute().is_some_and(|key| key.starts_with('~'))
+    cell.bytes().is_some()
+        && key
+            .attribute()
+            .is_some_and(|key| key.starts_with(SINGLE_VALUE_PREFIX))
 }
 
 /// Returns the keys for a value at `path`, of which a write takes the first that is free.
@@ -133,7 +133,7 @@ impl KeyRange {
 
     /// Returns the results of [`single_value_key`] for the field `name`.
     pub(super) fn single_values(name: &str) -> Self {
-        Self::new("~", name, DOT_CHARS)
+        Self::new(SINGLE_VALUE_PREFIX, name, DOT_CHARS)
     }
 
     fn new(kind: &str, name: &str, digits: usize) -> Self {

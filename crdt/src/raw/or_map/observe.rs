@@ -103,6 +103,13 @@ impl Observation {
             .collect()
     }
 
+    /// Returns true if this can be a version of `entity`: it is empty, or it names a write that the
+    /// entity holds or replaced.
+    #[must_use]
+    pub fn is_of(&self, entity: &Entity) -> bool {
+        self.is_empty() || entity.is_empty() || !self.context(entity).is_empty()
+    }
+
     /// Returns what the client had read, up to the writes that `entity` still names. A removal
     /// with an invented sequence number would otherwise cover all later writes.
     #[must_use]

@@ -13,8 +13,8 @@ use super::{
     slot::Slot,
 };
 use crate::raw::{
-    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, Observation, OfflineWrite,
-    Origin, Rank, Timestamp, Value,
+    CausalContext, Cell, Dot, Field, FieldCell, FieldKey, FieldOutcome, HiddenValues, Observation,
+    OfflineWrite, Origin, Rank, Timestamp, Value,
 };
 
 /// Maximum number of offline edits of one key that wait for writes which their clients had read.
@@ -38,6 +38,8 @@ pub struct OrMapWrite<'a> {
     pub(super) edit_id: Option<[u8; 16]>,
     /// See [`Self::protect`].
     pub(super) protected: Option<&'a [String]>,
+    /// See [`Self::keep`].
+    pub(super) hidden: Option<&'a HiddenValues>,
     /// A later cell replaces an earlier one of the same field.
     cells: Vec<FieldCell>,
     /// For an offline edit whose client has read more than this replica has.
@@ -60,6 +62,7 @@ impl OrMapView<'_> {
             is_edit: false,
             edit_id: None,
             protected: None,
+            hidden: None,
             cancelled_paths: BTreeSet::new(),
             cells: Vec::new(),
             cancellation: None,
@@ -132,6 +135,25 @@ impl<'a> OrMapWrite<'a> {
     pub const fn edit(&mut self) -> &mut Self {
         self.is_edit = true;
         self
+    }
+
+    /// Makes this write keep these values, although the writer has observed them.
+    pub fn keep(&mut self, hidden: &'a HiddenValues) -> &mut Self {
+        self.hidden = Some(hidden).filter(|hidden| !hidden.is_empty());
+        self
+    }
+
+    /// Runs a `removal`, which also cancels the values of [`Self::keep`].
+    pub fn removing(&mut self, removal: impl FnOnce(&mut Self)) {
+        let hidden = self.hidden.take();
+        removal(self);
+        self.hidden = hidden;
+    }
+
+    /// Returns true if the write may cancel the data at `path` that has not arrived yet. A
+    /// cancellation cannot leave out a hidden value.
+    pub(super) fn may_cancel_later<'n>(&self, path: impl IntoIterator<Item = &'n str>) -> bool {
+        self.cancellation.is_some() && self.hidden.is_none_or(|hidden| !hidden.may_overlap(path))
     }
 
     /// Lets this write join the hidden edits of an absent map. Otherwise it would cancel them.
@@ -350,7 +372,9 @@ impl<'a> OrMapWrite<'a> {
     }
 
     pub(super) fn cancel_increments_in(&mut self, map: &OrMapView<'_>, name: Option<&str>) {
-        if let Some(cancellation) = &mut self.cancellation {
+        if self.may_cancel_later(name)
+            && let Some(cancellation) = &mut self.cancellation
+        {
             cancellation.fields.insert(name.map(str::to_owned));
         }
         for stored in map.single_slots(name) {

@@ -67,7 +67,7 @@ impl<'a> OrMapWrite<'a> {
         let is_observed = self.is_observed();
         let above: Vec<_> = entries
             .iter()
-            .filter(|entry| entry.members != path.members && is_observed(entry))
+            .filter(|entry| entry.members != path.members && self.is_observed_at()(entry, path))
             .copied()
             .collect();
         if !above.is_empty() {
@@ -112,7 +112,7 @@ impl<'a> OrMapWrite<'a> {
     fn cancel_below(&mut self, path: &Path<'_>) {
         if path.is_field() {
             self.cancel_increments(Some(path.field));
-        } else if self.cancellation.is_some() {
+        } else if self.may_cancel_later(path.names()) {
             self.cancelled_paths.insert(Some(path.to_string()));
         }
         if self.map.is_flat() {
@@ -177,9 +177,21 @@ impl<'a> OrMapWrite<'a> {
         self.push(key, rank, seen, content.into());
     }
 
+    /// Returns the test for the entries that the writer has observed, and does not keep.
     pub(super) fn is_observed(&self) -> impl Fn(&Entry<'_>) -> bool + use<'a> {
-        let client = self.client;
-        move |entry| client.is_none_or(|(observation, _)| observation.covers(entry.cell.dot))
+        let is_observed_at = self.is_observed_at();
+        move |entry| is_observed_at(entry, &entry.path())
+    }
+
+    /// Like [`Self::is_observed`], for the part of an entry at a path.
+    fn is_observed_at(&self) -> impl Fn(&Entry<'_>, &Path<'_>) -> bool + use<'a> {
+        let Self { client, hidden, .. } = *self;
+        move |entry, path| {
+            let dot = entry.cell.dot;
+            let is_hidden = hidden.is_some_and(|hidden| hidden.contains(dot, path.names()));
+            client.is_none_or(|(observation, _)| observation.covers(dot))
+                && (entry.is_creation() || !is_hidden)
+        }
     }
 
     pub(crate) fn cancel_values(

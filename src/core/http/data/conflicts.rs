@@ -115,7 +115,7 @@ pub(crate) async fn list(Path(key): Path<String>, request: ApiRequest<PageQuery>
 
 /// Set a field of a map to the conflicting value
 ///
-/// This settles all conflicts of its path.
+/// The other conflicts stay. A value that was written after you read the conflict becomes one.
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/choose", tag = "data: conflicts",
     operation_id = "chooseMapConflict",
@@ -141,7 +141,7 @@ pub(crate) async fn choose(
 
 /// Dismiss a conflict of a map
 ///
-/// The current value stays. This settles all conflicts of its path.
+/// The current value stays, and so do the other conflicts.
 #[utoipa::path(
     post, path = "/v1/maps/{key}/conflicts/{conflict}/dismiss", tag = "data: conflicts",
     operation_id = "dismissMapConflict",

@@ -6,6 +6,7 @@
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use grapevine_api::{AddBody, KeyEntry, Nothing, Number, Page};
+use grapevine_crdt::raw::HiddenValues;
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{
     Collection, EntityId, Role,
@@ -72,8 +73,14 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     let signer = request.state.signer().clone();
     let entries = reader.list(Collection::Kv, page_request, move |reader, id, entity| {
         let value = KeyValue::read(entity, reader.now_ms);
-        let entry = value
-            .map(|value| list_entry(id.key(), &value, signer.version(id, entity), with_values));
+        let entry = value.map(|value| {
+            list_entry(
+                id.key(),
+                &value,
+                signer.version(id, entity, HiddenValues::default()),
+                with_values,
+            )
+        });
         entry.as_ref().map(to_json).transpose()
     });
     page(kind, entries.await?)
@@ -128,7 +135,10 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     })?;
     set_version(
         response.headers_mut(),
-        request.state.signer().version(&id, &entity),
+        request
+            .state
+            .signer()
+            .version(&id, &entity, HiddenValues::default()),
     );
     Ok(response)
 }

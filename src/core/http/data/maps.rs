@@ -130,7 +130,10 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
     set_expiry(response.headers_mut(), map.expires_ms);
     set_version(
         response.headers_mut(),
-        request.state.signer().version(&id, &entity),
+        request
+            .state
+            .signer()
+            .version(&id, &entity, map.conflicts().hidden_values()),
     );
     Ok(response)
 }

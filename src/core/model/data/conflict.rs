@@ -8,6 +8,9 @@ use serde_json::Value as Json;
 
 use crate::short_hash;
 
+/// So many of the 32 digits of an id name the value that lost.
+const POSITION_DIGITS: usize = 24;
+
 /// One write to a field, as users see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
@@ -28,6 +31,7 @@ pub struct Version {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The id of the conflict in its item, the same on every node. It is lower-case hexadecimal.
+    /// It names both values, so a person who chooses never replaces a value that came later.
     pub id: String,
     /// The position of the conflict in the list.
     pub position: ConflictPosition,
@@ -63,7 +67,21 @@ impl ConflictPosition {
         }
     }
 
-    /// Returns the [id](Conflict::id) of the conflict at this position.
+    /// Returns the [id](Conflict::id) of the conflict at this position, beside a `visible` value.
+    #[must_use]
+    pub fn id_beside(&self, visible: Option<&Version>) -> String {
+        let value = visible.map_or(&Json::Null, |version| &version.value);
+        let hash = format!("{:032x}", short_hash(value.to_string().as_bytes()));
+        self.id() + &hash[POSITION_DIGITS..]
+    }
+
+    /// Returns true if `id` names the conflict at this position, beside any visible value.
+    #[must_use]
+    pub fn has_id(&self, id: &str) -> bool {
+        id.starts_with(&self.id())
+    }
+
+    /// Returns the part of the [id](Conflict::id) that names the value that lost.
     #[must_use]
     pub fn id(&self) -> String {
         let (rank, dot) = self.order.0;
@@ -71,7 +89,7 @@ impl ConflictPosition {
         bytes.extend_from_slice(&dot.seq.get().to_be_bytes());
         bytes.extend_from_slice(&rank.get().to_be_bytes());
         bytes.extend_from_slice(self.attribute.as_bytes());
-        format!("{:032x}", short_hash(&bytes))
+        format!("{:032x}", short_hash(&bytes))[..POSITION_DIGITS].to_owned()
     }
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, FieldCell, FieldKey, OfflineWrite, TRACE_PREFIX,
+    CausalContext, Dot, Entity, FieldCell, FieldKey, HiddenValues, Observation, OfflineWrite,
+    TRACE_PREFIX, Timestamp,
 };
 use uuid::Version;
 
 use super::{
-    EditOutcome, OfflineEdit,
+    EditOutcome, MergeContext, OfflineEdit,
     trace::{dots, duplicated_traces, find, trace_name},
 };
 use crate::data::register::marker;
@@ -31,25 +32,83 @@ impl OfflineEdit {
     /// Returns the writes that the client had observed although its version lacks them: those of
     /// the same `request`, its other earlier edits, and the duplicates of all that it had observed.
     pub(super) fn own_writes(&self, entity: &Entity, request: &BTreeSet<Dot>) -> BTreeSet<Dot> {
+        // A record can leave a device. A person who then creates it again sees none of its values.
+        if self.operation.assumes_absence() && self.version.observation.is_empty() {
+            return request.clone();
+        }
         // Traces are tombstones.
         if !entity.is_garbage() {
             return request.clone();
         }
-        let ours = self.trace();
-        let client = &ours[..TRACE_PREFIX.len() + CLIENT_DIGITS];
-        let names_client = self.id.get_version() == Some(Version::Custom);
-        let earlier = entity
-            .attributes(client)
-            .take_while(|(name, _)| names_client && *name < &*ours)
-            .map(|(_, trace)| trace);
         let observation = self.observation(request);
-        let duplicates = duplicated_traces(entity)
-            .filter(|trace| dots(trace).any(|dot| observation.covers(dot)));
         // A write of which only markers are left has nothing that an edit could replace.
         let mut own =
-            observation.unobserved_among(entity, earlier.chain(duplicates).flat_map(dots));
+            observation.unobserved_among(entity, self.traced_writes(entity, &observation));
         own.append(&mut request.clone());
         own
+    }
+
+    /// Returns the earlier edits of the client, and the duplicates of the writes in `observation`.
+    fn traced_writes(
+        &self,
+        entity: &Entity,
+        observation: &Observation,
+    ) -> impl Iterator<Item = Dot> {
+        let ours = self.trace();
+        let names_client = self.id.get_version() == Some(Version::Custom);
+        let earlier = entity
+            .attributes(&ours[..TRACE_PREFIX.len() + CLIENT_DIGITS])
+            .take_while(move |(name, _)| names_client && *name < &*ours)
+            .map(|(_, trace)| trace);
+        let duplicates = duplicated_traces(entity)
+            .filter(|trace| dots(trace).any(|dot| observation.covers(dot)));
+        earlier.chain(duplicates).flat_map(dots)
+    }
+
+    /// Returns true if the client had read or made the write `dot`, even if its cells are replaced.
+    #[must_use]
+    pub fn has_observed(&self, dot: Dot, context: MergeContext<'_>) -> bool {
+        let observation = self.observation(context.own);
+        observation.covers(dot)
+            || self
+                .traced_writes(context.entity, &observation)
+                .any(|own| own == dot)
+    }
+
+    /// Returns the values that were conflicts when the client read the entity, with their
+    /// duplicates. If the version could not list all, the `current` conflicts count too.
+    pub fn hidden_values(
+        &self,
+        context: MergeContext<'_>,
+        current: impl FnOnce() -> HiddenValues,
+    ) -> HiddenValues {
+        let mut hidden = self.version.hidden.clone();
+        if hidden.is_empty() {
+            return hidden;
+        }
+        let entity = context.entity;
+        // The client may have invented a longer list.
+        hidden.truncate();
+        if self.version.lacking(context.vector) > 0 {
+            // The client may have sent a hidden value of its own again. Without the first write,
+            // only the time shows that it is from before the reading. A version of a contact has none.
+            let read_time = self.version.observation.time();
+            let repeated = entity.cells().filter(|(_, cell)| {
+                context.own.contains(&cell.dot)
+                    && cell.bytes().is_some()
+                    && (read_time == Timestamp::ZERO || cell.rank.time() <= read_time)
+            });
+            hidden.add_possible_duplicates(&repeated.map(|(_, cell)| cell.dot).collect());
+        }
+        if hidden.is_truncated() {
+            hidden.append(current());
+        }
+        for trace in duplicated_traces(entity) {
+            for original in dots(trace) {
+                dots(trace).for_each(|duplicate| hidden.add_duplicate(original, duplicate));
+            }
+        }
+        hidden
     }
 }
 

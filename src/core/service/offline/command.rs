@@ -1,11 +1,13 @@
 //! An edit that a client made offline, as a command.
 
 use std::{
+    cell::RefCell,
     collections::BTreeSet,
     sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
+use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp, Value as CellValue};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, Schema, merged,
@@ -169,8 +171,9 @@ impl OfflineCommand {
         let context = writer.context;
         let has_space = writer.batch.has_space();
         let is_exhausted = writer.is_prefix_exhausted(id);
+        let deferred = writer.is_in_transaction.then(RefCell::default);
         let reply = writer.write(id, |edit| {
-            self.merge(edit, context, |cells| {
+            self.merge(edit, context, deferred.as_ref(), |cells| {
                 if (!has_space && self.deletes_unknown_key(edit, cells))
                     || (is_exhausted && self.deletes_nothing(edit, cells))
                 {
@@ -182,6 +185,7 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
+        writer.deferred_errors = deferred.unwrap_or_default().into_inner();
         if let Some((keyed, &dot)) = keyed.zip(writes(&reply).first()) {
             keyed.finish(dot, None, writer)?;
         }
@@ -208,11 +212,13 @@ impl OfflineCommand {
     }
 
     /// Returns the cells of the edit, and the reply for [`Self::note_written`]. `complete`
-    /// may add cells that the collection needs.
+    /// may add cells that the collection needs. `deferred` takes the errors of a schema that a later
+    /// edit of the same group may correct.
     pub fn merge(
         &self,
         edit: &Edit<'_>,
         context: &RequestContext,
+        deferred: Option<&RefCell<BTreeSet<SchemaError>>>,
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
@@ -229,7 +235,7 @@ impl OfflineCommand {
             region: context.region.as_deref(),
             protected: judge.protected_fields(),
         });
-        let mut cells = judge.admit_edit(edit, cells, self.facts())?;
+        let mut cells = judge.admit_edit(edit, cells, self.facts(deferred))?;
         if let EditOutcome::Applied(later) | EditOutcome::Hidden(later) = &mut outcome {
             later.retain(|winner| !judge.is_reserved(&winner.field));
         }
@@ -252,10 +258,17 @@ impl OfflineCommand {
         ))
     }
 
-    fn facts(&self) -> Option<OfflineFacts<'_>> {
+    fn facts<'a>(
+        &'a self,
+        deferred: Option<&'a RefCell<BTreeSet<SchemaError>>>,
+    ) -> Option<OfflineFacts<'a>> {
         let version = &self.edit.version;
         match &self.source {
-            EditSource::Client(json) => Some(OfflineFacts { json, version }),
+            EditSource::Client(json) => Some(OfflineFacts {
+                json,
+                version,
+                deferred,
+            }),
             // No write to a map can wait as a hint.
             EditSource::Hint(_) => None,
         }

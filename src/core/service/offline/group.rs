@@ -2,6 +2,7 @@
 //!
 //! A group is a transaction of offline edits. Each part merges by its own rules, and has its own
 //! protection against repeats. So a group leaves no record, and replication knows nothing of it.
+//! Schemas and quotas judge the result of the whole group, so one edit can correct another.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,6 +104,7 @@ pub(crate) fn run_group(
     let mut later_bytes = 0;
     writer.is_in_transaction = true;
     let mut ids = BTreeSet::new();
+    let mut invalid = BTreeMap::new();
     for part in parts {
         // An edit of a set has one part for each member.
         if let Command::Offline(command) = &part.command {
@@ -115,12 +117,12 @@ pub(crate) fn run_group(
         }
         writer.check_time()?;
         writer.timer.extend(TIME_PER_EDIT);
-        let mut reply = run(part, writer).map_err(|mut error| {
-            if let ServiceError::SchemaViolation { detail, .. } = &mut error {
-                *detail = group_reason(index, detail);
-            }
-            error
-        })?;
+        let id = part.id.clone();
+        let mut reply = run(part, writer).map_err(|error| with_index(error, index))?;
+        if !writer.deferred_errors.is_empty() {
+            let (_, errors) = invalid.entry(id).or_insert((index, BTreeSet::new()));
+            errors.append(&mut writer.deferred_errors);
+        }
         if let Reply::Merged { outcome, .. } = &mut reply {
             let later: &mut [_] = match outcome {
                 EditOutcome::Rejected(reason) => {
@@ -142,5 +144,20 @@ pub(crate) fn run_group(
         later_bytes += reply.bytes();
         replies.push(reply);
     }
+    for (id, (index, errors)) in invalid {
+        let entity = writer.entity(&id)?;
+        let judge = writer.context.judge(&id)?;
+        judge
+            .check_corrected(&entity, errors)
+            .map_err(|error| with_index(error, index))?;
+    }
     Ok(Reply::Transaction(replies))
+}
+
+/// Says in the refusal of a schema which edit of the group has caused it.
+fn with_index(mut error: ServiceError, index: usize) -> ServiceError {
+    if let ServiceError::SchemaViolation { detail, .. } = &mut error {
+        *detail = group_reason(index, detail);
+    }
+    error
 }

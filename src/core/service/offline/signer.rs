@@ -5,7 +5,7 @@
 //! these writes. Without it, an edit cancels only the writes that its node has.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use grapevine_crdt::raw::Entity;
+use grapevine_crdt::raw::{Entity, HiddenValues};
 use grapevine_model::{Collection, EntityId, EntityVersion};
 use grapevine_secret::{Keyring, SecretKeys};
 use serde_json::Value;
@@ -26,8 +26,10 @@ impl VersionSigner {
 
     /// Returns the version of `entity` that a client needs for an offline edit.
     #[must_use]
-    pub fn version(&self, id: &EntityId, entity: &Entity) -> String {
-        let mut version = EntityVersion::from_entity(entity).to_text();
+    pub fn version(&self, id: &EntityId, entity: &Entity, hidden: HiddenValues) -> String {
+        let mut version = EntityVersion::from_entity(entity)
+            .with_hidden(hidden)
+            .to_text();
         self.sign(id, &mut version);
         version
     }

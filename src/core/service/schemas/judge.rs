@@ -3,7 +3,10 @@
 //! The judge reads the cells of the write, so the rules are the same for each command and protocol.
 //! Replication, `load`, `recover` and the node's own writes do not come here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, OrMapWrite};
@@ -51,6 +54,9 @@ pub(crate) struct OfflineFacts<'a> {
     /// The edit as the client has sent it.
     pub(crate) json: &'a Value,
     pub(crate) version: &'a EntityVersion,
+    /// In a group, a later edit may correct this one. So the errors of the visible record do not
+    /// refuse the edit. They go here, for [`RecordJudge::check_corrected`].
+    pub(crate) deferred: Option<&'a RefCell<BTreeSet<SchemaError>>>,
 }
 
 impl<'a> RecordJudge<'a> {
@@ -112,6 +118,26 @@ impl<'a> RecordJudge<'a> {
         self.admit_edit(edit, cells, None)
     }
 
+    /// Refuses a group if `entity`, its result, still has some of the `deferred` errors.
+    pub(crate) fn check_corrected(
+        &self,
+        entity: &Entity,
+        mut deferred: BTreeSet<SchemaError>,
+    ) -> Result<(), ServiceError> {
+        let Some(rules) = &self.0 else {
+            return Ok(());
+        };
+        let current = rules.errors(rules.visible(entity).as_ref())?;
+        if !is_incomplete(&current) {
+            deferred = &deferred & &BTreeSet::from_iter(current);
+        }
+        if deferred.is_empty() {
+            Ok(())
+        } else {
+            Err(violation(deferred))
+        }
+    }
+
     /// Like [`Self::admit`], also for an offline edit.
     pub(crate) fn admit_edit(
         &self,
@@ -141,6 +167,10 @@ impl<'a> RecordJudge<'a> {
 impl Rules<'_> {
     fn is_reserved(&self, name: &str) -> bool {
         self.reserved.iter().any(|field| field == name)
+    }
+
+    fn errors(&self, record: Option<&Value>) -> Result<Vec<SchemaError>, ServiceError> {
+        record.map_or(Ok(Vec::new()), |json| self.schemas.errors(self.key, json))
     }
 
     fn visible(&self, entity: &Entity) -> Option<Value> {
@@ -297,11 +327,9 @@ impl<'a> JudgedWrite<'a> {
     /// Returns the errors that the final `cells` add, and those in the values of the client.
     fn value_errors(&self, cells: &[FieldCell]) -> Result<Vec<SchemaError>, ServiceError> {
         let rules = self.rules;
-        let errors_of = |record: Option<&Value>| {
-            record.map_or(Ok(Vec::new()), |json| rules.schemas.errors(rules.key, json))
-        };
         let after = rules.visible(&merged(self.edit.entity, cells));
-        let mut added = errors_of(after.as_ref())?;
+        let mut added = rules.errors(after.as_ref())?;
+        let visible: BTreeSet<_> = added.iter().cloned().collect();
         let mut proposed = after
             .clone()
             .unwrap_or_else(|| serde_json::Map::new().into());
@@ -317,7 +345,7 @@ impl<'a> JudgedWrite<'a> {
         let mut named = if names_nothing || after.as_ref() == Some(&proposed) {
             added.clone()
         } else {
-            errors_of(Some(&proposed))?
+            rules.errors(Some(&proposed))?
         };
         if !named.is_empty() && !is_incomplete(&named) {
             let reserved: Vec<_> = rules
@@ -333,10 +361,16 @@ impl<'a> JudgedWrite<'a> {
             });
         }
         if !added.is_empty() && !is_incomplete(&added) {
-            let old = BTreeSet::from_iter(errors_of(rules.visible(self.edit.entity).as_ref())?);
+            let old = BTreeSet::from_iter(rules.errors(rules.visible(self.edit.entity).as_ref())?);
             added.retain(|error| !old.contains(error));
         }
+        let is_complete = !is_incomplete(&added) && !is_incomplete(&named);
         added.append(&mut named);
+        if is_complete && let Some(deferred) = self.offline.and_then(|facts| facts.deferred) {
+            deferred
+                .borrow_mut()
+                .extend(added.extract_if(.., |error| visible.contains(error)));
+        }
         Ok(added)
     }
 }

@@ -1,7 +1,12 @@
 //! Makes the writes of one command.
 
-use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    sync::Arc,
+};
 
+use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
     Collection, EntityId, FeatureName, Grant, Role, Scope, file, kv,
@@ -104,6 +109,8 @@ pub struct CommandWriter<'a, 'w> {
     writes_values: bool,
     /// True if the command is a part of a transaction, so it cannot continue in another commit.
     pub(crate) is_in_transaction: bool,
+    /// The errors that the last edit of a group has added to its record.
+    pub(crate) deferred_errors: BTreeSet<SchemaError>,
     /// The number of members of the sets that were deleted.
     pub(crate) cleared_members: u64,
     /// The sets that had too many members to be deleted, each with the number of those that have
@@ -128,6 +135,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             written: Vec::new(),
             writes_values: false,
             is_in_transaction: false,
+            deferred_errors: BTreeSet::new(),
             cleared_members: 0,
             large_sets: BTreeMap::new(),
             timer: CommandTimer::default(),

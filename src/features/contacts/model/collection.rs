@@ -64,7 +64,7 @@ fn summary(id: &str, entity: &Entity, _now_ms: u64) -> Option<ItemSummary> {
     if conflict_count > 0 {
         summary.conflicts = conflicts(entity)
             .into_iter()
-            .map(|conflict| conflict.id)
+            .map(|conflict| conflict.position.id())
             .collect();
     }
     Some(summary)

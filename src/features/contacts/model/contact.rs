@@ -16,7 +16,10 @@ use grapevine_crdt::raw::{Entity, FieldKey, LwwMapView, Timestamp, Value};
 use grapevine_model::{EntityVersion, rfc3339};
 
 use crate::{
-    editing::{conflicts::conflicts, draft::ContactDraft},
+    editing::{
+        conflicts::{hidden_values, lost_values},
+        draft::ContactDraft,
+    },
     fields::{
         address_parts::AddressParts,
         attributes::{CREATED, SCALARS, is_contact, stored_field},
@@ -41,6 +44,7 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         stored_field(entity, CREATED).and_then(|field| decode_time(field.winner().bytes()?));
     let created_at = created.filter(|time| *time != updated).map(rfc3339);
     let raw = RawProperty::read_all(entity);
+    let conflicts = lost_values(entity);
     Some(Contact {
         id: id.to_owned(),
         name: draft.name,
@@ -61,9 +65,11 @@ pub fn read_contact(id: &str, entity: &Entity) -> Option<Contact> {
         created_at: created_at.unwrap_or_else(|| updated_at.clone()),
         updated_at,
         revived: entity.is_revived(),
-        conflicts: conflicts(entity).len(),
+        conflicts: conflicts.len(),
         vcard: raw.into_iter().map(|(_, raw)| raw.property).collect(),
-        version: EntityVersion::from_entity(entity).to_text(),
+        version: EntityVersion::from_entity(entity)
+            .with_hidden(hidden_values(&conflicts))
+            .to_text(),
     })
 }
 

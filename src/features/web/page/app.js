@@ -91,16 +91,14 @@ function Connection({ node, isLost }) {
   const state = useCopyState();
   const isOnline = !isLost && state?.isOnline !== false;
   const waiting = state?.waiting ?? 0;
-  const failed = state?.failed ?? 0;
-  const unread = (state?.unread ?? 0) - failed;
-  const kind = !isOnline ? "offline" : failed || unread || waiting || !node ? "waiting" : "online";
+  const failed = state ? state.refused + state.setAside : 0;
+  const kind = !isOnline ? "offline" : failed || waiting || !node ? "waiting" : "online";
   return html`<a class=${`connection ${kind}`} href=${link("offline")}>
     <span class="dot"></span>
     <span class="connection-text" role="status">
       <span>${isOnline ? (node ? t.state.online(node) : t.state.connecting) : t.state.offline}</span>
       ${waiting > 0 && html`<strong>${t.state.waiting(waiting)}</strong>`}
       ${failed > 0 && html`<strong>${t.state.failed(failed)}</strong>`}
-      ${unread > 0 && html`<strong>${t.state.unread(unread)}</strong>`}
     </span>
   </a>`;
 }
@@ -109,13 +107,13 @@ function Connection({ node, isLost }) {
 function useLateResults() {
   useEffect(() => {
     const closing = new AbortController();
-    const isLate = (/** @type {{ at: string }} */ edit) => Date.now() - Date.parse(edit.at) > EDIT_WAIT_MS;
+    const isLate = (/** @type {{ edit: { at: string } }} */ { edit }) => Date.now() - Date.parse(edit.at) > EDIT_WAIT_MS;
     const listen = (/** @type {string} */ name, /** @type {(count: number) => void} */ tell) => {
       const count = (/** @type {any} */ { detail }) => detail.some(isLate) && tell(detail.length);
       copy?.addEventListener(name, count, { signal: closing.signal });
     };
     listen("merged", (count) => notify(t.offline.merged(count)));
-    listen("failed", (count) => notify(t.state.failed(count), { label: t.offline.show, act: () => go("offline") }));
+    listen("refused", (count) => notify(t.state.failed(count), { label: t.offline.show, act: () => go("offline") }));
     return () => closing.abort();
   }, []);
 }

@@ -1,7 +1,7 @@
 // The data of the page: from a node if one responds, otherwise from the copy in this browser.
 import { ALL_RIGHTS, assignDatabase } from "../../../../clients/javascript/src/copy/app/accounts.js";
 import { openDatabase } from "../../../../clients/javascript/src/copy/database.js";
-import { applyEdit, isMerged } from "../../../../clients/javascript/src/copy/edits.js";
+import { applyEdits } from "../../../../clients/javascript/src/copy/edits.js";
 import { SyncedStore } from "../../../../clients/javascript/src/copy/synced_store.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
@@ -10,6 +10,8 @@ import { language, t } from "./texts.js";
 
 /** @typedef {import("../../../../clients/javascript/src/client.js").Contact} Contact */
 /** @typedef {import("../../../../clients/javascript/src/client.js").Edit} Edit */
+/** @typedef {import("../../../../clients/javascript/src/client.js").PendingChange} PendingChange */
+/** @typedef {import("../../../../clients/javascript/src/copy/synced_store.js").LoadSync} LoadSync */
 /** @template T @typedef {import("../../../../clients/javascript/src/client.js").Page<T>} Page */
 
 /** The fields that a row of the list shows. */
@@ -82,27 +84,25 @@ async function databaseOf(token, info) {
   }
 }
 
-/** @param {Promise<unknown>} downloadAfter @param {boolean} isSignedOut */
-async function openStore(downloadAfter, isSignedOut) {
+/** @param {LoadSync} loadSync @param {boolean} isSignedOut */
+async function openStore(loadSync, isSignedOut) {
   // Without access, the copy of the last user is only cleared, and its edits are counted.
   database = (isSignedOut && localStorage.getItem(scoped("database"))) || (await databaseOf(grapevine.token, rights));
   if (!database) return undefined;
   localStorage.setItem(scoped("database"), database);
-  const loadRecovery = () => import("../../../../clients/javascript/src/copy/app/recovery.js");
   const store = new SyncedStore(grapevine, await openDatabase(database), {
     maxEntities: MAX_COPIED,
-    downloadAfter,
-    loadRecovery,
+    loadSync,
   });
   if (isSignedOut) store.stop();
   await store.start();
   return store;
 }
 
-/** Opens the copy of the user. @param {Promise<unknown>} downloadAfter */
-export async function open(downloadAfter) {
+/** Opens the copy of the user. @param {LoadSync} loadSync */
+export async function open(loadSync) {
   const reason = !grapevine.token && localStorage.getItem(scoped("signedOut"));
-  copy = await openStore(downloadAfter, Boolean(reason)).catch(() => undefined);
+  copy = await openStore(loadSync, Boolean(reason)).catch(() => undefined);
   if (reason) await endAccess(reason);
   let wasOnline = copy?.state.isOnline;
   copy?.addEventListener("change", emitChange);
@@ -299,7 +299,10 @@ export async function read(collection, fromNode, fromCopy, waitMs = ENTITY_WAIT_
  */
 export function listContacts({ q, group }, cursor) {
   const limit = cursor ? MORE_ROWS : FIRST_ROWS;
-  const fromNode = () => grapevine.contacts.list({ q, group, cursor, fields: LISTED, limit, ...(!q && { locale: language }) });
+  const fromNode = async () => {
+    const page = await grapevine.contacts.list({ q, group, cursor, fields: LISTED, limit, ...(!q && { locale: language }) });
+    return q || group ? page : withRefused("contacts", page, cursor);
+  };
   return cursor ? fromNode() : read("contacts", fromNode, () => searchCopy({ q, group }), LIST_WAIT_MS);
 }
 
@@ -353,47 +356,67 @@ function plain(text) {
 /**
  * Reads a contact, with the edits that wait. Returns undefined if it does not exist.
  * @param {string} id
- * @returns {Promise<{ contact: Contact, isWaiting: boolean } | undefined>}
+ * @returns {Promise<{ contact: Contact, change?: PendingChange } | undefined>}
  */
 export async function readContact(id) {
-  const edits = ((await copy?.edits()) ?? []).filter(({ collection, key }) => collection === "contacts" && key === id);
+  const change = await pendingChange("contacts", id);
   const fromNode = async () => {
     try {
       const contact = await grapevine.contacts.get(id);
       await copy?.keep("contacts", id, contact);
-      return edits.reduce(applyEdit, /** @type {Contact | undefined} */ (contact));
+      return applyEdits(contact, change?.edits ?? []);
     } catch (error) {
       if (/** @type {GrapevineError} */ (error).status !== 404) throw error;
-      return edits.length ? copy?.get("contacts", id) : undefined;
+      return change && copy?.get("contacts", id);
     }
   };
   const contact = await read("contacts", fromNode, (copy) => copy.get("contacts", id));
-  return contact && { contact, isWaiting: edits.length > 0 };
+  return contact && { contact, change };
 }
 
-/** A node did not apply an edit. The edit stays among the outcomes of the copy. */
-export class RejectedEdit extends Error {
-  /** @param {import("../../../../clients/javascript/src/client.js").Outcome} outcome */
-  constructor({ seq, status, why = "" }) {
-    super(`${t.offline[/** @type {"lost"} */ (status)]} ${why}`);
-    this.seq = seq;
-  }
+/** @param {string} collection @param {string} key */
+export async function pendingChange(collection, key) {
+  return (await copy?.pending({ collection, key }))?.at(0);
 }
 
 /**
- * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that, and throws
- * `RejectedEdit` if the node does not apply it.
- * @param {Edit} change
- * @param {Contact | import("../../../../clients/javascript/src/client.js").MapEntry} [seen] What the person saw.
- * @param {number} [replaces] The `seq` of the outcome that this edit corrects.
+ * Shows the refused records at the top of a list from a node, which may not have them.
+ * @template {{ items: any[] }} P
+ * @param {string} collection @param {P} page @param {string | null} cursor
+ * @param {(record: any) => boolean} [matches]
+ * @returns {Promise<P>}
  */
-export async function edit(change, seen, replaces, waitMs = EDIT_WAIT_MS) {
+export async function withRefused(collection, page, cursor, matches = () => true) {
+  if (!copy?.state.refused) return page;
+  const changes = (await copy.pending()).filter((change) => change.collection === collection && change.refusal);
+  const rows = await copy.read(
+    collection,
+    changes.map(({ key }) => key),
+  );
+  const refused = new Map(
+    rows.filter(({ value }) => matches(value)).map(({ key, value, pending }) => [key, { ...Object(value), pending }]),
+  );
+  const others = page.items.filter(({ id, key = id }) => !refused.has(key));
+  return { ...page, items: cursor ? others : [...refused.values(), ...others] };
+}
+
+/**
+ * Edits a contact or a map. The edit is kept in this browser until a node has it. Waits a moment for that, and returns the
+ * refusal if there is one. The change then stays on its record.
+ * @param {Edit} change
+ * @param {import("../../../../clients/javascript/src/client.js").ReadValue} [seen] What the person saw.
+ */
+export async function edit(change, seen) {
   if (!copy) throw new Error(t.errors.storage);
-  const id = await (replaces ? copy.resend(replaces, change, seen) : copy.edit(change, seen));
-  if (isOffline()) return void navigator.storage?.persist?.().catch(() => {});
-  await Promise.race([copy.sync().catch(() => {}), sleep(waitMs)]);
-  const outcome = (await copy.outcomes()).find((outcome) => outcome.edit.id === id && !isMerged(outcome));
-  if (outcome) throw new RejectedEdit(outcome);
+  await copy.edit(change, seen);
+  if (isOffline()) return undefined;
+  await Promise.race([copy.sync().catch(() => {}), sleep(EDIT_WAIT_MS)]);
+  return (await pendingChange(change.collection, change.key))?.refusal;
+}
+
+/** @param {import("../../../../clients/javascript/src/client.js").Refusal} refusal */
+export function describeRefusal({ kind, reason }) {
+  return kind === "lost" || kind === "gone" || kind === "too_old" ? t.offline[kind] : `${t.offline.rejected} ${reason}`;
 }
 
 /**

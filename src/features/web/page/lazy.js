@@ -28,17 +28,34 @@ export function lazy(name) {
   };
 }
 
-/** A browser never repeats a failed import. So the page reloads when a node or the service worker can serve it. */
+/** @type {ReturnType<import("./data.js").LoadSync> | undefined} */
+let syncModule;
+
+/** Loads the code that changes the copy. A copy of the contacts is of no use without their views, so these come first. */
+export function loadSync() {
+  if (!syncModule) {
+    syncModule = preload("contacts/contact", "contacts/contact_form").then(
+      () => import("../../../../clients/javascript/src/copy/sync/index.js"),
+    );
+    syncModule.catch(() => reloadWhenServed());
+  }
+  return syncModule;
+}
+
+/**
+ * A browser never repeats a failed import. So the page reloads when a node or the service worker can serve it.
+ * @param {AbortSignal} [signal]
+ */
+async function reloadWhenServed(signal) {
+  do await sleep(RETRY_MS, signal);
+  while (!(await fetch("./", { cache: "no-store", signal }).catch(() => undefined))?.ok);
+  location.reload();
+}
+
 function NotLoaded() {
   useEffect(() => {
     const closing = new AbortController();
-    const { signal } = closing;
-    const reload = async () => {
-      do await sleep(RETRY_MS, signal);
-      while (!(await fetch("./", { cache: "no-store", signal }).catch(() => undefined))?.ok);
-      location.reload();
-    };
-    reload().catch(() => {});
+    reloadWhenServed(closing.signal).catch(() => {});
     return () => closing.abort();
   }, []);
   return html`<${Failure} error=${t.errors.notLoaded} />`;

@@ -1,7 +1,7 @@
 // Starts the page.
 import { App } from "./app.js";
 import { grapevine, open } from "./data.js";
-import { lazy, preload } from "./lazy.js";
+import { lazy, loadSync, preload } from "./lazy.js";
 import { language, t } from "./texts.js";
 import { html, notify } from "./ui.js";
 import { render } from "./vendor/preact.js";
@@ -15,8 +15,7 @@ if (view === "setup") {
   history.replaceState(null, "", "#/setup");
   render(html`<${Setup} token=${token} />`, document.body);
 } else {
-  // A copy of the contacts is of no use without these views, and its download must not delay them.
-  await open(preload("contacts/contact", "contacts/contact_form"));
+  await open(loadSync);
   render(html`<${App} />`, document.body);
   preload("page_cache");
 }

@@ -1,5 +1,6 @@
 // Protects what a person has typed and not saved: leaving asks first, and the end of access keeps it as a draft.
 import { changes, copy } from "./data.js";
+import { loadSync } from "./lazy.js";
 import { t } from "./texts.js";
 import { ask } from "./ui.js";
 import { useLayoutEffect, useRef } from "./vendor/hooks.js";
@@ -8,7 +9,6 @@ import { useLayoutEffect, useRef } from "./vendor/hooks.js";
  * @typedef {object} Unsaved
  * @property {import("../../../../clients/javascript/src/client.js").Edit} [edit] What saving would send.
  * @property {any} [read] What the person saw.
- * @property {number} [outcome] The `seq` of a rejected edit that the form contains.
  */
 /** @typedef {() => Unsaved | false | undefined} ReadUnsaved */
 
@@ -34,7 +34,6 @@ addEventListener("hashchange", async (event) => {
     event.stopImmediatePropagation();
     const { question, help, stay } = t.unsaved;
     if (!(await ask(question, { help, yes: t.common.discard, no: stay }))) return history.pushState(null, "", currentUrl);
-    for (const { outcome } of unsaved()) if (outcome) copy?.forget(outcome);
     dispatchEvent(new Event("hashchange"));
   }
   currentUrl = location.href;
@@ -43,7 +42,7 @@ addEventListener("hashchange", async (event) => {
 addEventListener("beforeunload", (event) => unsaved().length > 0 && event.preventDefault());
 
 changes.addEventListener("access", () => {
-  for (const { edit, read, outcome } of unsaved())
-    if (edit) copy?.saveDraft(edit, read).then(() => void (outcome && copy?.forget(outcome)));
+  for (const { edit, read } of unsaved())
+    if (edit) loadSync().then(({ saveDraft }) => copy?.changeQueue((tables) => saveDraft(tables, edit, read)));
   forms.clear();
 });

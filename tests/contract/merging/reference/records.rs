@@ -1,10 +1,12 @@
-//! Rules 9 to 12: the nested values of maps. Each leaf and each object is a write of its own.
+//! Rules 9 to 13: the nested values of maps. Each leaf and each object is a write of its own.
 
 use std::cmp::Reverse;
 
 use serde_json::{Map, Value};
 
-use super::{DataType, EventSet, History, NAMES, NEVER, Operation, Visible, Write};
+use super::{
+    DataType, Event, EventSet, HiddenValue, History, NAMES, NEVER, Operation, Visible, Write,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -29,6 +31,32 @@ impl Write {
             Kind::Leaf | Kind::CreatedObject | Kind::ReplacedObject => {
                 [&[self.name.to_owned()], &self.members[..]].concat()
             }
+        }
+    }
+}
+
+impl Event {
+    /// Rule 13: returns true if a change at a path with `depth` names cancels `write`, which is at
+    /// that path or below it. A value that was stored as a whole stays whole.
+    pub(super) fn cancels(&self, write: &Write, depth: usize) -> bool {
+        let path = write.path();
+        let is_hidden = (write.value.is_some() || write.kind == Kind::ReplacedObject)
+            && self.hidden.iter().any(|(event, hidden)| {
+                let value = &path[..depth.max(write.root_depth)];
+                *event == write.event && (hidden.starts_with(value) || value.starts_with(hidden))
+            });
+        self.observed.contains(&write.event) && (!is_hidden || self.removes(&path))
+    }
+
+    fn removes(&self, path: &[String]) -> bool {
+        match &self.operation {
+            Operation::Delete | Operation::Remove(_) => true,
+            Operation::PutRecord(record) => record.get(&path[0]).is_none(),
+            Operation::Patch(changes) | Operation::PatchCreatingAll(changes) => (1..=path.len())
+                .any(|depth| {
+                    path[..depth].iter().try_fold(changes, Value::get) == Some(&Value::Null)
+                }),
+            _ => false,
         }
     }
 }
@@ -74,6 +102,35 @@ impl History {
         }
     }
 
+    /// Returns the values that are conflicts after the `known` events.
+    pub(in super::super) fn hidden_values(
+        &self,
+        known: &EventSet,
+        now_ms: u64,
+    ) -> Vec<HiddenValue> {
+        let live = self.live(known, now_ms);
+        let fields = self.fields(&live).map_or(Value::Null, Value::Object);
+        let is_hidden = |write: &Write| {
+            let visible = write.path().iter().fold(&fields, |json, name| &json[name]);
+            let replaces = |other: &&Write| {
+                other.kind == Kind::ReplacedObject
+                    && other.path() == write.path()
+                    && self.order(other.event) > self.order(write.event)
+            };
+            match &write.value {
+                Some(value) => visible != value,
+                None => {
+                    write.kind == Kind::ReplacedObject
+                        && (!visible.is_object() || live.iter().any(replaces))
+                }
+            }
+        };
+        live.iter()
+            .filter(|write| self.data_type == DataType::Map && is_hidden(write))
+            .map(|write| (write.event, write.path()))
+            .collect()
+    }
+
     /// Rule 10.
     pub(super) fn create_map(&mut self, id: usize, joined: Option<usize>) {
         let is_edit = matches!(
@@ -100,7 +157,7 @@ impl History {
         let event = self.events[id].clone();
         let live = self.live(&event.observed, event.now_ms);
         let live: EventSet = live.iter().map(|write| write.generation).collect();
-        self.cancel_where(id, |write| {
+        self.cancel_where(id, 0, |write| {
             write.kind == Kind::Map || !live.contains(&write.generation)
         });
     }
@@ -153,12 +210,21 @@ impl History {
         }
         match created {
             Some(created) if created.iter().any(|object| object == path) => {
-                self.cancel_path(id, path);
+                // An offline client saw no member here, so it cancels none (rule 13).
+                if self.events[id].offline.is_some() {
+                    self.cancel_where(id, path.len(), |write| {
+                        write.kind == Kind::Leaf && write.path() == path
+                    });
+                } else {
+                    self.cancel_path(id, path);
+                }
                 self.write(origin, path, Kind::CreatedObject, None);
             }
             Some(_) => {}
             None => {
-                self.cancel_where(id, |write| write.value.is_some() && write.path() == path);
+                self.cancel_where(id, path.len(), |write| {
+                    write.value.is_some() && write.path() == path
+                });
                 self.write(origin, path, Kind::CreatedObject, None);
             }
         }
@@ -173,9 +239,13 @@ impl History {
         } else {
             Kind::Leaf
         };
+        let first = self.writes.len();
         self.write(origin, path, kind, value.as_str());
         for (name, member) in members(value) {
             self.replace(origin, &join(path, name), member);
+        }
+        for write in &mut self.writes[first..] {
+            write.root_depth = path.len();
         }
     }
 
@@ -193,6 +263,7 @@ impl History {
                 .find(|name| *name == path[0])
                 .expect("a known field"),
             members: path[1..].to_vec(),
+            root_depth: path.len(),
             kind,
             value: value.map(str::to_owned),
             increment: 0,
@@ -204,13 +275,13 @@ impl History {
     fn cancel_path(&mut self, id: usize, path: &[String]) {
         match NAMES.into_iter().find(|name| path == [*name]) {
             Some(name) => self.cancel(id, Some(name)),
-            None => self.cancel_where(id, |write| write.path().starts_with(path)),
+            None => self.cancel_where(id, path.len(), |write| write.path().starts_with(path)),
         }
     }
 
-    fn cancel_where(&mut self, id: usize, matches: impl Fn(&Write) -> bool) {
+    fn cancel_where(&mut self, id: usize, depth: usize, matches: impl Fn(&Write) -> bool) {
         for write in &mut self.writes {
-            if self.events[id].observed.contains(&write.event) && matches(write) {
+            if matches(write) && self.events[id].cancels(write, depth) {
                 write.cancelled_by.insert(id);
             }
         }

@@ -1,36 +1,31 @@
 // Typed records in a local copy. Each record is a map, so its fields merge one by one.
 
-import { formatJson, path, readJson, uuid, writeJson } from "../../util.js";
-import { isObject, memberOf } from "../edits.js";
-import { attachmentsOf, memberName, recordKey } from "./files/attachment.js";
+import { GrapevineError } from "../../error.js";
+import { path } from "../../util.js";
+import { memberOf } from "../merge_patch.js";
+import { discard } from "../sync/pending.js";
+import { attachmentsOf, memberName } from "./files/attachment.js";
+import { deletion, Form, fieldsOf, formatReading, readingOf } from "./form.js";
 import { Indexes } from "./indexes.js";
 import { Live, report } from "./live.js";
-import { diff, literalFields } from "./patches.js";
-import { isClick } from "./read_versions.js";
 import { RecordCache } from "./record_cache.js";
 import { Selection } from "./selection.js";
 import { parseWhere } from "./where.js";
 
-/** @import { Basis } from "../prepare.js" */
-/** @import { Attachment, Conflict, Edit, Fields } from "../../types.js" */
+/** @import { Attachment, Conflict, Refusal } from "../../types.js" */
 /** @import { Row, Subset } from "./record_cache.js" */
-/** @import { Session } from "./session.js" */
+/** @import { RecordEdit, Session } from "./session.js" */
 /** @import { Comparison, Condition } from "./where.js" */
 
 /**
  * @template T
- * @typedef {T & { _id: string, _conflicts: number }} Stored `_id` is the key without the prefix.
+ * @typedef {T & { _id: string, _conflicts: number, _state: "saved" | "waiting" | "refused",
+ *   _refusal?: Refusal }} Stored `_id` is the key without the prefix.
  */
 /**
  * @template T
  * @typedef {Stored<T> & { _version: string }} Doc A record as it was read. `_version` is an opaque
  *   text that describes this reading, so it survives `{ ...doc }`, cloning and JSON.
- */
-/**
- * @template T
- * @typedef {T extends readonly unknown[] ? T : T extends object ? { [K in keyof T]?: Patch<T[K]> |
- *   ({} extends Pick<T, K> ? null : never) } : T} Patch Objects merge, arrays are replaced, and
- *   `null` removes an optional field.
  */
 /**
  * @template T
@@ -49,33 +44,11 @@ import { parseWhere } from "./where.js";
  * @property {boolean} [descending]
  * @property {number} [limit]
  */
-/**
- * @template {object} T
- * @typedef {{ [Name in "put" | "update" | "delete"]: (...args: Parameters<Collection<T>[Name]>) =>
- *   void }} BatchCollection The edits of a collection in `copy.batch`.
- */
-/** @typedef {[id: string, operation: Omit<Edit, "collection" | "key">, basis?: Basis]} RecordEdit */
 /** @typedef {{ value: unknown, at: string | null }} ConflictValue */
 /**
  * @typedef {{ id: string, conflictId: string, path: string[], shown: ConflictValue,
  *   other: ConflictValue }} DocConflict Two concurrent values of one field of the record `id`.
  */
-
-/** Returns a deep copy of a record, without what a reading adds. @param {unknown} record */
-function fieldsOf(record) {
-  if (!isObject(record)) throw new TypeError("a record or a patch must be an object");
-  const { _id, _version, _conflicts, ...fields } = record;
-  return /** @type {Fields} */ (readJson(writeJson(fields)));
-}
-
-/**
- * @param {string} version The `_version` of a record.
- * @returns {{ key: string, database: string, lastEdit: string, isLive: boolean, draftId?: string,
- *   read: { fields: Fields } }}
- */
-function parseReading(version) {
-  return readJson(version);
-}
 
 /**
  * The records under one prefix. All but `conflicts` and `resolve` work without a network.
@@ -86,8 +59,6 @@ export class Collection {
   #prefix;
   #cache;
   #indexes;
-  /** The caches of the live queries that use an index. @type {Set<RecordCache>} */
-  #queryCaches = new Set();
 
   /** @param {Session} session @param {string} prefix @internal */
   constructor(session, prefix) {
@@ -134,7 +105,7 @@ export class Collection {
     /** @type {WeakMap<Row, Doc<T>>} */
     const docs = new WeakMap();
     const docOf = (/** @type {Row} */ row) => {
-      const doc = docs.get(row) ?? this.#doc(row, true);
+      const doc = docs.get(row) ?? this.#doc(row);
       docs.set(row, doc);
       return doc;
     };
@@ -144,7 +115,6 @@ export class Collection {
     const start = (set) => {
       const subset = this.#subset(conditions);
       const cache = subset ? new RecordCache(this.#session, this.#prefix, subset) : this.#cache;
-      if (subset) this.#queryCaches.add(cache);
       /** @type {Selection<T> | undefined} */
       let selection;
       /** @param {Row[]} removed @param {Row[]} added */
@@ -162,66 +132,61 @@ export class Collection {
       else cache.load().catch((error) => this.#session.isStopped || report(error));
       return () => {
         cache.observers.delete(observer);
-        if (this.#queryCaches.delete(cache)) cache.close();
+        if (subset) cache.close();
       };
     };
     return new Live([], start, this.#session);
   }
 
-  /**
-   * Call it when a person begins to edit a record. It says that the person has seen this state, so
-   * saving the result gives no needless conflict. It also undoes no edit that was made meanwhile.
-   * @param {Doc<T>} record
-   * @returns {Doc<T>}
-   */
-  draft(record) {
-    const reading = { draftId: uuid(), ...parseReading(record._version), isLive: false };
-    return { ...record, _version: formatJson(reading) };
+  /** Creates a record. Rejects with the kind `conflict` if the copy has it. @param {string} id @param {T} value */
+  async create(id, value) {
+    return this.#session.write([Collection.creation(this, id, value)]);
   }
 
   /**
-   * `put(id, value)` creates or replaces a record. `put(doc)` saves a changed copy of a record that
-   * was read: it sends only the differences, and changes of others since then are not erased. Own
-   * changes since then are replaced, unless `doc` comes from `draft`.
-   * @param {[id: string, value: T] | [doc: Doc<T>]} args
-   */
-  async put(...args) {
-    return this.#write(...this.#putEdit(args));
-  }
-
-  /** @param {[id: string, value: T] | [doc: Doc<T>]} args @returns {RecordEdit} */
-  #putEdit(args) {
-    const [id, record] = args.length === 1 ? [args[0]._id, args[0]] : args;
-    const fields = fieldsOf(record);
-    if (Object.keys(fields).length === 0) throw new TypeError("a record needs at least one field");
-    // Stored fields with names such as `_id` are hidden, so the person has not removed them.
-    const patchFrom = (/** @type {Fields} */ known = {}) => diff(fieldsOf(known), fields);
-    const reading = this.#reading(id, record, patchFrom);
-    if (!reading) return [id, { op: "put", fields: literalFields(fields) }];
-    return [id, { op: "patch", patch: {} }, { ...reading, patchFrom }];
-  }
-
-  /**
-   * Changes some fields. A value that somebody else wrote meanwhile gives a conflict. It never
-   * creates a record: it rejects with the kind `not-found`, or the edit gets an outcome.
+   * @template {object} R
+   * @param {Collection<R>} collection
    * @param {string} id
-   * @param {Patch<T>} patch
-   * @param {Doc<T>} [read] The record when the person began to edit. Without it, ticks and removals
-   *   count from the last reading, and other values from the first.
+   * @param {R} value
+   * @returns {RecordEdit}
+   * @internal
    */
-  async update(id, patch, read) {
-    return this.#write(...this.#updateEdit(id, patch, read));
+  static creation(collection, id, value) {
+    const fields = fieldsOf(value);
+    if (Object.values(fields).every((field) => field === undefined))
+      throw new TypeError("a record needs at least one field");
+    // Unlike a put, this removes nothing if the nodes have the record already.
+    const patch = Object.fromEntries(
+      Object.entries(fields).map(([name, field]) => [
+        name,
+        typeof field === "object" ? { $replace: field } : field,
+      ]),
+    );
+    return {
+      edit: { collection: "maps", key: collection.#key(id), op: "patch", patch },
+      mustBeNew: true,
+    };
   }
 
-  /** @param {string} id @param {Patch<T>} patch @param {Doc<T>} [read] @returns {RecordEdit} */
-  #updateEdit(id, patch, read) {
-    const basis = { ...this.#reading(id, read ?? patch, () => patch), mustExist: true };
-    return [id, { op: "patch", patch: fieldsOf(patch) }, basis];
+  /**
+   * Call it when a person begins to change a record, with the record that is on the screen.
+   * @param {Doc<T>} record
+   * @returns {Form<T>}
+   */
+  form(record) {
+    return new Form(this.#session, record);
   }
 
-  /** @param {string} id @param {Doc<T>} [read] The default is the last reading. */
-  async delete(id, read) {
-    return this.#write(id, { op: "delete" }, this.#reading(id, read));
+  /** Deletes a record. Later values of other devices become conflicts. @param {Doc<T>} record */
+  async delete(record) {
+    return this.#session.write([deletion(record)]);
+  }
+
+  /** Drops the pending change of a record, with its groups. @param {string} id */
+  async discard(id) {
+    const store = await this.#session.ready;
+    for (const change of await store.pending({ collection: "maps", key: this.#key(id) }))
+      await this.#session.changeQueue((tables) => discard(tables, change));
   }
 
   /**
@@ -234,30 +199,47 @@ export class Collection {
    * @returns {Promise<Attachment>}
    */
   async attach(id, field, blob, { name } = {}) {
-    return this.#session.files.attach(this.#key(id), blob, name, (attachment, write) => {
+    const target = { collection: "maps", key: this.#key(id) };
+    const store = await this.#session.writableStore();
+    const { database } = this.#session;
+    // A record that has left the filter still exists.
+    const read =
+      (await store.get("maps", target.key)) ??
+      (store.filter?.appliesTo(target) && { fields: { [field]: null } });
+    if (!read)
+      throw new GrapevineError(`the record ${target.key} is deleted or not in the copy`, {
+        kind: "not-found",
+      });
+    return this.#session.files.attach(target.key, blob, name, (attachment, sideWrite) => {
       const patch = { [field]: { [memberName(attachment)]: attachment } };
-      return this.#write(id, { op: "patch", patch }, { ...write, mustExist: true });
+      return this.#session.write([{ edit: { ...target, op: "patch", patch }, read, database }], {
+        sideWrite,
+      });
     });
   }
 
   /**
-   * Removes a file from a record and from this device.
+   * Removes a file from a record. An unsent file is still sent, because another record may get it.
    * @param {string} id
    * @param {keyof T & string} field
    * @param {Attachment} attachment
    */
   async detach(id, field, attachment) {
     const record = await this.get(id);
-    const removals = Object.entries(memberOf(record, field) ?? {})
+    const members = Object.entries(memberOf(record, field) ?? {})
       .filter(([, value]) => memberOf(value, "file") === attachment.file)
-      .map(([member]) => [member, null]);
-    if (removals.length === 0) return;
-    const patch = { [field]: Object.fromEntries(removals) };
-    // The file of another record may still be waiting for its upload.
-    const own = recordKey(attachment.file) === this.#key(id) ? attachment : undefined;
-    await this.#session.files.detach(own, (write) =>
-      this.#write(id, { op: "patch", patch }, { ...write, ...this.#reading(id, record) }),
-    );
+      .map(([member]) => member);
+    if (record && members.length === 0) return;
+    const patch = {
+      [field]: Object.fromEntries(
+        [memberName(attachment), ...members].map((member) => [member, null]),
+      ),
+    };
+    // Of a record that has left the filter, the copy can still remove its own files.
+    const { database, read } = record ? readingOf(record) : { read: { fields: patch } };
+    await this.#session.write([
+      { edit: { collection: "maps", key: this.#key(id), op: "patch", patch }, read, database },
+    ]);
   }
 
   /** Returns the same live value for the same file. @param {Attachment} attachment */
@@ -279,24 +261,6 @@ export class Collection {
     return () => {
       unsubscribe();
       files.prefetch(live);
-    };
-  }
-
-  /**
-   * Use `copy.batch`.
-   * @template {object} R
-   * @param {Collection<R>} collection
-   * @param {(edit: Edit, basis?: Basis) => void} add
-   * @returns {BatchCollection<R> & { settle: () => Promise<void> }}
-   */
-  static inBatch(collection, add) {
-    const collect = (/** @type {RecordEdit} */ [id, operation, basis]) =>
-      add({ collection: "maps", key: collection.#key(id), ...operation }, basis);
-    return {
-      put: (...args) => collect(collection.#putEdit(args)),
-      update: (id, patch, read) => collect(collection.#updateEdit(id, patch, read)),
-      delete: (id, read) => collect([id, { op: "delete" }, collection.#reading(id, read)]),
-      settle: () => collection.#settle(),
     };
   }
 
@@ -339,9 +303,6 @@ export class Collection {
     const { maps } = this.#session.client;
     await maps[keep === "other" ? "choose" : "dismiss"](this.#key(id), conflictId);
     await this.#session.sync();
-    await this.#settle();
-    await this.get(id);
-    this.#session.versions.advance("maps", this.#key(id));
   }
 
   /**
@@ -357,11 +318,6 @@ export class Collection {
     };
   }
 
-  /** Waits until the live queries have all changes so far. */
-  async #settle() {
-    await Promise.all([this.#cache, ...this.#queryCaches].map((cache) => cache.settle()));
-  }
-
   /** @param {string} id */
   #key(id) {
     if (typeof id !== "string") throw new TypeError("the id must be a string, such as record._id");
@@ -369,42 +325,16 @@ export class Collection {
   }
 
   /** Hands a row to the application, as a deep copy. @param {Row} row */
-  #doc({ key, value, lastEdit, database, view: { _id, _conflicts } }, isLive = false) {
-    if (database === this.#session.database) this.#session.versions.note("maps", key, value);
-    const _version = formatJson({
-      key,
-      database,
-      lastEdit,
-      isLive,
-      read: { version: value.version, fields: value.fields },
-    });
-    return /** @type {Doc<T>} */ ({
-      ...parseReading(_version).read.fields,
+  #doc({ key, value: { version, versions, fields }, database, view }) {
+    const { _id, _conflicts, _state, _refusal } = view;
+    const _version = formatReading({ key, database, read: { version, versions, fields } });
+    const record = {
+      ...fieldsOf(readingOf({ _version }).read.fields),
       _id,
       _version,
       _conflicts,
-    });
-  }
-
-  /**
-   * Returns nothing unless `record` was read under this id.
-   * @param {string} id
-   * @param {unknown} record
-   * @param {(fields: Fields) => unknown} [patchOf] Returns the changes to the fields that were read.
-   */
-  #reading(id, record, patchOf) {
-    if (!isObject(record) || typeof record._version !== "string") return undefined;
-    const { key, isLive, ...reading } = parseReading(record._version);
-    if (key !== this.#key(id)) return undefined;
-    if (!isLive || isClick(patchOf?.(reading.read.fields))) return reading;
-    // A live query may have replaced the record while the person typed.
-    const seen = this.#session.versions.seenBy({ collection: "maps", key, op: "put" });
-    return { ...reading, read: { ...reading.read, version: seen?.version } };
-  }
-
-  /** @param {string} id @param {Omit<Edit, "collection" | "key">} operation @param {Parameters<Session["write"]>[1]} [basis] */
-  async #write(id, operation, basis = {}) {
-    await this.#session.write({ collection: "maps", key: this.#key(id), ...operation }, basis);
-    await this.#settle();
+      _state,
+    };
+    return /** @type {Doc<T>} */ (_refusal ? { ...record, _refusal } : record);
   }
 }

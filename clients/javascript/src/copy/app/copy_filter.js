@@ -6,7 +6,7 @@
 import { formatJson, readJson } from "../../util.js";
 import { writersAhead } from "../clocks.js";
 import { prefixRange } from "../database.js";
-import { isObject, memberOf } from "../edits.js";
+import { isObject, memberOf } from "../merge_patch.js";
 import { overlappingKeys } from "../progress.js";
 import { FORMER_RIGHTS } from "./rights.js";
 import { matches, parseWhere } from "./where.js";

@@ -40,7 +40,7 @@ export class Indexes {
   /** @param {readonly string[]} paths */
   declare(paths) {
     const isField = (/** @type {unknown} */ path) =>
-      typeof path === "string" && !/^(_id|_conflicts)(\.|$)/.test(path);
+      typeof path === "string" && !/^(_id|_conflicts|_state|_refusal)(\.|$)/.test(path);
     if (!Array.isArray(paths) || !paths.every(isField))
       throw new TypeError('indexes must be a list of stored fields, such as ["status"]');
     const all = [...new Set([...this.#paths, ...paths])];

@@ -106,7 +106,7 @@ export class LiveCounter extends Live {
 
   /** `by` is a whole number, and may be negative. */
   async increment(by = 1) {
-    if (by !== 0) await this.#session.write(countEdit(this.#key, by), {});
+    if (by !== 0) await this.#session.write([{ edit: countEdit(this.#key, by) }]);
   }
 
   decrement(by = 1) {

@@ -3,24 +3,25 @@
 // This folder has the parts for applications: users, typed records and live queries. The web page
 // uses only `SyncedStore` and `accounts.js`, because it reloads for each user.
 
+import { discard, forget, resend, retry } from "../sync/pending.js";
 import { runBatch } from "./batch.js";
 import { Collection } from "./collection.js";
 import { Live, LiveCounter } from "./live.js";
 import { Session } from "./session.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
-/** @import { ReadValue } from "../prepare.js" */
+/** @import { PendingChange, ReadValue } from "../../types.js" */
 /** @import { Attachment, CopyOptions, CopyState, CopyValue, Edit } from "../../types.js" */
 
 /**
  * A copy of the cluster's data on this device. Reads and edits work without a network. Edits are
  * kept on the disk until a node has merged them, and take effect once, however often and through
- * whichever node they are sent. An edit that a node does not apply stays in `outcomes`.
+ * whichever node they are sent. A change that a node refuses stays on its record.
  *
  * Each user has their own data and edits. The access token of the client says who the user is.
  *
  * It sends the event `change` when data or edits change, `state` when its state changes,
- * `merged` with the edits that a node has applied, and `failed` with the others.
+ * `merged` with the edits that a node has applied, and `refused` with the others.
  */
 export class LocalCopy extends EventTarget {
   #session;
@@ -64,6 +65,11 @@ export class LocalCopy extends EventTarget {
 
   get state() {
     return /** @type {CopyState} */ (this.#session.store?.state);
+  }
+
+  /** For other entries of this package. @internal */
+  get session() {
+    return this.#session;
   }
 
   /** `state` as a live value. */
@@ -120,7 +126,7 @@ export class LocalCopy extends EventTarget {
    * @returns {Promise<CopyValue<C> | undefined>}
    */
   async get(collection, key) {
-    return (await this.#read(collection, [key])).at(0)?.value;
+    return (await this.#session.ready).get(collection, key);
   }
 
   /**
@@ -128,27 +134,19 @@ export class LocalCopy extends EventTarget {
    * @template {string} C
    * @param {C} collection
    */
-  list(collection, prefix = "") {
-    return this.#read(collection, prefix);
-  }
-
-  /** @template {string} C @param {C} collection @param {string | string[]} keys */
-  async #read(collection, keys) {
-    const store = await this.#session.ready;
-    const { versions } = this.#session;
-    const { items } = await store.read(collection, keys);
-    for (const { key, value } of items) versions.note(collection, key, value);
-    return items;
+  async list(collection, prefix = "") {
+    return (await this.#session.ready).list(collection, prefix);
   }
 
   /**
-   * Edits an entity. Resolves with the id of the edit when it is on the disk of this device; it is
-   * sent as soon as a node can be reached. Rejects with a `TypeError` if it cannot be sent.
+   * Edits an entity of any collection. Resolves when the edit is on the disk of this device. Rejects
+   * with a `TypeError` if it cannot be sent.
    * @param {Edit} edit
-   * @param {ReadValue} [read] The entity when the person began to edit, as in `Collection.update`.
+   * @param {ReadValue} [read] The entity as the person saw it. Without it, a patch or a put of a map
+   *   or a contact replaces only the values that this copy has written.
    */
   edit(edit, read) {
-    return this.#session.write(edit, { read });
+    return this.#session.write([{ edit, read }]);
   }
 
   /**
@@ -158,27 +156,7 @@ export class LocalCopy extends EventTarget {
    * @returns {Promise<void>}
    */
   batch(build) {
-    return runBatch(this.#session, this, build);
-  }
-
-  /**
-   * Sends the edit of an outcome again, as an edit of now, or a corrected edit in its place.
-   * A refused group is sent again whole. Returns the first id; undefined if another tab was first.
-   * @param {number} seq
-   * @param {Edit} [edit]
-   * @param {ReadValue} [read]
-   */
-  resend(seq, edit, read) {
-    return this.#session.write(edit, { read, replaces: seq });
-  }
-
-  /**
-   * Keeps an unfinished edit as an outcome with the status `draft`. Only `resend` sends it.
-   * @param {Edit} edit
-   * @param {ReadValue} [read]
-   */
-  saveDraft(edit, read) {
-    return this.#session.write(edit, { read, isDraft: true });
+    return runBatch(this.#session, (key) => this.counter(key), build);
   }
 
   /**
@@ -191,32 +169,34 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.ready).keep(collection, key, value);
   }
 
-  /** Returns the edits that wait, the oldest first. */
-  async edits() {
-    return (await this.#session.ready).edits();
+  /** Returns the changes that wait or were refused, also those of records that are not visible. */
+  async pending() {
+    return (await this.#session.ready).pending();
   }
 
-  /** Drops an edit that waits, with its group. @param {number} seq */
-  async drop(seq) {
-    return (await this.#session.ready).drop(seq);
+  /** Drops a pending change, with its groups. @param {PendingChange} change */
+  discard(change) {
+    return this.#session.changeQueue((tables) => discard(tables, change));
   }
 
-  /**
-   * Returns what became of edits that were not simply applied. An edit that was not applied stays
-   * here, whole, until `resend` or `forget`.
-   */
-  async outcomes() {
-    return (await this.#session.ready).outcomes();
+  /** Sends a refused change again, also one that the copy does not repeat. @param {PendingChange} change */
+  retry(change) {
+    return this.#session.changeQueue((tables) => retry(tables, change));
   }
 
-  /** Returns the outcomes with the records that the cluster has lost, or has in an older state. */
+  /** Returns the records that the cluster has lost, or has in an older state. */
   async setAside() {
-    return (await this.outcomes()).filter(({ status }) => status === "set_aside");
+    return (await this.#session.ready).setAside();
   }
 
-  /** Forgets an outcome, and so discards its edit or its refused group. @param {number} seq */
-  async forget(seq) {
-    return (await this.#session.ready).forget(seq);
+  /** Sends a record that was set aside. @param {number} seq */
+  resend(seq) {
+    return this.#session.changeQueue((tables) => resend(tables, seq));
+  }
+
+  /** Drops a record that was set aside. @param {number} seq */
+  forget(seq) {
+    return this.#session.changeQueue((tables) => forget(tables, seq));
   }
 
   /** Returns the files that wait, are uploading, or were refused. */
@@ -229,7 +209,7 @@ export class LocalCopy extends EventTarget {
     return (await this.#session.files.current()).discard(attachment);
   }
 
-  /** Discards all edits that wait, all outcomes, and all unsent files. */
+  /** Discards all pending changes, all that is set aside, and all unsent files. */
   async discardAll() {
     const [store, files] = await Promise.all([this.#session.ready, this.#session.files.current()]);
     await store.discardAll();
@@ -241,14 +221,20 @@ export class LocalCopy extends EventTarget {
     return this.#session.sync();
   }
 
+  /** Like `sync`, and waits until each file is sent or refused. Call it before a program ends. */
+  async flush() {
+    await this.sync();
+    await (await this.#session.files.current()).flush();
+  }
+
   /** Ends the synchronization. Edits that wait stay, until the copy is opened again. */
   close() {
     this.#session.close();
   }
 
   /**
-   * Signs the user out in all tabs, and deletes their copied data. Edits that wait or were not
-   * applied stay for their next sign-in. The copy goes on when the client gets a token.
+   * Signs the user out in all tabs, and deletes their copied data. Pending changes
+   * stay for their next sign-in. The copy goes on when the client gets a token.
    */
   clear() {
     return this.#session.signOut("clear");

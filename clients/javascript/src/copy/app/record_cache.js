@@ -1,11 +1,11 @@
 // Holds the maps of one prefix in memory for queries. It reads them once, and then only changes.
 // The cache of a query with an index has only the maps that match.
 
-import { isSame } from "../edits.js";
+import { isSame } from "../merge_patch.js";
 import { report } from "./live.js";
 import { matches } from "./where.js";
 
-/** @import { CopyChange, MapEntry } from "../../types.js" */
+/** @import { CopyChange, MapEntry, PendingStatus, ReadValue } from "../../types.js" */
 /** @import { RowReader } from "../synced_store.js" */
 /** @import { Session } from "./session.js" */
 /** @import { Condition } from "./where.js" */
@@ -15,10 +15,9 @@ import { matches } from "./where.js";
 /**
  * @typedef {object} Row It never changes: a new row replaces it.
  * @property {string} key
- * @property {MapEntry} value
- * @property {string} lastEdit The id of the last own edit that the value contains.
+ * @property {MapEntry & ReadValue} value
  * @property {string | undefined} database
- * @property {{ _id: string, _conflicts: number }} view The record for filters and orders.
+ * @property {import("./collection.js").Stored<object>} view The record for filters and orders.
  */
 
 export class RecordCache {
@@ -39,6 +38,7 @@ export class RecordCache {
     this.#prefix = prefix;
     this.#subset = subset;
     session.observers.add(this.#onChanges);
+    session.caches.add(this);
   }
 
   /** @param {CopyChange[]} [changes] */
@@ -56,6 +56,7 @@ export class RecordCache {
 
   close() {
     this.#session.observers.delete(this.#onChanges);
+    this.#session.caches.delete(this);
   }
 
   /** Waits until the rows have all changes so far. */
@@ -77,24 +78,27 @@ export class RecordCache {
   async read(keys, readRows) {
     const store = await this.#session.ready;
     const { database } = this.#session;
-    const { items, lastEdit } = await store.read("maps", keys, readRows);
-    return items.map(({ key, value }) => this.#row(key, value, lastEdit, database));
+    const items = await store.read("maps", keys, readRows);
+    return items.map(({ key, value, pending }) => this.#row(key, value, database, pending));
   }
 
   /**
    * @param {string} key
    * @param {MapEntry} value
-   * @param {string} lastEdit
    * @param {string | undefined} database
+   * @param {PendingStatus} [pending]
    * @returns {Row}
    */
-  #row(key, value, lastEdit, database) {
+  #row(key, value, database, pending) {
+    /** @type {Row["view"]} */
     const view = {
       ...value.fields,
       _id: key.slice(this.#prefix.length),
       _conflicts: value.conflicts,
+      _state: pending?.state ?? "saved",
+      _refusal: pending?.refusal,
     };
-    return { key, value, lastEdit, database, view };
+    return { key, value, database, view };
   }
 
   /** @param {CopyChange[]} [changes] */
@@ -109,9 +113,7 @@ export class RecordCache {
         return this.#replace(keys, await this.read(keys));
       const latest = new Map(changes.map(({ key, current }) => [key, current]));
       const rows = [...latest].flatMap(([key, current]) =>
-        current?.value
-          ? this.#row(key, /** @type {MapEntry} */ (current.value), current.lastEdit, database)
-          : [],
+        current?.value ? this.#row(key, /** @type {MapEntry} */ (current.value), database) : [],
       );
       this.#replace(keys, rows);
     };
@@ -128,7 +130,10 @@ export class RecordCache {
       if (!matches(this.#subset.conditions, row.view)) continue;
       const old = this.rows.get(row.key);
       const isSameRead =
-        old && old.database === row.database && old.value.version === row.value.version;
+        old &&
+        old.database === row.database &&
+        old.value.version === row.value.version &&
+        isSame(old.value.versions, row.value.versions);
       if (isSameRead && isSame(old.view, row.view)) stale.delete(row.key);
       else added.push(row);
     }

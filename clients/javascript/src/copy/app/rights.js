@@ -1,7 +1,7 @@
 // Removes the data that a user may no longer read, for example after leaving a team.
 
 import { rangeOf } from "../database.js";
-import { COLLECTIONS, stripOutcomes } from "../synced_store.js";
+import { COLLECTIONS } from "../synced_store.js";
 
 /** @import { Edit } from "../../types.js" */
 /** @import { Database, Table } from "../database.js" */
@@ -11,27 +11,22 @@ import { COLLECTIONS, stripOutcomes } from "../synced_store.js";
 export const FORMER_RIGHTS = "former";
 
 /**
- * Edits that wait or were not applied stay.
+ * Pending changes stay.
  * @param {Database} database
  * @param {Omit<Access, "verify">} access Rights that a node has just confirmed.
  */
 export async function removeForbidden(database, { id, allows }) {
   if (!id) return;
   const isAllowed = (/** @type {Edit} */ edit) => allows(edit.collection, edit.key);
-  const hasChanged = await database.write(["entities", "meta", "outcomes"], async (tables) => {
-    const { entities, meta, outcomes } = tables;
+  const hasChanged = await database.write(["entities", "meta"], async (tables) => {
+    const { entities, meta } = tables;
     // Another tab may have downloaded with an older token since the last time.
     const hadOtherRights = await retirePositions(meta, { id, allows });
     if (!hadOtherRights && (await meta.get("rights")) === id) return false;
     meta.put(id, "rights");
     for (const [collection, key] of /** @type {string[][]} */ (await entities.keys()))
       if (!allows(collection, key)) entities.delete([collection, key]);
-    for (const key of /** @type {string[][]} */ (await meta.keys(rangeOf("own")))) {
-      const [collection, row] = key[1].split(/ (.*)/s);
-      if (!allows(collection, row)) meta.delete(key);
-    }
     meta.put(((await meta.get("recent")) ?? []).filter(isAllowed), "recent");
-    await stripOutcomes(outcomes, isAllowed);
     return true;
   });
   if (!hasChanged) return;

@@ -5,22 +5,26 @@
 
 import { GrapevineError } from "../../error.js";
 import { openDatabase } from "../database.js";
-import { checkEdit, isSame } from "../edits.js";
+import { checkEdit } from "../edits.js";
+import { isSame } from "../merge_patch.js";
+import * as sync from "../sync/index.js";
 import { SyncedStore } from "../synced_store.js";
 import { ALL_RIGHTS, assignDatabase, openRegistry, readableKeys } from "./accounts.js";
 import { CopyFilter } from "./copy_filter.js";
 import { FileStore } from "./files/file_store.js";
 import { Files } from "./files/files.js";
-import { ReadVersions } from "./read_versions.js";
-import * as recovery from "./recovery.js";
 import { removeForbidden } from "./rights.js";
 import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
 
 /** @import { Grapevine } from "../../grapevine.js" */
-/** @import { CopyChange, CopyOptions, Edit } from "../../types.js" */
+/** @import { CopyChange, CopyOptions } from "../../types.js" */
 /** @import { Database } from "../database.js" */
 /** @import { Assignment, Identity } from "./accounts.js" */
 
+/**
+ * @typedef {import("../sync/enqueue.js").NewEdit & { database?: string }} RecordEdit `database` is the one
+ *   from which the record was read.
+ */
 /**
  * @typedef {object} SignIn
  * @property {string} database
@@ -31,7 +35,7 @@ import { guardUntilSignOut, readMark, signedOutError } from "./sign_out.js";
 
 /** A copy waits this long for the user of a new token. Then it opens, and goes on asking. */
 const IDENTIFY_TIMEOUT_MS = 3_000;
-const EVENTS = ["change", "state", "merged", "failed"];
+const EVENTS = ["change", "state", "merged", "refused"];
 
 export class Session {
   #options;
@@ -53,15 +57,16 @@ export class Session {
   store;
   /** The name of the user's database. Undefined without a user. @type {string | undefined} */
   database;
-  versions = new ReadVersions();
   /** They get the changed rows, or nothing if any may have changed. @type {Set<(changes?: CopyChange[]) => void>} */
   observers = new Set();
+  /** The caches behind the live queries. @type {Set<{ settle: () => Promise<void> }>} */
+  caches = new Set();
 
   /** @param {Grapevine} client @param {CopyOptions} options @param {EventTarget} target */
   constructor(client, options, target) {
     this.client = client;
     const filter = new CopyFilter(options.where);
-    this.#options = { ...options, filter, loadRecovery: async () => recovery };
+    this.#options = { ...options, filter, loadSync: async () => sync };
     this.#target = target;
     /** @type {Files} */
     this.files = new Files(this, options);
@@ -125,17 +130,25 @@ export class Session {
     throw new GrapevineError(message, { kind: "unknown-user" });
   }
 
-  /**
-   * @param {Edit | undefined} given
-   * @param {Parameters<SyncedStore["write"]>[1] & { database?: string }} options `database` is the
-   *   one from which the record was read.
-   */
-  async write(given, { database, ...options }) {
-    const edit = given && checkEdit(given);
+  /** @param {RecordEdit[]} given @param {Parameters<SyncedStore["write"]>[1]} [options] */
+  async write(given, options) {
+    const edits = given.map((step) => ({ ...step, edit: checkEdit(step.edit) }));
     const store = await this.writableStore();
-    if (database && database !== this.database)
+    if (given.some(({ database }) => database && database !== this.database))
       throw new Error("the record is from another user or copy: read it again");
-    return store.write(edit, { seen: edit ? this.versions.seenBy(edit) : undefined, ...options });
+    await store.write(edits, options);
+    await this.settle();
+  }
+
+  /** @param {Parameters<SyncedStore["changeQueue"]>[0]} change */
+  async changeQueue(change) {
+    await (await this.ready).changeQueue(change);
+    await this.settle();
+  }
+
+  /** Waits until the live queries have all changes so far. */
+  async settle() {
+    await Promise.all([...this.caches].map((cache) => cache.settle()));
   }
 
   async sync() {
@@ -144,6 +157,7 @@ export class Session {
       ready = this.ready;
       await (await ready).sync();
     }
+    await this.settle();
   }
 
   /** A token from the application ends a sign-out. */
@@ -226,7 +240,6 @@ export class Session {
     const store = new SyncedStore(this.client, database, this.#options, { ...readable, verify });
     if (own) this.#guard(own);
     if (token !== this.client.token || this.isStopped || (assignment && !own)) store.stop();
-    if (current !== this.database) this.versions = new ReadVersions();
     this.database = current;
     this.#token = token;
     this.#replaceStore(store);

@@ -2,7 +2,7 @@
 //
 // Missing = null < false < true < numbers < strings, by code point < arrays and objects, all equal.
 
-import { isObject } from "../edits.js";
+import { isObject } from "../merge_patch.js";
 import { typeRank, valueAt } from "../rows.js";
 
 /** @typedef {string | number | bigint | boolean | null} Scalar */

@@ -96,7 +96,9 @@ function bounds({ from, to } = {}) {
 
 /** @param {any} row @param {string | string[]} keyPath */
 function valueAt(row, keyPath) {
-  return Array.isArray(keyPath) ? keyPath.map((name) => row[name]) : row[keyPath];
+  return Array.isArray(keyPath)
+    ? keyPath.map((name) => row[name])
+    : keyPath.split(".").reduce((value, name) => value?.[name], row);
 }
 
 /** @param {string} name @param {TableSchema} schema */

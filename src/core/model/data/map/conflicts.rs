@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_crdt::raw::{
-    Cell, Dot, Entity, FieldKey, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
+    Cell, Dot, Entity, FieldKey, HiddenValues, LazyOrMap, OrMapView, OrMapWrite, Path, Timestamp,
 };
 use serde_json::Value;
 
@@ -94,6 +94,14 @@ fn has_hidden_writes(state: &LazyOrMap<'_>, paths: &BTreeSet<Path<'_>>) -> bool 
     })
 }
 
+fn hidden_values<'a>(conflicts: impl Iterator<Item = LostValue<'a>>) -> HiddenValues {
+    let mut hidden = HiddenValues::default();
+    for lost in conflicts {
+        hidden.insert(lost.cell.dot, lost.path.names());
+    }
+    hidden
+}
+
 /// The hidden writes of a map at one time.
 #[derive(Debug)]
 pub struct MapConflicts<'a> {
@@ -149,14 +157,15 @@ impl<'a> LostValue<'a> {
             at: cell.rank.time(),
         };
         let (lost, visible) = self.values();
+        let winner = visible.map(version);
         Conflict {
-            id: self.position().id(),
+            id: self.position().id_beside(winner.as_ref()),
             position: self.position(),
             field: self.path.field().to_owned(),
             members: self.path.names().skip(1).map(str::to_owned).collect(),
             element: None,
             lost: version((self.cell, lost)),
-            winner: visible.map(version),
+            winner,
         }
     }
 
@@ -208,7 +217,7 @@ impl<'a> MapConflicts<'a> {
         Self::from_view(&OrMapView::new(entity), now_ms)
     }
 
-    pub(super) fn from_view(map: &OrMapView<'a>, now_ms: u64) -> Self {
+    pub(crate) fn from_view(map: &OrMapView<'a>, now_ms: u64) -> Self {
         let is_created = map.is_created(now_ms);
         let mut conflicts = Self {
             writes: Vec::new(),
@@ -244,6 +253,12 @@ impl<'a> MapConflicts<'a> {
     #[must_use]
     pub fn count(&self) -> usize {
         self.iter().count()
+    }
+
+    /// Returns the conflicts, for a version.
+    #[must_use]
+    pub fn hidden_values(&self) -> HiddenValues {
+        hidden_values(self.iter())
     }
 
     /// Returns the times of the hidden writes, by which they are trimmed.
@@ -287,14 +302,41 @@ impl<'a> MapConflicts<'a> {
             .map(|(name, number)| (*name, number))
     }
 
-    /// Settles the conflicts at the path of the conflict `id`; `None` if there is no such conflict.
-    pub(super) fn settle(
+    /// Returns the conflict `id`, and the values that stay when it is settled: all other conflicts.
+    /// If the visible value has changed since the person saw it, that stays too.
+    pub(super) fn find(
         &self,
         id: &str,
+        map: &OrMapView<'_>,
+    ) -> Option<(LostValue<'_>, HiddenValues)> {
+        let lost = self.iter().find(|lost| lost.position().has_id(id))?;
+        let conflict = lost.describe();
+        let mut staying =
+            hidden_values(self.iter().filter(|other| {
+                other.path != lost.path || other.values().0 != conflict.lost.value
+            }));
+        if conflict.id != id {
+            let is_hidden = |dot| {
+                self.writes
+                    .iter()
+                    .any(|write| write.path == lost.path && write.entry.cell.dot == dot)
+            };
+            for entry in map.writes(lost.path.field(), self.now_ms) {
+                if !is_hidden(entry.cell.dot) {
+                    staying.insert(entry.cell.dot, entry.path().names());
+                }
+            }
+        }
+        Some((lost, staying))
+    }
+
+    /// Settles one conflict. `write` keeps the other values of [`Self::find`].
+    pub(super) fn settle(
+        &self,
+        lost: &LostValue<'_>,
         settlement: Settlement,
         write: &mut OrMapWrite<'a>,
     ) -> Option<()> {
-        let lost = self.iter().find(|lost| lost.position().id() == id)?;
         write.edit().keep_hidden_edits();
         match settlement {
             Settlement::Choose => {
@@ -309,19 +351,20 @@ impl<'a> MapConflicts<'a> {
                 };
                 writer.apply(&Patch::replacing(&lost.path, value), self.now_ms);
             }
-            Settlement::Dismiss => self.dismiss(&lost.path, write),
+            Settlement::Dismiss => self.dismiss(lost, write),
         }
         Some(())
     }
 
-    /// Cancels the hidden writes at `path`, and the hidden objects that would be empty then.
+    /// Cancels a conflict, and the hidden objects that would be empty then.
     ///
-    /// A visible object above `path` can lose a member by that. So its hidden copies are cancelled
+    /// A visible object above it can lose a member by that. So its hidden copies are cancelled
     /// too, or they would differ from it and become conflicts.
-    fn dismiss(&self, path: &Path<'_>, write: &mut OrMapWrite<'a>) {
+    fn dismiss(&self, lost: &LostValue<'_>, write: &mut OrMapWrite<'a>) {
+        let path = &lost.path;
         let is_emptied = |object: &HiddenWrite<'_>| {
             !self.iter().any(|other| {
-                other.path != *path
+                (other.path != *path || other.values().0 != lost.values().0)
                     && other.path != object.path
                     && other.path.starts_with(&object.path)
             })

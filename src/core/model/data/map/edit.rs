@@ -136,12 +136,13 @@ impl<'a> MapEdit<'a> {
         Ok((write.edit().add(name, by).finish(), after))
     }
 
-    /// Settles the conflict `id` and all others of its path; `None` if there is no such conflict.
+    /// Settles the conflict `id`; `None` if there is no such conflict.
     #[must_use]
     pub fn settle(&self, id: &str, settlement: Settlement) -> Option<Vec<FieldCell>> {
+        let conflicts = MapConflicts::from_view(self.state.whole(), self.now_ms);
+        let (lost, staying) = conflicts.find(id, self.state.whole())?;
         let mut write = self.write();
-        MapConflicts::from_view(self.state.whole(), self.now_ms)
-            .settle(id, settlement, &mut write)?;
+        conflicts.settle(&lost, settlement, write.keep(&staying))?;
         Some(write.finish())
     }
 

@@ -6,7 +6,6 @@ use grapevine_crdt::raw::{
     Cell, FieldCell, FieldKey, LazyOrMap, OfflineWrite, OrMapView, OrMapWrite, Path,
 };
 use serde_json::Value;
-use uuid::Uuid;
 
 use super::{
     MapConflicts, Patch,
@@ -50,6 +49,10 @@ pub fn offline_deletion() -> Arc<dyn OfflineOperation> {
 }
 
 impl OfflineOperation for Operation {
+    fn assumes_absence(&self) -> bool {
+        matches!(self, Self::Patch(_, Creates::Listed(paths)) if paths.contains(&Vec::new()))
+    }
+
     fn decide(
         &self,
         edit: &OfflineEdit,
@@ -62,7 +65,7 @@ impl OfflineOperation for Operation {
         traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
             let before = LazyOrMap::new(entity, now_ms);
             let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
-                self.write(write, edit.id, now_ms);
+                self.write(write, edit, context);
             });
             let after = merged(entity, &cells);
             let state = LazyOrMap::new(&after, now_ms);
@@ -112,10 +115,12 @@ impl Operation {
         }
     }
 
-    fn write(&self, write: &mut OrMapWrite<'_>, id: Uuid, now_ms: u64) {
+    fn write(&self, write: &mut OrMapWrite<'_>, edit: &OfflineEdit, context: MergeContext<'_>) {
         let (patch, creates) = match self {
             Self::Delete => {
-                write.clear();
+                write.removing(|write| {
+                    write.clear();
+                });
                 return;
             }
             Self::Put(fields) => {
@@ -132,13 +137,16 @@ impl Operation {
             Creates::All if patch.has_values() => write.create_map(),
             Creates::Listed(_) | Creates::All | Creates::Missing | Creates::Removed => write.edit(),
         };
-        let edit_id = Some(id.into_bytes());
+        let edit_id = Some(edit.id.into_bytes());
         PatchWriter {
             write,
             creates,
             edit_id,
         }
-        .apply(patch, now_ms);
+        .apply(patch, context.time.unix_ms());
+        if matches!(self, Self::Put(_)) && !edit.version.hidden.is_empty() {
+            remove_other_fields(write, patch, context.protected.unwrap_or_default());
+        }
     }
 
     /// Returns true if the edit does not say which values it removes. A local copy has no version
@@ -171,6 +179,17 @@ impl Operation {
         }
         later
     }
+}
+
+/// Removes the fields that a put does not name, with their conflicts.
+fn remove_other_fields(write: &mut OrMapWrite<'_>, fields: &Patch, protected: &[String]) {
+    write.removing(|write| {
+        for name in write.map().names(0) {
+            if !fields.0.contains_key(name) && protected.iter().all(|field| field != name) {
+                write.remove(name);
+            }
+        }
+    });
 }
 
 /// Returns the paths that the `change` at `path` removes.

@@ -31,7 +31,8 @@ pub(super) enum Creates {
     Missing,
     /// Like [`Self::Missing`], but the hidden edits inside them stay, and become visible.
     Removed,
-    /// Those that an offline client had not seen. The empty path is the map.
+    /// Those that an offline client had not seen. The empty path is the map. An object keeps the
+    /// members that it has, because another form on that client may have written them.
     Listed(BTreeSet<Vec<String>>),
     /// All that the patch names. They keep their other members.
     All,
@@ -203,23 +204,23 @@ impl<'a> PatchWriter<'_, 'a> {
         visible: Option<&Value>,
     ) {
         match change {
-            Change::Remove => {
-                self.cancel_in_replacements(path, stored);
-                self.write.remove(path.clone());
-            }
+            Change::Remove => self.write.removing(|write| {
+                cancel_in_replacements(write, path, stored);
+                write.remove(path.clone());
+            }),
             Change::Replace(value) => {
-                self.cancel_in_replacements(path, stored);
+                cancel_in_replacements(self.write, path, stored);
                 self.write
                     .name_values(self.edit_id.filter(|_| value.is_object()));
                 self.write.set(path.clone(), value.encode());
             }
-            Change::Merge(members) if self.is_new_object(path, visible) => {
+            Change::Merge(members) if self.is_new_object(visible) => {
                 self.change(path, &Change::Remove, stored, None);
                 self.write.create_object(path);
                 self.change_members(path, members, &Tree::default(), None);
             }
             Change::Merge(members) => {
-                if self.is_created_again(visible) {
+                if self.is_created_again(path, visible) {
                     self.create_again(path, stored);
                 }
                 self.change_members(path, members, stored, visible);
@@ -241,23 +242,20 @@ impl<'a> PatchWriter<'_, 'a> {
     }
 
     /// Returns true if the patch creates an object, and keeps the members that it may have.
-    fn is_created_again(&self, visible: Option<&Value>) -> bool {
+    fn is_created_again(&self, path: &Path<'_>, visible: Option<&Value>) -> bool {
         match self.creates {
             Creates::All => true,
             Creates::Removed => !visible.is_some_and(Value::is_object),
-            Creates::Missing | Creates::Listed(_) => false,
+            Creates::Listed(paths) => {
+                paths.contains(&path.names().map(str::to_owned).collect::<Vec<_>>())
+            }
+            Creates::Missing => false,
         }
     }
 
     /// Returns true if the patch replaces what it has observed at `path` by an empty object.
-    fn is_new_object(&self, path: &Path<'_>, visible: Option<&Value>) -> bool {
-        match self.creates {
-            Creates::Missing => !visible.is_some_and(Value::is_object),
-            Creates::Listed(paths) => {
-                paths.contains(&path.names().map(str::to_owned).collect::<Vec<_>>())
-            }
-            Creates::All | Creates::Removed => false,
-        }
+    fn is_new_object(&self, visible: Option<&Value>) -> bool {
+        matches!(self.creates, Creates::Missing) && !visible.is_some_and(Value::is_object)
     }
 
     /// Creates an object that may exist. That cancels only the observed values that are no objects.
@@ -268,14 +266,20 @@ impl<'a> PatchWriter<'_, 'a> {
             .filter(|write| !write.is_object);
         let leaves: Vec<_> = leaves.map(|write| write.entry).collect();
         self.write.cancel(path, &leaves).create_object(path);
-    }
-
-    /// Cancels the member at `path` in the objects that were stored as a whole above it.
-    fn cancel_in_replacements(&mut self, path: &Path<'_>, stored: &Tree<'a>) {
-        let entries = stored.writes_at(path).into_iter().map(|write| write.entry);
-        let above: Vec<_> = entries.filter(|entry| entry.path() != *path).collect();
-        if !above.is_empty() {
-            self.write.cancel(path, &above);
+        if matches!(self.creates, Creates::Listed(_))
+            && path.is_field()
+            && self.write.map().increments(path.field(), 0).is_some()
+        {
+            self.write.cancel_increments(Some(path.field()));
         }
+    }
+}
+
+/// Cancels the member at `path` in the objects that were stored as a whole above it.
+fn cancel_in_replacements<'a>(write: &mut OrMapWrite<'a>, path: &Path<'_>, stored: &Tree<'a>) {
+    let entries = stored.writes_at(path).into_iter().map(|write| write.entry);
+    let above: Vec<_> = entries.filter(|entry| entry.path() != *path).collect();
+    if !above.is_empty() {
+        write.cancel(path, &above);
     }
 }

@@ -156,7 +156,17 @@ proptest! {
             };
             let chosen = fields(&settle(Settlement::Choose));
             let value = conflict.members.iter().try_fold(&chosen[&conflict.field], Value::get);
-            prop_assert_eq!(value, Some(&conflict.lost.value));
+            // The hidden edits inside a chosen object are not settled. They can become visible.
+            let has_inner_edits = conflict.lost.value.is_object() && conflicts.iter().any(|other| {
+                other.field == conflict.field
+                    && other.members.len() > conflict.members.len()
+                    && other.members.starts_with(&conflict.members)
+            });
+            if has_inner_edits {
+                prop_assert!(value.is_some_and(Value::is_object));
+            } else {
+                prop_assert_eq!(value, Some(&conflict.lost.value));
+            }
             let dismissed = settle(Settlement::Dismiss);
             prop_assert_eq!(fields(&dismissed), fields(&entity));
             prop_assert!(MapConflicts::new(&dismissed, 0).count() < conflicts.len());

@@ -83,9 +83,9 @@ impl<'a> Map<'a> {
         self.state.whole().updated(self.now_ms)
     }
 
-    /// Returns the number of its conflicts.
+    /// Returns its conflicts.
     #[must_use]
-    pub fn conflict_count(&self) -> usize {
-        MapConflicts::from_view(self.state.whole(), self.now_ms).count()
+    pub fn conflicts(&self) -> MapConflicts<'a> {
+        MapConflicts::from_view(self.state.whole(), self.now_ms)
     }
 }

@@ -35,14 +35,15 @@ pub(super) fn checked_entry(
 
 /// Returns `map`, which `entity` shows, with everything that is known of it.
 fn map_entry(signer: &VersionSigner, id: &EntityId, entity: &Entity, map: &Map<'_>) -> MapEntry {
+    let conflicts = map.conflicts();
     MapEntry {
         key: id.key().to_owned(),
         fields: map.to_json(),
-        conflicts: map.conflict_count() as u64,
+        conflicts: conflicts.count() as u64,
         errors: Vec::new(),
         updated_at: rfc3339(map.updated()),
         expires_at: map.expires_ms.map(to_api::time),
-        version: signer.version(id, entity),
+        version: signer.version(id, entity, conflicts.hidden_values()),
     }
 }
 

@@ -7,7 +7,6 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use grapevine_crdt::raw::{Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, VersionVector};
-use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
@@ -219,7 +218,7 @@ impl CardSender {
         }
         let last = receipt.sent;
         let is_resent = match &self.condition {
-            CardCondition::Adds => !entity.is_visible() || last.version == EntityVersion::default(),
+            CardCondition::Adds => !entity.is_visible() || last.version.is_empty(),
             // An edit may come from a second device with the same identity, and must not revert the
             // edit of the first. But no program sends a card without edits, unless it undoes one.
             CardCondition::Replaces(tag) if !tag.version.covers(dot) => {
@@ -257,7 +256,7 @@ impl CardSender {
     /// Returns the number of writes that the program had read and that `vector` does not have.
     #[must_use]
     pub fn lacking(&self, vector: &VersionVector) -> u64 {
-        self.tags().map(|tag| tag.version.lacking(vector)).sum()
+        self.tags().map(|tag| tag.version.missing(vector)).sum()
     }
 
     /// Returns the card that the program sent last; an empty one if there is no receipt.

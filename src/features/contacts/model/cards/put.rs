@@ -113,7 +113,7 @@ impl CardWrite {
             CardRead::Nothing | CardRead::Unknown => CardTag::default(),
         };
         known.facts.extend(facts(&included));
-        let seen = known.version.seen(entity);
+        let seen = known.version.context(entity);
         let view = editable(entity, &entries);
         let (mut cells, change) = diff_view(&view, target, stamp);
         for cell in cells.iter_mut().filter(|_| !is_new) {

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
-use grapevine_crdt::raw::{Entity, LwwMapView};
+use grapevine_crdt::raw::{Entity, LwwMapView, Observation};
 use grapevine_model::EntityVersion;
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ pub(super) type Facts = BTreeMap<Fact, Slot>;
 /// The version of a card that a program had read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardTag {
-    pub(super) version: EntityVersion,
+    pub(super) version: Observation,
     pub(super) facts: Facts,
     /// The members, if the card is a group.
     pub(super) members: BTreeSet<Fact>,
@@ -65,7 +65,7 @@ impl CardTag {
     #[must_use]
     pub fn from_entity(entity: &Entity) -> Self {
         Self {
-            version: EntityVersion::from_entity(entity),
+            version: Observation::new(entity),
             facts: LwwMapView::new(&combined(entity))
                 .iter()
                 .filter_map(entry)
@@ -81,14 +81,15 @@ impl CardTag {
         if fits(self) {
             return self.clone();
         }
-        let digests = Some((self.content_digest(), hash(&[&self.version.to_text()])));
+        let version = EntityVersion::from_observation(self.version.clone()).to_text();
+        let digests = Some((self.content_digest(), hash(&[&version])));
         let mut compact = Self {
             version: self.version.clone(),
             digests,
             ..Self::default()
         };
         if !fits(&compact) {
-            compact.version = EntityVersion::default();
+            compact.version = Observation::default();
         }
         compact
     }

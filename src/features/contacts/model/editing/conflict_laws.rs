@@ -210,7 +210,7 @@ proptest! {
     }
 
     #[test]
-    fn resolving_a_conflict_resolves_its_field_on_every_node(
+    fn resolving_a_conflict_resolves_only_that_value_on_every_node(
         steps in vec(step(), 1..40), which in any::<prop::sample::Index>(),
     ) {
         let (entities, _) = run(steps);
@@ -220,7 +220,7 @@ proptest! {
         let chosen: &Conflict = which.get(&listed);
         for (settlement, expected) in [
             (Settlement::Choose, &chosen.lost.value),
-            (Settlement::Dismiss, &chosen.winner.as_ref().expect("a contact has a winner").value),
+            (Settlement::Dismiss, &chosen.winner.clone().map(|winner| winner.value).unwrap_or_default()),
         ] {
             let cells = settled(&all, &chosen.id, settlement, stamp(9, 1_000)).expect("the conflict was just listed");
             for node in [&all, &entities[0], &entities[1], &entities[2]] {
@@ -228,13 +228,14 @@ proptest! {
                 merge(&mut node, &cells);
                 node.merge(&all);
                 let left = conflicts(&node);
-                let same_field = |other: &&Conflict| {
+                let same_value = |other: &&Conflict| {
                     other.field == chosen.field && other.element == chosen.element
+                        && other.lost.value == chosen.lost.value
                 };
-                prop_assert_eq!(left.iter().find(same_field), None);
+                prop_assert_eq!(left.iter().find(same_value), None);
                 let others = |list: &[Conflict]| -> Vec<String> {
-                    let others = list.iter().filter(|other| !same_field(other));
-                    others.map(|other| other.id.clone()).collect()
+                    let others = list.iter().filter(|other| !same_value(other));
+                    others.map(|other| other.position.id()).collect()
                 };
                 prop_assert_eq!(others(&left), others(&listed));
                 let cell = cells[0].field.clone();

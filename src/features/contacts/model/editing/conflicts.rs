@@ -9,14 +9,19 @@
 //!
 //! Edits of different parts of an entry are no conflict.
 //!
-//! Resolving a conflict is an edit of the field that has seen all of its cells. So it resolves all
-//! conflicts of the field, on every node.
+//! Resolving a conflict is an edit of the field that has seen all of its cells. The other conflicts
+//! of the field stay: see `moved_conflicts`.
 
-use grapevine_crdt::raw::{Cell, Dot, Entity, FieldCell, LwwMapView, Timestamp, Value};
+use grapevine_crdt::raw::{
+    Cell, Dot, Entity, FieldCell, HiddenValues, LwwMapView, Timestamp, Value,
+};
 pub use grapevine_model::conflict::{Conflict, ConflictPosition, Settlement, Version};
 use serde_json::{Value as Json, json};
 
-use super::authors::author_of;
+use super::{
+    authors::author_of,
+    moved_conflicts::{self, LostValue},
+};
 use crate::fields::{
     attributes::{is_bookkeeping, is_contact, stored_field, with_edit_time},
     element::{Element, Kind},
@@ -31,55 +36,105 @@ use crate::fields::{
 /// hidden.
 #[must_use]
 pub fn conflicts(entity: &Entity) -> Vec<Conflict> {
+    let entries = Entry::read_combined(entity);
+    let values = lost_values(entity).into_iter();
+    values
+        .map(|value| describe(entity, &entries, &value))
+        .collect()
+}
+
+/// Names these values for a version.
+pub(crate) fn hidden_values(values: &[LostValue]) -> HiddenValues {
+    let mut hidden = HiddenValues::default();
+    for value in values {
+        hidden.insert(value.dot, [&*value.attribute]);
+    }
+    hidden
+}
+
+/// Returns the values of the [`conflicts`].
+pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
     if !is_contact(entity) {
         return Vec::new();
     }
     let entries = Entry::read_combined(entity);
-    let mut found: Vec<Conflict> = entries
+    let mut found: Vec<_> = entries
         .iter()
-        .flat_map(|entry| entry_conflicts(entity, entry))
+        .flat_map(|entry| lost_in_entry(entity, entry))
         .collect();
-    for (key, field) in entity
-        .fields()
-        .filter(|(_, field)| !field.conflicts().is_empty())
-    {
+    for (key, field) in entity.concurrent_fields() {
         let Some(name) = key.attribute().filter(|name| !is_bookkeeping(name)) else {
             continue;
         };
         if find_entry(&entries, name).is_some() {
             continue;
         }
-        let (api_field, element) = split_named(name, field.cells().filter_map(Cell::bytes));
-        let winner = read_version(entity, name, field.winner());
         for cell in field.conflicts() {
-            let lost = read_version(entity, name, cell);
             // A membership loses only to a removal, and only if somebody had added it.
-            let membership = cell
+            let is_copy = cell
                 .bytes()
-                .and_then(|bytes| Membership::decode(name, bytes));
-            let is_copy =
-                membership.is_some_and(|membership| membership.former.is_some() || !winner.deleted);
-            if lost.deleted
-                || lost.value == winner.value
-                || is_copy
-                || is_line_of_element(name, cell)
-            {
-                continue;
+                .and_then(|bytes| Membership::decode(name, bytes))
+                .is_some_and(|membership| {
+                    membership.former.is_some() || field.winner().bytes().is_some()
+                });
+            if !is_copy && !is_line_of_element(name, cell) {
+                found.extend(lost_value(entity, name, name, cell));
             }
-            let position = ConflictPosition::new(name, cell);
-            found.push(Conflict {
-                id: position.id(),
-                position,
-                field: api_field.to_owned(),
-                members: Vec::new(),
-                element: element.clone(),
-                lost,
-                winner: Some(winner.clone()),
-            });
         }
     }
-    found.sort_by(|one, other| one.position.cmp(&other.position));
+    found.extend(moved_conflicts::read_all(entity).map(|(value, _)| value));
+    found.retain(|value| {
+        let winner = visible_version(entity, &entries, value);
+        winner.is_none_or(|winner| winner.value != json_value(&value.attribute, &value.bytes))
+    });
+    found.sort_by_key(LostValue::position);
+    found.dedup_by_key(|value| value.position());
     found
+}
+
+fn lost_value(entity: &Entity, attribute: &str, source: &str, cell: &Cell) -> Option<LostValue> {
+    Some(LostValue {
+        bytes: offered_value(entity, source, cell)?,
+        attribute: attribute.to_owned(),
+        source: source.to_owned(),
+        rank: cell.rank,
+        dot: cell.dot,
+        author: author_of(entity, cell.dot),
+    })
+}
+
+fn describe(entity: &Entity, entries: &[Entry<'_>], value: &LostValue) -> Conflict {
+    let (field, element) = split_named(&value.attribute, core::iter::once(&value.bytes[..]));
+    let winner = visible_version(entity, entries, value);
+    Conflict {
+        id: value.position().id_beside(winner.as_ref()),
+        position: value.position(),
+        field: field.to_owned(),
+        members: Vec::new(),
+        element,
+        lost: Version {
+            value: json_value(&value.attribute, &value.bytes),
+            deleted: false,
+            replica: value.dot.replica,
+            author: value.author.clone(),
+            at: value.rank.time(),
+        },
+        winner,
+    }
+}
+
+/// Returns the write that is shown in the place of `lost`.
+fn visible_version(entity: &Entity, entries: &[Entry<'_>], lost: &LostValue) -> Option<Version> {
+    let name = &lost.attribute;
+    if let Some(entry) = find_entry(entries, name) {
+        return Some(Version {
+            value: json_value(name, &entry.value().unwrap_or_default()),
+            ..read_version(entity, name, entry.label_source().field.winner())
+        });
+    }
+    let winner = stored_field(entity, name)?.winner();
+    // A tombstone that hides no cell may be garbage-collected on other nodes.
+    (winner.bytes().is_some() || lost.has_cell(entity)).then(|| read_version(entity, name, winner))
 }
 
 /// Returns true for the vCard line from which an element was read. The element has the conflict, if
@@ -99,32 +154,16 @@ fn find_entry<'e, 'a>(entries: &'e [Entry<'a>], attribute: &str) -> Option<&'e E
 }
 
 /// Lists the cells that lost in an entry or in its twins, and the twins whose labels lost.
-fn entry_conflicts(entity: &Entity, entry: &Entry<'_>) -> Vec<Conflict> {
-    let name = entry.attribute;
-    let version = |cell, value: Option<Vec<u8>>| Version {
-        value: json_value(name, &value.unwrap_or_default()),
-        ..read_version(entity, name, cell)
-    };
-    let (field, element) = split_named(name, core::iter::empty());
-    let source = entry.label_source();
-    let winner = version(source.field.winner(), entry.value());
+fn lost_in_entry(entity: &Entity, entry: &Entry<'_>) -> Vec<LostValue> {
     let mut found = Vec::new();
     for twin in entry.with_twins() {
-        let label = twin.has_other_label(source).then(|| twin.field.winner());
+        let label = twin
+            .has_other_label(entry.label_source())
+            .then(|| twin.field.winner());
         for cell in twin.lost.iter().copied().chain(label) {
-            let position = ConflictPosition::new(twin.attribute, cell);
-            found.push(Conflict {
-                id: position.id(),
-                position,
-                field: field.to_owned(),
-                members: Vec::new(),
-                element: element.clone(),
-                lost: version(cell, offered_value(entity, twin.attribute, cell)),
-                winner: Some(winner.clone()),
-            });
+            found.extend(lost_value(entity, entry.attribute, twin.attribute, cell));
         }
     }
-    found.retain(|conflict| conflict.lost.value != winner.value);
     found
 }
 
@@ -138,8 +177,8 @@ fn offered_value(entity: &Entity, attribute: &str, cell: &Cell) -> Option<Vec<u8
     }
 }
 
-/// Returns the cells of the write `dot` at `time` that resolves the conflict `id` and all others of
-/// its field; `None` if there is no such conflict, for example because it was already resolved.
+/// Returns the cells of the write `dot` at `time` that resolves the conflict `id`; `None` if
+/// there is no such conflict, for example because it was already resolved.
 #[must_use]
 pub fn settle(
     entity: &Entity,
@@ -148,27 +187,37 @@ pub fn settle(
     dot: Dot,
     time: Timestamp,
 ) -> Option<Vec<FieldCell>> {
-    let conflict = conflicts(entity).into_iter().find(|found| found.id == id)?;
-    let name = conflict.position.attribute;
-    let field = stored_field(entity, &name)?;
-    let chosen_dot = match settlement {
-        Settlement::Choose => conflict.position.order.0.1,
-        Settlement::Dismiss => field.winner().dot,
-    };
-    let chosen = field.cells().find(|cell| cell.dot == chosen_dot)?;
-    let map = LwwMapView::new(entity);
+    let mut staying = lost_values(entity);
+    let lost = staying
+        .iter()
+        .find(|value| value.position().has_id(id))?
+        .clone();
     let entries = Entry::read_all(entity);
-    let entry = find_entry(&entries, &name);
-    let value = match entry.filter(|_| settlement == Settlement::Dismiss) {
-        Some(entry) => entry.value(),
-        None => offered_value(entity, &name, chosen),
+    let conflict = describe(entity, &entries, &lost);
+    staying.retain(|other| {
+        other.attribute != lost.attribute
+            || json_value(&other.attribute, &other.bytes) != conflict.lost.value
+    });
+    let entry = find_entry(&entries, &lost.attribute);
+    let name = entry.map_or(&*lost.attribute, |entry| entry.attribute);
+    let visible =
+        stored_field(entity, name).and_then(|field| lost_value(entity, name, name, field.winner()));
+    let value = match settlement {
+        Settlement::Choose => {
+            // If the visible value has changed, the person has not decided against it.
+            staying.extend(visible.filter(|_| conflict.id != id));
+            Some(lost.bytes.clone())
+        }
+        Settlement::Dismiss => entry.map_or(visible.map(|value| value.bytes), Entry::value),
     };
-    let name = entry.map_or(name.as_str(), |entry| entry.attribute);
+    let map = LwwMapView::new(entity);
     let mut cells = match value {
         Some(bytes) => map.set(name, &bytes, dot, time),
         None => with_edit_time(entity, map.unset(name, dot, time)),
     };
     complete_write(entity, &entries, &mut cells, None);
+    moved_conflicts::cancel_moved(entity, &mut cells, &lost, dot);
+    moved_conflicts::keep(entity, &mut cells, staying);
     Some(cells)
 }
 

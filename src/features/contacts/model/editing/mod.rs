@@ -12,6 +12,7 @@ pub mod edits;
 #[cfg(test)]
 mod laws;
 pub(crate) mod merge;
+pub(crate) mod moved_conflicts;
 pub mod offline;
 mod partial_edit;
 pub(crate) mod patch;

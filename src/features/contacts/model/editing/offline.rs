@@ -11,7 +11,9 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::{
+    conflicts::{hidden_values, lost_values},
     edits,
+    moved_conflicts::complete_edit,
     patch::{self, ContactPatch},
 };
 use crate::{
@@ -194,6 +196,16 @@ impl OfflineOperation for Operation {
             return (Vec::new(), EditOutcome::Gone);
         }
         let is_own = |dot| context.own.contains(&dot);
+        let apply = |patch: &ContactPatch| {
+            let entity = offline.entity;
+            let (mut cells, outcome) =
+                patch.decide(offline, context.own, edit.at_ms, (dot, region));
+            let hidden = edit.hidden_values(context, || hidden_values(&lost_values(entity)));
+            complete_edit(entity, &mut cells, &hidden, &|dot| {
+                edit.has_observed(dot, context)
+            });
+            (cells, outcome)
+        };
         match self {
             Self::Create(draft, hash) => traced(offline, trace, dot, || {
                 match edits::create(offline.entity, draft, hash, stamp) {
@@ -210,14 +222,12 @@ impl OfflineOperation for Operation {
                     }
                 }
             }),
-            Self::Patch(patch) => traced(offline, trace, dot, || {
-                patch.decide(offline, context.own, edit.at_ms, (dot, region))
-            }),
+            Self::Patch(patch) => traced(offline, trace, dot, || apply(patch)),
             Self::Put(draft) => traced(offline, trace, dot, || {
                 // After its own deletion, the client wants a new contact, without the old photo.
                 if offline.entity.is_visible() || !deletions(offline.entity).any(is_own) {
                     let patch = ContactPatch::replacing(draft.clone());
-                    let result = patch.decide(offline, context.own, edit.at_ms, (dot, region));
+                    let result = apply(&patch);
                     if result.1 != EditOutcome::Gone || is_deleted_later(offline, context) {
                         return result;
                     }
@@ -236,7 +246,7 @@ impl OfflineOperation for Operation {
                 if entity.is_visible() {
                     let patch =
                         ContactPatch::setting(edits::draft_attributes(entity, draft, region));
-                    return patch.decide(offline, context.own, edit.at_ms, (dot, region));
+                    return apply(&patch);
                 }
                 // The contact was deleted after this edit.
                 if entity

@@ -1,7 +1,9 @@
 //! The names of the attributes in which a contact is stored. Elements and raw properties have names
 //! of their own.
 
-use grapevine_crdt::raw::{Entity, Field, FieldCell, FieldKey, LwwMapView, Value};
+use grapevine_crdt::raw::{
+    Entity, Field, FieldCell, FieldKey, LwwMapView, SINGLE_VALUE_PREFIX, Value,
+};
 use grapevine_util::codec;
 use serde::Serialize;
 
@@ -60,6 +62,7 @@ pub(crate) fn is_bookkeeping(attribute: &str) -> bool {
         || attribute.starts_with(MERGED_PREFIX)
         || attribute.starts_with(ADDED_PREFIX)
         || attribute.starts_with(RECEIPT_PREFIX)
+        || attribute.starts_with(SINGLE_VALUE_PREFIX)
 }
 
 /// Returns true if `entity` shows a contact.

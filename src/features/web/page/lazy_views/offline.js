@@ -1,46 +1,57 @@
-// Work without a network: whether it is possible here, what waits, and what became of edits.
-import { editedMember, isMerged, isRemoval } from "../../../../../clients/javascript/src/copy/edits.js";
+// Work without a network: whether it is possible here, what waits, and what was refused.
+import { editedMember, isRemoval } from "../../../../../clients/javascript/src/copy/edits.js";
+import { discard, forget, resend, retry } from "../../../../../clients/javascript/src/copy/sync/pending.js";
 import { formatJson } from "../../../../../clients/javascript/src/util.js";
-import { copy, mayWrite, readContact } from "../data.js";
-import { texts } from "../texts/maps.js";
+import { copy, describeRefusal, mayWrite } from "../data.js";
 import { t } from "../texts/views.js";
 import { chooseLanguage, LANGUAGES, language } from "../texts.js";
-import { Ago, ask, Empty, Failure, html, link, nameOfCollection, useAction, useCopyState, useData } from "../ui.js";
+import { Ago, Empty, Failure, html, link, nameOfCollection, useCopyState, useData } from "../ui.js";
 import { Value } from "./contacts/conflicts.js";
-import ContactForm from "./contacts/contact_form.js";
-import { formatPath, patchRows, write } from "./maps/values.js";
+import { patchRows } from "./maps/values.js";
+import { Discard } from "./pending.js";
 
-/** @typedef {import("../../../../../clients/javascript/src/client.js").Outcome} Outcome */
 /** @typedef {import("../../../../../clients/javascript/src/client.js").PendingEdit} PendingEdit */
 
-/** @param {{ route: string[] }} properties */
-export default function Offline({ route: [kind, seq] }) {
-  return kind === "edit" ? html`<${Correction} key=${seq} seq=${Number(seq)} />` : html`<${Device} />`;
+/**
+ * @typedef {object} Item A pending change, or an edit that is set aside.
+ * @property {string} id
+ * @property {import("../../../../../clients/javascript/src/client.js").Edit[]} edits
+ * @property {string} [reason]
+ * @property {string} [href] The record on which the person can correct it.
+ * @property {(tables: any) => unknown} send
+ * @property {(tables: any) => unknown} drop
+ */
+
+/** @returns {Promise<Item[]>} */
+async function readItems() {
+  const [pending = [], setAside = []] = await Promise.all([copy?.pending(), copy?.setAside()]);
+  /** @type {Item[]} */
+  const changes = pending.map((change) => ({
+    id: change.edits[0].id,
+    edits: change.edits,
+    reason: change.refusal && describeRefusal(change.refusal),
+    href: { contacts: link("contacts", "id", change.key, "edit"), maps: link("maps", "id", change.key) }[change.collection],
+    send: (tables) => retry(tables, change),
+    drop: (tables) => discard(tables, change),
+  }));
+  return changes.concat(
+    setAside.map(({ seq, edit, isDraft }) => ({
+      id: String(seq),
+      edits: [edit],
+      reason: isDraft ? t.offline.draft : t.offline.set_aside,
+      send: (tables) => resend(tables, seq),
+      drop: (tables) => forget(tables, seq),
+    })),
+  );
 }
 
-/** The form with an edit that was not applied. @param {{ seq: number }} properties */
-function Correction({ seq }) {
-  const load = async () => {
-    const outcome = (await copy?.outcomes())?.find((outcome) => outcome.seq === seq);
-    if (!outcome) throw new Error(t.errors["not-found"]);
-    // A new contact can be corrected without a node.
-    const found = await readContact(outcome.edit.key).catch((error) =>
-      outcome.edit.contact ? undefined : Promise.reject(error),
-    );
-    return { outcome, contact: found?.contact };
-  };
-  const { data, error } = useData(load, [], { isLive: false });
-  return html`<div class="page">
-    <h1>${t.offline.correct}</h1>
-    ${data ? html`<p class="note">${reasonOf(data.outcome)}</p><${ContactForm} ...${data} />` : html`<${Failure} error=${error} />`}
-  </div>`;
-}
-
-function Device() {
+export default function Device() {
   const state = useCopyState();
-  const { data: edits = [] } = useData(async () => copy?.edits() ?? [], []);
-  const { data: outcomes = [] } = useData(async () => copy?.outcomes() ?? [], []);
-  const failed = outcomes.filter((outcome) => !isMerged(outcome));
+  const { data: items = [] } = useData(readItems, []);
+  const failed = items.filter(({ reason }) => reason);
+  const waiting = items.filter(({ reason }) => !reason);
+  const cards = (/** @type {Item[]} */ items) =>
+    html`<ul class="cards">${items.map((item) => html`<${Card} key=${item.id} item=${item} />`)}</ul>`;
   const isReady = isSecureContext && Boolean(navigator.serviceWorker);
   return html`<div class="page">
     <header class="page-head">
@@ -60,69 +71,33 @@ function Device() {
     ${state?.syncedAt && html`<p class="muted">${t.offline.synced}: <${Ago} at=${state.syncedAt} /></p>`}
     <${Failure} error=${state?.isOnline && state.error} />
     ${
-      outcomes.length > 0 &&
-      html`<h2>${t.offline.outcomes}</h2>
-        ${failed.length > 1 && mayWrite && html`<button type="button" onClick=${() => resend(failed)}>${t.offline.resendAll}</button>`}
-        <ul class="cards">${outcomes.map((outcome) => html`<${OutcomeCard} key=${outcome.seq} outcome=${outcome} />`)}</ul>`
+      failed.length > 0 &&
+      html`<h2>${t.offline.notSaved}</h2>
+        ${failed.length > 1 && mayWrite && html`<button type="button" onClick=${() => sendAgain(failed)}>${t.offline.resendAll}</button>`}
+        ${cards(failed)}`
     }
-    <h2>${t.offline.waiting}</h2>
-    ${edits.length === 0 && html`<${Empty} title=${t.offline.nothing} help=${t.offline.nothingHelp} />`}
-    <ul class="cards">
-      ${edits.map(
-        (edit) =>
-          html`<li class="card" key=${edit.seq}>
-            <${What} edit=${edit} />
-            <button type="button" class="link" onClick=${() => discard(() => copy?.drop(edit.seq))}>${t.common.discard}</button>
-          </li>`,
-      )}
-    </ul>
+    ${(waiting.length > 0 || items.length === 0) && html`<h2>${t.offline.waiting}</h2>`}
+    ${items.length === 0 && html`<${Empty} title=${t.offline.nothing} help=${t.offline.nothingHelp} />`}
+    ${cards(waiting)}
   </div>`;
 }
 
-/** @param {() => unknown} act */
-async function discard(act) {
-  if (await ask(t.offline.confirmDiscard(1), { help: t.offline.confirmDiscardHelp, yes: t.common.discard })) await act();
+/** @param {Item[]} items */
+async function sendAgain(items) {
+  for (const { send } of items) await copy?.changeQueue(send);
 }
 
-/** @param {Outcome[]} outcomes */
-async function resend(outcomes) {
-  for (const { seq } of outcomes) await copy?.resend(seq);
-}
-
-/** @param {Outcome} outcome */
-function reasonOf(outcome) {
-  if (outcome.deleted) return texts.editHidden;
-  return `${isMerged(outcome) ? t.offline.later : t.offline[/** @type {"lost"} */ (outcome.status)]} ${outcome.why ?? ""}`;
-}
-
-/** @param {{ outcome: Outcome }} properties */
-function OutcomeCard({ outcome }) {
-  const { seq, edit, later } = outcome;
-  const { run, isRunning, error } = useAction();
-  const button = (/** @type {string} */ text, /** @type {() => Promise<unknown>} */ act) =>
-    html`<button type="button" disabled=${isRunning} onClick=${() => run(act)}>${text}</button>`;
-  const forget = async () => copy?.forget(seq);
-  const isContact = edit.collection === "contacts";
-  const isMap = edit.collection === "maps";
-  const actions = isMerged(outcome)
-    ? html`${(isContact || isMap) && html`<a class="button" href=${link(edit.collection, "id", edit.key)}>${t.contacts.details}</a>`}
-        ${button(t.offline.understood, forget)}`
-    : html`${
-        mayWrite &&
-        html`${button(t.offline.resend, () => resend([outcome]))}
-          ${isContact && edit.op !== "delete" && html`<a class="button" href=${link("offline", "edit", String(seq))}>${t.common.edit}</a>`}`
-      }
-      ${button(t.common.discard, () => discard(forget))}`;
+/** @param {{ item: Item }} properties */
+function Card({ item }) {
+  const { edits, reason, href, drop } = item;
   return html`<li class="card">
-    <${What} edit=${edit} />
-    <p class=${isMerged(outcome) ? "" : "note"}>${reasonOf(outcome)}</p>
-    ${later?.map(({ field, path, value, at }) => {
-      const name = isMap ? formatPath(path ?? [field]) : nameOf(field);
-      const visible = isMap ? (at ? write(value) : t.conflicts.deleted) : value;
-      return html`<p class="change"><span class="muted">${name}</span> <ins><${Value} value=${visible} /></ins></p>`;
-    })}
-    <${Failure} error=${error} />
-    <div class="actions">${actions}</div>
+    ${edits.map((edit) => html`<${What} edit=${edit} />`)}
+    ${reason && html`<p class="note">${reason}</p>`}
+    <div class="actions">
+      ${reason && mayWrite && html`<button type="button" onClick=${() => sendAgain([item])}>${t.offline.resend}</button>`}
+      ${reason && mayWrite && href && html`<a class="button" href=${href}>${t.common.edit}</a>`}
+      <${Discard} drop=${drop} />
+    </div>
   </li>`;
 }
 

@@ -60,7 +60,6 @@ export default {
     sessionLost: "The node with your last edits does not respond. They may be missing for now.",
     waiting: (/** @type {number} */ n) => `${edits(n)} ${n === 1 ? "waits" : "wait"}`,
     failed: (/** @type {number} */ n) => `${edits(n)} ${n === 1 ? "was" : "were"} not saved`,
-    unread: (/** @type {number} */ n) => `${edits(n)} to look at`,
   },
   contacts: {
     search: "Search contacts",

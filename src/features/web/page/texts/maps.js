@@ -9,7 +9,6 @@ const en = {
   help: "A value is a text, a number, true, false, or JSON.",
   deletedHelp:
     "One person deleted this map while another changed it. If you keep a change, the map comes back with only the changed values.",
-  editHidden: "Somebody has deleted this map. Your change is kept as a conflict.",
   confirmDelete: (/** @type {string} */ key) => `Delete the map ${key}?`,
   prefix: "Key prefix",
   prefixes: "Prefixes",
@@ -58,7 +57,6 @@ const vi = {
   help: "Giá trị là văn bản, số, true, false hoặc JSON.",
   deletedHelp:
     "Một người đã xóa bản ghi này trong khi người khác sửa nó. Nếu bạn giữ một thay đổi, bản ghi sẽ trở lại và chỉ có các giá trị đã sửa.",
-  editHidden: "Người khác đã xóa bản ghi này. Thay đổi của bạn được giữ dưới dạng xung đột.",
   confirmDelete: (key) => `Xóa bản ghi ${key}?`,
   prefix: "Tiền tố của khóa",
   prefixes: "Các tiền tố",

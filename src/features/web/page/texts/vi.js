@@ -61,7 +61,6 @@ export default {
     sessionLost: "Nút giữ các sửa đổi mới nhất của bạn không phản hồi. Chúng có thể tạm thời bị thiếu.",
     waiting: (n) => `${edits(n)} đang chờ`,
     failed: (n) => `${edits(n)} chưa được lưu`,
-    unread: (n) => `${edits(n)} cần xem lại`,
   },
   contacts: {
     search: "Tìm trong danh bạ",

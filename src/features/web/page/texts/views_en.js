@@ -38,12 +38,9 @@ export default {
     waiting: "Edits that wait",
     nothing: "Nothing waits",
     nothingHelp: "Everything that you entered has reached a node.",
-    outcomes: "Edits to look at",
-    later: "Somebody changed this later, so their value is shown. Yours is kept as a conflict.",
-    correct: "Correct an edit",
+    notSaved: "Edits to look at",
     resend: "Send again",
     resendAll: "Send all again",
-    understood: "Understood",
     language: "Language",
   },
   fields: {

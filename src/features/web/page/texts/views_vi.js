@@ -38,12 +38,9 @@ export default {
     waiting: "Thay đổi đang chờ",
     nothing: "Không có gì đang chờ",
     nothingHelp: "Mọi thứ bạn đã nhập đều đã đến một nút.",
-    outcomes: "Thay đổi cần xem lại",
-    later: "Người khác đã sửa mục này sau bạn, nên giá trị của họ được hiển thị. Giá trị của bạn được giữ dưới dạng xung đột.",
-    correct: "Sửa một thay đổi",
+    notSaved: "Thay đổi cần xem lại",
     resend: "Gửi lại",
     resendAll: "Gửi lại tất cả",
-    understood: "Đã hiểu",
     language: "Ngôn ngữ",
   },
   fields: {

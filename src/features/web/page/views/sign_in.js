@@ -8,7 +8,7 @@ import { useEffect } from "../vendor/hooks.js";
 export function SignIn({ isWrong }) {
   const { run, isRunning, error } = useAction();
   const state = useCopyState();
-  const unsent = state ? state.waiting + state.failed : 0;
+  const unsent = state ? state.waiting + state.refused + state.setAside : 0;
   // A cluster without tokens may have this address now.
   useEffect(() => void signIn("").catch(() => {}), []);
   const discard = async () => {

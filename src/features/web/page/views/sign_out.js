@@ -5,7 +5,7 @@ import { ask, html } from "../ui.js";
 
 export function SignOut() {
   const leave = async () => {
-    const help = t.signIn.confirmSignOutHelp(copy ? copy.state.waiting + copy.state.failed : 0);
+    const help = t.signIn.confirmSignOutHelp(copy ? copy.state.waiting + copy.state.refused + copy.state.setAside : 0);
     if (await ask(t.signIn.confirmSignOut, { help, yes: t.signIn.signOut })) await signOut();
   };
   return grapevine.token ? html`<button type="button" class="link" onClick=${leave}>${t.signIn.signOut}</button>` : null;

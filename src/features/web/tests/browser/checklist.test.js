@@ -32,7 +32,13 @@ async function prepare() {
   await symlink(resolve(program), join(cwd, "grapevine"));
   for (const name of ["grapevine.toml", "vite.config.ts", "src/data.ts"]) {
     const text = await readFile(join(cwd, name), "utf8");
-    await writeFile(join(cwd, name), text.replace(/\b5173\b/, site.port).replace(/\b7801\b/, node.port));
+    await writeFile(
+      join(cwd, name),
+      text
+        .replace(/\b5173\b/, site.port)
+        .replace(/\b7801\b/, node.port)
+        .replace(/\b7802\b/, `${Number(node.port) + 1}`),
+    );
   }
 
   /** @type {import("node:child_process").ChildProcess[]} */
@@ -75,7 +81,18 @@ async function waitForText(page, text) {
 }
 
 /** @param {Page} page @param {string} note */
-const waitForNote = (page, note) => until(async () => (await page.getByLabel("Note").inputValue()) === note, note);
+const waitForResult = (page, note) => until(async () => (await page.getByLabel("Result").inputValue()) === note, note);
+
+/** @param {Page} page @param {string} text */
+const waitForNote = (page, text) =>
+  until(async () => (await page.getByRole("textbox", { name: "Note" }).innerText()) === text, text, 60);
+
+/** @param {Page} page @param {"Home" | "End"} position @param {string} text */
+async function typeNote(page, position, text) {
+  await page.getByRole("textbox", { name: "Note" }).click();
+  await page.keyboard.press(position);
+  await page.keyboard.type(text);
+}
 
 /** Waits until the browser has decoded a photo. @param {Page} page @param {string} name */
 function waitForPhoto(page, name) {
@@ -84,7 +101,7 @@ function waitForPhoto(page, name) {
 }
 
 test("the tutorial quotes the code of the checklist", async () => {
-  const files = ["src/data.ts", "src/card.tsx", "src/photos.tsx", "grapevine.toml"].map((name) =>
+  const files = ["src/data.ts", "src/card.tsx", "src/items.tsx", "src/note.tsx", "src/photos.tsx", "grapevine.toml"].map((name) =>
     readFile(join(example, name), "utf8"),
   );
   const code = (await Promise.all(files)).join();
@@ -104,7 +121,7 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
   const html = await readFile(join(cwd, "dist/index.html"), "utf8");
   for (const name of await readdir(join(cwd, "dist/assets"))) assert.ok(html.includes(name), name);
   const devices = [
-    { ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 620 })), item: "Oil", note: "Ready to drive" },
+    { ...(await visit(browser, `${site}?user=ann`, { width: 640, height: 900 })), item: "Oil", note: "Ready to drive" },
     {
       ...(await visit(browser, `${site}?user=bob`, { width: 360, colorScheme: "dark" })),
       item: "Coolant",
@@ -127,15 +144,19 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
     await page.evaluate(() => navigator.serviceWorker.ready);
   }
 
+  await typeNote(ann, "End", "The hose is old.");
+  await waitForNote(bob, "The hose is old.");
+  await waitForText(ann, "Online");
+
   const headers = { Authorization: `Bearer ${await (await fetch(`${site}login/ann`)).text()}` };
   assert.equal((await fetch(`${node}v1/maps?prefix=teams/depot/`)).status, 401);
   assert.equal((await fetch(`${node}v1/maps/teams%2Fother%2F1`, { headers })).status, 403);
 
   await stop("SIGINT");
   for (const { page, item, note } of devices) {
-    // The note is begun first and saved last. That must not undo the edits in between.
-    await page.getByLabel("Note").fill(note);
-    await page.getByLabel(item).click();
+    // The result is begun first and saved last. That must not undo the edits in between.
+    await page.getByLabel("Result").fill(note);
+    await page.getByRole("checkbox", { name: item }).click();
     await press(page, "Use one");
     await page
       .getByLabel("Add a photo")
@@ -148,9 +169,25 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
     await waitForText(page, "Waiting");
     await waitForText(page, "Spare bulbs used: 1");
     assert.match(await page.getByRole("status").innerText(), /^(Connecting|Offline), 4 to send$/);
-    await waitForNote(page, note);
+    await waitForResult(page, note);
     assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), [item]);
   }
+  await typeNote(ann, "Home", "Ann: ");
+  await typeNote(bob, "End", " It drips.");
+  for (const [page, item] of /** @type {const} */ ([
+    [ann, "Horn"],
+    [bob, "Tyres"],
+  ])) {
+    await page.getByLabel("New item").fill(item);
+    await press(page, "Add item");
+    await waitForText(page, item);
+  }
+  // Bob moves the item that Ann has ticked.
+  await press(bob, "Move Oil up");
+  await waitForText(bob, "Offline, 7 to send");
+  for (const { page } of devices) await page.reload();
+  await waitForNote(ann, "Ann: The hose is old.");
+  await waitForNote(bob, "The hose is old. It drips.");
   await screenshot(bob, "checklist-offline");
 
   await start();
@@ -158,7 +195,9 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
   for (const { page } of devices) await page.evaluate(() => dispatchEvent(new Event("online")));
   for (const { page } of devices) {
     for (const text of ["Spare bulbs used: 2", "Ready to drive", "Needs a new hose"]) await waitForText(page, text);
-    assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), ["Coolant", "Oil"]);
+    assert.deepEqual(await page.locator("label:has(:checked)").allTextContents(), ["Oil", "Coolant"]);
+    await waitForNote(page, "Ann: The hose is old. It drips.");
+    for (const item of ["Horn", "Tyres"]) await waitForText(page, item);
     for (const { item } of devices) await waitForPhoto(page, `${item}.png`);
     assert.deepEqual(await barriers(page), []);
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
@@ -169,21 +208,27 @@ test("two users of the checklist work offline, and lose no edit", async (t) => {
     await press(bob, note);
     for (const { page } of devices) {
       await page.locator("section").waitFor({ state: "detached" });
-      await waitForNote(page, note);
+      await waitForResult(page, note);
     }
   };
   await choose("Ready to drive");
 
-  // Bob saves while Ann types. His tick shows that his note has reached her device.
-  await ann.getByLabel("Note").fill("Washed");
-  await bob.getByLabel("Note").fill("Flat tyre");
+  // Both new items have the same position.
+  const titles = (/** @type {Page} */ page) => page.locator("li label").allTextContents();
+  const [fourth, fifth] = (await titles(ann)).slice(3);
+  await press(ann, `Move ${fifth} up`);
+  await until(async () => `${await titles(bob)}` === `Oil,Coolant,Lights,${fifth},${fourth}`, "the item moves");
+
+  // Bob saves while Ann types. His tick shows that his result has reached her device.
+  await ann.getByLabel("Result").fill("Washed");
+  await bob.getByLabel("Result").fill("Flat tyre");
   await press(bob, "Save");
-  await bob.getByLabel("Rear").click();
-  await ann.getByRole("checkbox", { name: "Rear", checked: true }).waitFor();
+  await bob.getByRole("checkbox", { name: "Lights" }).click();
+  await ann.getByRole("checkbox", { name: "Lights", checked: true }).waitFor();
   await press(ann, "Save");
   await waitForText(ann, "Flat tyre");
   await choose("Washed");
-  assert.ok(await bob.getByLabel("Rear").isChecked());
+  assert.ok(await bob.getByRole("checkbox", { name: "Lights" }).isChecked());
   const errors = devices.flatMap((device) => device.errors);
   assert.deepEqual(errors, earlyDownloads);
 });

@@ -44,13 +44,14 @@ test("a form stays open with its text if a value is wrong, and leaving it asks f
   await field(page, "Phone").fill("1".repeat(200));
   await click(page, "Save");
   await page.getByRole("alert").getByText("more than 128 characters").waitFor();
+  await page.getByRole("option").filter({ hasText: "Ida Holm" }).waitFor();
+  await field(page, "Phone").fill("+47 22 00 00 00");
   await page.getByRole("link", { name: "Cluster" }).click();
   await click(page, "Keep editing");
   await page.waitForURL(/contacts\/new$/);
   const dialog = page.waitForEvent("dialog");
   await page.evaluate(() => void setTimeout(() => location.reload()));
   assert.equal((await dialog).type(), "beforeunload");
-  await field(page, "Phone").fill("+47 22 00 00 00");
   await click(page, "Save");
   await page.getByRole("article").getByText("met at the fair").waitFor();
   assert.equal((await until(() => find("ida"), "the node has the contact")).birthday, "1990-04-25");

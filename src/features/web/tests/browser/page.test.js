@@ -280,9 +280,7 @@ test("offline edits on both sides of one contact are merged, and the person sees
   await tab.goto(`${urls[0]}/#/contacts/id/both`);
   await tab.getByText("Captain").first().waitFor();
   await context.setOffline(false);
-  await tab.getByText("1 edit to look at").click();
-  await tab.getByText("Somebody changed this later").waitFor();
-  await tab.getByRole("button", { name: "Understood" }).click();
+  await tab.locator(".conflict").getByText("Captain").waitFor();
   await until(async () => {
     const { title, nickname, organization, conflicts } = await grapevine.contacts.get("both");
     return [title, nickname, organization, conflicts].join() === "Admiral,Amazing Grace,Navy,1";

@@ -164,11 +164,11 @@ for (const event of ["a sign-out", "a revocation"]) {
   });
 }
 
-test("the module that sets records aside is cached with its imports", async () => {
+test("the module that synchronizes is cached with its imports", async () => {
   const { page, context } = await visit(browser, url);
   await signIn(page, admin.token);
   await context.setOffline(true);
   const main = await page.locator("script[src$='main.js']").getAttribute("src");
-  await page.evaluate(`import("${new URL("../client/copy/app/set_aside.js", `${url}/${main}`)}").then(() => {})`);
+  await page.evaluate(`import("${new URL("../client/copy/sync/index.js", `${url}/${main}`)}").then(() => {})`);
   await context.close();
 });

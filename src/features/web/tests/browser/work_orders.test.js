@@ -132,13 +132,13 @@ test("an order is reassigned, finished offline, approved by the office and bille
   await run(tighten);
   await run("grapevine cluster wait --members 2");
   await bob.context().setOffline(false);
-  const refusal = form(bob, "Refused edit");
+  const refusal = form(bob, "Refused change");
   await refusal.getByText("acme/orders/3 was not saved: /note is required").waitFor();
-  await form(bob, lock).getByText("open, not approved").waitFor();
+  assert.equal(await form(bob, lock).getByLabel("Hours").inputValue(), "2");
   assert.deepEqual(await barriers(bob), []);
   if (process.env.SCREENSHOTS) await bob.screenshot({ path: join(process.env.SCREENSHOTS, "work-orders.png") });
-  await refusal.getByLabel("Note").fill("New cylinder");
-  await refusal.getByRole("button", { name: "Send again" }).click();
+  await form(bob, lock).getByLabel("Note").fill("New cylinder");
+  await form(bob, lock).getByRole("button", { name: "Finish" }).click();
   await refusal.waitFor({ state: "detached" });
   await until(async () => /"hours": ?2/.test(`${await run("grapevine map get acme/orders/3")}`), "Bob's hours arrive", 60);
 

@@ -2,7 +2,7 @@
 
 import { GrapevineError } from "../../../error.js";
 import { LONE_SURROGATE, uuid } from "../../../util.js";
-import { isObject } from "../../edits.js";
+import { isObject } from "../../merge_patch.js";
 import { Sha256 } from "./sha256.js";
 
 /** @import { Attachment } from "../../../types.js" */

@@ -71,7 +71,7 @@ function removeFile({ files, parts, uploads }, id) {
  * @param {Record<string, Table>} tables
  * @param {string} id
  */
-export async function discardFile(tables, id) {
+async function discardFile(tables, id) {
   /** @type {Upload | undefined} */
   const upload = await tables.uploads.get(id);
   if (upload?.isDiscarded) return;

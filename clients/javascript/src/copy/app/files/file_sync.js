@@ -1,8 +1,8 @@
 // Runs the uploads and downloads of one store. It stops with the store, so it serves one token.
 
 import { GrapevineError } from "../../../error.js";
-import { formatJson } from "../../../util.js";
-import { isObject } from "../../edits.js";
+import { formatJson, sleep } from "../../../util.js";
+import { isObject } from "../../merge_patch.js";
 import { cacheId, memberName, partSize, recordKey } from "./attachment.js";
 import { Downloads } from "./downloads.js";
 import { FileStore, isUnsent } from "./file_store.js";
@@ -22,6 +22,9 @@ import { Uploads } from "./uploads.js";
  * @property {number} cacheBytes
  * @property {(id?: string) => void} notify Without an id, any file may have changed.
  */
+
+/** `flush` looks at the uploads at this period, because another tab may be sending them. */
+const FLUSH_PERIOD_MS = 100;
 
 export class FileSync {
   #records;
@@ -45,11 +48,14 @@ export class FileSync {
     const store = new FileStore(database);
     const isAttached = async (/** @type {Attachment} */ attachment) => {
       const key = recordKey(attachment.file);
-      const record = await records.get("maps", key);
       // The record may only have left the filter.
-      if (!record && records.filter?.appliesTo({ collection: "maps", key })) return true;
-      // The record may have died with the same node, and is then set aside.
-      const sources = [record, await records.outcomes()];
+      if (records.filter?.appliesTo({ collection: "maps", key })) return true;
+      // The file may have moved. Or its record has died with the same node, and is set aside.
+      const sources = await Promise.all([
+        records.list("maps"),
+        records.pending(),
+        records.setAside(),
+      ]);
       return formatJson(sources).includes(memberName(attachment));
     };
     const events = { onStart: context.notify, onEnd: this.#onStep.bind(this) };
@@ -96,6 +102,19 @@ export class FileSync {
   /** Ends all pauses, also those after a refusal. */
   retry() {
     for (const loop of this.#loops) loop.retry();
+  }
+
+  /** Waits until each file is sent, or refused anew. Rejects if the line to the nodes fails. */
+  async flush() {
+    const loop = this.#uploadLoop;
+    loop.restart();
+    const isOpen = (/** @type {Upload} */ upload) =>
+      isUnsent(upload) && !isRefusal(loop.errorOf(upload.id));
+    while ((await this.#store.uploads()).some(isOpen)) {
+      if (loop.outage) throw loop.outage;
+      await sleep(FLUSH_PERIOD_MS, this.#records.signal);
+    }
+    await this.#refresh();
   }
 
   /** @param {string} [id] A file that the application needs anew. */
@@ -164,10 +183,12 @@ export class FileSync {
   /** @param {Upload} upload @returns {FileStatus} */
   #uploadStatus({ id, attachment: { size }, missing, refusal }, isClaimed = false) {
     const transferredBytes = missing.reduce((rest, index) => rest - partSize(size, index), size);
-    if (refusal) {
-      const state = refusal.kind === "quota-exceeded" ? "waiting" : "failed";
-      return { state, transferredBytes, error: new GrapevineError(refusal.message, refusal) };
-    }
+    if (refusal)
+      return {
+        state: "failed",
+        transferredBytes,
+        error: new GrapevineError(refusal.message, refusal),
+      };
     if (this.#isConnected && (isClaimed || transferredBytes > 0))
       return { state: "uploading", transferredBytes };
     return { state: "waiting", transferredBytes, error: this.#uploadLoop.errorOf(id) };

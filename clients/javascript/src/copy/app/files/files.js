@@ -2,7 +2,7 @@
 
 import { setBounded } from "../../../util.js";
 import { cacheId, parseAttachment, sizeError, splitBlob } from "./attachment.js";
-import { addUpload, cacheCost, discardFile, FILE_TABLES } from "./file_store.js";
+import { addUpload, cacheCost, FILE_TABLES } from "./file_store.js";
 import { FileSync } from "./file_sync.js";
 import { LiveFile } from "./live_file.js";
 
@@ -10,8 +10,6 @@ import { LiveFile } from "./live_file.js";
 /** @import { Database } from "../../database.js" */
 /** @import { SideWrite, SyncedStore } from "../../synced_store.js" */
 /** @import { Session } from "../session.js" */
-
-/** @typedef {{ database?: string, sideWrite: SideWrite }} FileWrite Goes with the record's edit. */
 
 /** `attach` and `blob` have the whole file in memory. */
 const MAX_FILE_BYTES = 256 * 2 ** 20;
@@ -73,22 +71,19 @@ export class Files {
    * @param {string} key Of the record.
    * @param {Blob} blob
    * @param {string | undefined} name
-   * @param {(attachment: Attachment, write: FileWrite) => Promise<void>} editRecord
+   * @param {(attachment: Attachment, write: SideWrite) => Promise<void>} editRecord
    */
   async attach(key, blob, name, editRecord) {
     if (!(blob instanceof Blob)) throw new TypeError("the file must be a Blob or a File");
     const error = sizeError(blob.size, this.#maxFileBytes);
     if (error) throw error;
     const { state } = await this.#session.writableStore();
-    // Another user may sign in while the file is read.
-    const { database } = this.#session;
     if (state.waitingFiles + state.failedFiles >= MAX_UNSENT_FILES)
       throw new RangeError(`${MAX_UNSENT_FILES} files are not sent: send or discard some first`);
     const { attachment, parts } = await splitBlob(key, blob, name);
     /** @type {SideWrite["run"]} */
     const run = (tables) => addUpload(tables, attachment, parts);
-    const write = () =>
-      editRecord(attachment, { database, sideWrite: { tables: FILE_TABLES, run } });
+    const write = () => editRecord(attachment, { tables: FILE_TABLES, run });
     await write().catch(async (error) => {
       if (error?.name !== "QuotaExceededError") throw error;
       // The disk is full. Cached files can be fetched again, but this one cannot.
@@ -97,18 +92,6 @@ export class Files {
     });
     await this.#sync?.changed(cacheId(attachment));
     return attachment;
-  }
-
-  /**
-   * @param {Attachment | undefined} attachment It is removed from the device.
-   * @param {(write: FileWrite) => Promise<void>} editRecord
-   */
-  async detach(attachment, editRecord) {
-    const id = attachment && cacheId(attachment);
-    /** @type {SideWrite["run"]} */
-    const run = (tables) => id && discardFile(tables, id);
-    await editRecord({ sideWrite: { tables: FILE_TABLES, run } });
-    if (id) await this.#sync?.changed(id);
   }
 
   /** Returns the same object for the same file. @param {unknown} value From a record. */

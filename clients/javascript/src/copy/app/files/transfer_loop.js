@@ -32,7 +32,9 @@ const TRIES_PER_TURN = 3;
 /** True if a repeat would soon give the same error. @param {unknown} error */
 export function isRefusal(error) {
   if (!(error instanceof GrapevineError)) return false;
-  return error.kind === "corrupt" || [400, 403, 409, 413, 422].includes(error.status);
+  return (
+    ["corrupt", "blocked"].includes(error.kind) || [400, 403, 409, 413, 422].includes(error.status)
+  );
 }
 
 export class TransferLoop {
@@ -43,6 +45,8 @@ export class TransferLoop {
   #failures = new Map();
   /** The errors in a row that concern all files, such as a missing network. */
   #outages = 0;
+  /** @type {Error | undefined} */
+  #lastError;
   #resumeAt = 0;
   #pause = new AbortController();
 
@@ -64,6 +68,18 @@ export class TransferLoop {
 
   get isInterrupted() {
     return this.#outages > 0;
+  }
+
+  /** The last error, if several steps in a row have not reached a node. */
+  get outage() {
+    return this.#outages > TRIES_PER_TURN ? this.#lastError : undefined;
+  }
+
+  /** Forgets all errors, so that each file gets a new try. */
+  restart() {
+    this.#failures.clear();
+    this.#outages = 0;
+    this.retry();
   }
 
   /** Call it when the list of transfers has changed. */
@@ -148,6 +164,7 @@ export class TransferLoop {
     const failure = { error, count: count + 1, retryAt: performance.now() };
     this.#failures.set(id, failure);
     if (kind !== "not-found" && !isRefusal(error)) {
+      this.#lastError = error;
       this.#resumeAt = performance.now() + backoff(this.#outages++);
       return;
     }

@@ -4,7 +4,7 @@
 // all parts, and the copy repeats this check for an hour. The requests are outside the client's
 // session, because otherwise a request for records would wait until its node has the parts.
 
-import { GrapevineError } from "../../../error.js";
+import { GrapevineError, isFromFirewall } from "../../../error.js";
 import { path } from "../../../util.js";
 import { BINARY_TYPE, partIndexes, partKey, partSize } from "./attachment.js";
 import { isUnsent } from "./file_store.js";
@@ -31,7 +31,7 @@ export class Uploads {
    * @param {Grapevine} client
    * @param {FileStore} store
    * @param {AbortSignal} signal
-   * @param {(attachment: Attachment) => Promise<boolean>} isAttached True if its record names it.
+   * @param {(attachment: Attachment) => Promise<boolean>} isAttached True if a record names it.
    */
   constructor(client, store, signal, isAttached) {
     this.#client = client;
@@ -79,7 +79,12 @@ export class Uploads {
     const body = await this.#store.part(id, index);
     if (!body) throw new GrapevineError("the device has lost a part", { kind: "corrupt" });
     const call = { ...this.#call, body, headers: { "Content-Type": BINARY_TYPE } };
-    await this.#client.request("PUT", url, call);
+    await this.#client.request("PUT", url, call).catch(async (error) => {
+      if (!isFromFirewall(error)) throw error;
+      // If a node responds to this, the firewall dislikes only the part.
+      await this.#missingParts(attachment);
+      throw new GrapevineError(error.message, { kind: "blocked" });
+    });
     return { missing };
   }
 
@@ -89,8 +94,8 @@ export class Uploads {
    * @returns {Promise<Partial<Upload> | undefined>}
    */
   async #check({ attachment, sentAt, isInDoubt }) {
-    if (sentAt && !(await this.#isAttached(attachment))) return undefined;
     const missing = await this.#missingParts(attachment);
+    if (missing.length && sentAt && !(await this.#isAttached(attachment))) return undefined;
     const from = Date.now();
     if (missing.length && !isInDoubt)
       return { isInDoubt: true, pause: { from, ms: REPLICATION_PAUSE_MS } };

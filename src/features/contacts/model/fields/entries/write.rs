@@ -12,7 +12,10 @@ use super::{
     parts::Parts,
     revision::{Uniqueness, encode_new},
 };
-use crate::fields::attributes::{CREATED, stored_field};
+use crate::{
+    editing::moved_conflicts,
+    fields::attributes::{CREATED, stored_field},
+};
 
 /// The state that an offline client or an address book program had read. The node may have more.
 #[derive(Clone, Copy)]
@@ -48,6 +51,7 @@ pub(crate) fn complete_write(
     cells: &mut Vec<FieldCell>,
     read: Option<StaleRead<'_>>,
 ) {
+    moved_conflicts::settle(entity, cells, read.map(|read| read.seen));
     let mut attributes = cells.iter().filter_map(|cell| cell.field.attribute());
     if !attributes.any(is_entry) {
         return;
@@ -207,6 +211,8 @@ pub fn trim_conflicts(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCel
         Some(entry) => !entry.sources.contains(&cell.dot),
         None => key.attribute() != Some(CREATED) || !has_twins(&entries),
     });
+    let moved = moved_conflicts::trim(entity, dot, now);
+    trimmable.retain(|key, _| moved.iter().all(|marker| marker.field != *key));
     let mut markers = trim(&trimmable, dot, now);
     // A marker also covers the earlier writes of each replica, and one of them may be a source.
     let trimmed = merged(entity, &markers);
@@ -218,5 +224,6 @@ pub fn trim_conflicts(entity: &Entity, dot: Dot, now: Timestamp) -> Vec<FieldCel
             })
         })
     });
+    markers.extend(moved);
     markers
 }

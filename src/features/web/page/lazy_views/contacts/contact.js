@@ -1,8 +1,9 @@
 // One contact: its data, its conflicts and its history.
-import { copy, edit, grapevine, mayWrite, readContact } from "../../data.js";
+import { copy, edit, grapevine, mayWrite, pendingChange, readContact } from "../../data.js";
 import { lazy } from "../../lazy.js";
 import { t } from "../../texts/views.js";
 import { Ago, ask, deleteOpenItem, Empty, Failure, go, html, link, notify, useAction, useData } from "../../ui.js";
+import { Pending } from "../pending.js";
 import { ContactConflicts } from "./conflicts.js";
 import { Details, occupation } from "./contact_details.js";
 import { Photo } from "./contact_photo.js";
@@ -25,13 +26,14 @@ export default function ContactView({ id, part, back }) {
       <${Failure} error=${failure} />
     </${Empty}>`;
   }
-  const { contact, isWaiting } = data;
-  if (part === "edit") return html`<${ContactForm} contact=${contact} />`;
+  const { contact, change } = data;
+  if (part === "edit") return html`<${ContactForm} contact=${contact} refusal=${change?.refusal} />`;
   const remove = async () => {
     if (!(await ask(t.contacts.confirmDelete(contact.name), { help: t.contacts.confirmDeleteHelp, yes: t.common.delete })))
       return;
     location.hash = back;
     await deleteOpenItem(() => edit({ collection: "contacts", key: id, op: "delete" }, contact));
+    if ((await pendingChange("contacts", id))?.refusal) return go("contacts", "id", id);
     const undo = () => grapevine.contacts.restore(id).then(() => go("contacts", "id", id));
     notify(t.contacts.deleted(contact.name), copy?.state.isOnline ? { label: t.common.undo, act: undo } : undefined);
   };
@@ -55,7 +57,7 @@ export default function ContactView({ id, part, back }) {
       }
     </header>
     <${Failure} error=${failure} />
-    ${isWaiting && html`<p class="note">${t.contacts.waits}</p>`}
+    <${Pending} change=${change} />
     ${contact.revived && html`<p class="note">${t.contacts.revived}</p>`}
     ${contact.conflicts > 0 && html`<${ContactConflicts} id=${id} changed=${reload} />`}
     <nav class="tabs" aria-label=${contact.name}>${tab("", t.contacts.details)} ${tab("history", t.contacts.history)}</nav>

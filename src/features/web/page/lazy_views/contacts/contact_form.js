@@ -1,7 +1,7 @@
-// The form for a new contact, for an edit of one, and for the correction of an edit that was not applied.
-import { applyEdit } from "../../../../../../clients/javascript/src/copy/edits.js";
+// The form for a new contact, and for an edit of one.
+import { applyEdits } from "../../../../../../clients/javascript/src/copy/edits.js";
 import { uuid } from "../../../../../../clients/javascript/src/util.js";
-import { copy, edit, RejectedEdit } from "../../data.js";
+import { describeRefusal, edit } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { Failure, go, html, IconButton, link, useAction } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
@@ -9,7 +9,7 @@ import { useRef, useState } from "../../vendor/hooks.js";
 import { contactOf, draftOf, ENTRY_PARTS, entryDraft, isBirthday, NAME_PARTS, patchOf } from "./contact_draft.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Contact} Contact */
-/** @typedef {import("../../../../../../clients/javascript/src/client.js").Outcome} Outcome */
+/** @typedef {import("../../../../../../clients/javascript/src/client.js").Refusal} Refusal */
 /** @typedef {import("./contact_draft.js").Draft} Draft */
 
 const LINES = ["nickname", "organization", "department", "title"];
@@ -23,33 +23,22 @@ const LISTS = [
 /** @param {string} name */
 const labelOf = (name) => t.fields[/** @type {"name"} */ (name)];
 
-/** Returns what the form begins with. @param {Contact} [contact] @param {Outcome} [outcome] */
-function begin(contact, outcome) {
-  if (outcome) return draftOf(applyEdit(contact ?? { name: outcome.edit.name }, outcome.edit));
-  return draftOf(contact ?? { phones: [{}], emails: [{}] });
-}
-
-/** @param {{ contact?: Contact, outcome?: Outcome }} properties `outcome` has the edit to correct. */
-export default function ContactForm({ contact: latest, outcome }) {
-  // Somebody else may edit the contact meanwhile. The edit is the difference from the form's first values.
-  const [contact] = useState(latest);
-  const [initial] = useState(() => begin(contact, outcome));
+/** @param {{ contact?: Contact, refusal?: Refusal }} properties */
+export default function ContactForm({ contact: latest, refusal }) {
+  // Somebody else may edit the contact meanwhile. The edit is the difference from what this form has read, or last saved.
+  const [contact, setContact] = useState(latest);
+  const [initial] = useState(() => draftOf(contact ?? { phones: [{}], emails: [{}] }));
   const [draft, setDraft] = useState(/** @type {Draft} */ ({ ...initial, newGroup: "" }));
-  // Later edits of a rejected contact name its key. The key of a deleted contact cannot be used again.
-  const hasKey = outcome?.edit.op === "create" && outcome.status !== "gone";
-  const [key] = useState(() => contact?.id ?? (hasKey ? outcome.edit.key : uuid()));
-  const status = useRef({ isSaved: false, rejected: outcome?.seq });
+  const [key] = useState(() => contact?.id ?? uuid());
+  const isSaved = useRef(false);
   const { run, isRunning, error } = useAction();
   const set = (/** @type {Draft} */ changes) => setDraft((/** @type {Draft} */ old) => ({ ...old, ...changes }));
   const change = () =>
     contact
       ? { collection: "contacts", key, op: "patch", patch: patchOf(contact, withNewGroup(draft)) }
       : { collection: "contacts", key, op: "create", contact: contactOf(withNewGroup(draft)) };
-  useUnsaved(() => {
-    const { isSaved, rejected } = status.current;
-    const isChanged = JSON.stringify(patchOf(contact, withNewGroup(draft))) !== JSON.stringify(patchOf(contact, initial));
-    return !isSaved && isChanged && { edit: change(), read: contact, outcome: outcome ? undefined : rejected };
-  });
+  const isChanged = () => Object.keys(patchOf(contact, withNewGroup(draft))).length > 0;
+  useUnsaved(() => !isSaved.current && isChanged() && { edit: change(), read: contact });
   const save = async (/** @type {HTMLFormElement} */ form) => {
     if (!isBirthday(draft.birthday)) {
       const input = /** @type {HTMLInputElement} */ (form.elements.namedItem("birthday"));
@@ -57,14 +46,13 @@ export default function ContactForm({ contact: latest, outcome }) {
       input.scrollIntoView({ block: "center" });
       throw new Error(t.fields.birthdayWrong);
     }
-    const [saved, { rejected }] = [change(), status.current];
-    if (!saved.patch || Object.keys(saved.patch).length > 0)
-      await edit(saved, contact, rejected).catch((error) => {
-        if (error instanceof RejectedEdit) status.current.rejected = error.seq;
-        throw error;
-      });
-    else if (rejected) await copy?.forget(rejected);
-    status.current.isSaved = true;
+    const saved = change();
+    const refused = isChanged() && (await edit(saved, contact));
+    if (refused) {
+      setContact(applyEdits(contact, [/** @type {any} */ ({ ...saved, version: contact?.version })]));
+      throw new Error(describeRefusal(refused));
+    }
+    isSaved.current = true;
     go("contacts", "id", key);
   };
   const submit = (/** @type {SubmitEvent} */ event) => {
@@ -75,7 +63,7 @@ export default function ContactForm({ contact: latest, outcome }) {
     html`<${Field} name=${name} values=${draft} set=${set} ...${options} />`;
   // Phones show the parts, so a person who corrects the name needs to see them.
   const showsParts = Boolean(contact?.name_parts) && draft.name !== contact?.name;
-  const back = outcome ? link("offline") : contact ? link("contacts", "id", contact.id) : link("contacts");
+  const back = contact ? link("contacts", "id", contact.id) : link("contacts");
   return html`<form class="contact-form" onSubmit=${submit}>
     <h2>${contact?.name ?? t.contacts.add}</h2>
     ${field("name", { required: true, pattern: ".*\\S.*", maxlength: 256, autofocus: true })}
@@ -91,7 +79,7 @@ export default function ContactForm({ contact: latest, outcome }) {
     <div class="columns">${field("birthday", { placeholder: t.fields.birthdayHelp, title: t.fields.birthdayHelp })}</div>
     ${field("note", { rows: 4, maxlength: 65_536 })}
     <div class="sticky stack">
-      <${Failure} error=${error} />
+      <${Failure} error=${error ?? (refusal && describeRefusal(refusal))} />
       <div class="actions">
         <button class="main" disabled=${isRunning}>${t.common.save}</button>
         <a class="button" href=${back}>${t.common.cancel}</a>

@@ -137,7 +137,7 @@ async function editAll(contacts, change) {
       isSent = false;
     }
     for (const { id } of isSent ? [] : part) {
-      await edit({ ...change, collection: "contacts", key: id });
+      await edit({ ...change, collection: "contacts", key: id }, await copy?.get("contacts", id));
       ids.push(id);
     }
   }

@@ -1,11 +1,13 @@
 // The columns of the table: the fields of the schemas, then the other fields of the records.
-import { memberOf } from "../../../../../../clients/javascript/src/copy/edits.js";
+import { memberOf } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
 import { valueAt } from "../../../../../../clients/javascript/src/copy/rows.js";
 import { formatJson } from "../../../../../../clients/javascript/src/util.js";
+import { filesOf, nameOf } from "./files.js";
 import { fieldsOf, propertyOf } from "./schemas.js";
 import { typeOf, write } from "./values.js";
 
-/** @typedef {import("../../../../../../clients/javascript/src/client.js").MapEntry & { errors?: import("./schemas.js").Violation[] }} MapEntry */
+/** @typedef {import("../../../../../../clients/javascript/src/client.js").MapEntry & { errors?: import("./schemas.js").Violation[],
+ *   pending?: import("../../../../../../clients/javascript/src/client.js").PendingStatus }} MapEntry */
 /** @typedef {{ id: string, title: string, chars: number, isNumber?: boolean }} Column */
 
 /** The ids of the two columns that are no fields. */
@@ -29,6 +31,8 @@ export function cellText(value) {
   if (value === undefined) return "";
   const inner = (/** @type {unknown} */ part) => (typeof part === "string" ? part : formatJson(part));
   if (value === null || typeof value !== "object") return inner(value).slice(0, MAX_CELL_CHARS);
+  const files = filesOf(value);
+  if (files.length) return files.map(nameOf).join(", ").slice(0, MAX_CELL_CHARS);
   const entries = Object.entries(value).slice(0, MAX_CELL_CHARS);
   const parts = entries.map(([name, part]) => (Array.isArray(value) ? inner(part) : `${name}: ${inner(part)}`));
   return (parts.join(", ") || write(value)).slice(0, MAX_CELL_CHARS);

@@ -1,12 +1,15 @@
 // The form of one map. It saves all changed fields as one edit, because a schema can require several at once.
-import { isSame, memberOf } from "../../../../../../clients/javascript/src/copy/edits.js";
-import { copy, edit, grapevine, list, mayWrite, RejectedEdit } from "../../data.js";
+import { applyEdits } from "../../../../../../clients/javascript/src/copy/edits.js";
+import { isSame, memberOf } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
+import { edit, grapevine, LIST_WAIT_MS, mayWrite, pendingChange, read } from "../../data.js";
 import { texts } from "../../texts/maps.js";
 import { t } from "../../texts/views.js";
-import { ask, deleteOpenItem, Failure, html, IconButton, useAction, useData } from "../../ui.js";
+import { ask, deleteOpenItem, Failure, go, html, IconButton, useAction, useData } from "../../ui.js";
 import { useUnsaved } from "../../unsaved.js";
 import { useId, useLayoutEffect, useState } from "../../vendor/hooks.js";
+import { Pending } from "../pending.js";
 import { MapConflicts } from "./conflicts.js";
+import { Files, filesOf } from "./files.js";
 import { fieldsOf, formatViolation, pathOf, propertyOf } from "./schemas.js";
 import { difference, parse, write } from "./values.js";
 
@@ -21,19 +24,22 @@ import { difference, parse, write } from "./values.js";
  * @property {boolean} [isSaved] A saved draft stays until the new value arrives.
  */
 
-/** Only a node knows the errors of an edit, so this form waits longer for it than others. */
-const RESULT_WAIT_MS = 30_000;
 const NO_FIELD = { field: "", text: "" };
 
-/** The list has more about a map than its fields, and the shortest key with this prefix is the first. @param {string} key */
+/** Reads a map with its pending change. Rejects if it is unknown whether the map exists. @param {string} key */
 async function readRecord(key) {
-  const { items } = await list(
-    () => grapevine.maps.list({ prefix: key, limit: 1 }),
-    "maps",
-    key,
-    (_, map) => map,
-  );
-  return /** @type {MapEntry | undefined} */ (items.find((item) => item.key === key));
+  const change = await pendingChange("maps", key);
+  const fromNode = async () => {
+    // The list has more about a map than its fields, and the shortest key with this prefix is the first.
+    const { items } = await grapevine.maps.list({ prefix: key, limit: 1 });
+    return applyEdits(
+      items.find((item) => item.key === key),
+      change?.edits ?? [],
+    );
+  };
+  /** @type {MapEntry | undefined} */
+  const map = await read("maps", fromNode, (copy) => copy.get("maps", key), LIST_WAIT_MS);
+  return { map, change };
 }
 
 /** Returns the edit for some drafts, the oldest first. @param {string} key @param {Draft[]} drafts @param {StoredSchema[]} schemas */
@@ -44,23 +50,10 @@ function editOf(key, drafts, schemas) {
   return Object.keys(patch).length > 0 && { edit: { collection: "maps", key, op: "patch", patch }, read: drafts[0].base };
 }
 
-/** Like `edit`, but a refusal by a schema has its `problem`, as for a request. @type {typeof edit} */
-async function send(change, base) {
-  try {
-    await edit(change, base, undefined, RESULT_WAIT_MS);
-  } catch (error) {
-    if (!(error instanceof RejectedEdit)) throw error;
-    const outcome = (await copy?.outcomes())?.find(({ seq }) => seq === error.seq);
-    if (!outcome?.errors?.length) throw error;
-    // The form still has the text, so "This device" need not list the edit.
-    await copy?.forget(error.seq);
-    throw Object.assign(error, { problem: { errors: outcome.errors } });
-  }
-}
-
 /** @param {{ name: string, schemas: StoredSchema[] }} properties */
 export function RecordForm({ name, schemas }) {
-  const { data: map, error, isLoaded, reload } = useData(() => readRecord(name), [name]);
+  const { data, error, reload } = useData(() => readRecord(name), [name]);
+  const { map, change } = data ?? {};
   const { run, isRunning, error: failure } = useAction();
   const [drafts, setDrafts] = useState(/** @type {Draft[]} */ ([]));
   const [added, setAdded] = useState(NO_FIELD);
@@ -73,13 +66,8 @@ export function RecordForm({ name, schemas }) {
     );
     if (needed.length < drafts.length) setDrafts(needed);
   }, [map, drafts]);
-  useLayoutEffect(() => {
-    // After a late refusal, no new value arrives. "This device" has the edit then.
-    const dropSaved = () => setDrafts((old) => old.filter(({ isSaved }) => !isSaved));
-    copy?.addEventListener("failed", dropSaved);
-    return () => copy?.removeEventListener("failed", dropSaved);
-  }, []);
-  if (!isLoaded) return null;
+  // An empty form would look like that of a new record.
+  if (!data) return html`<h2 class="mono">${name}</h2><${Failure} error=${error} />`;
 
   const type = (/** @type {string} */ field, /** @type {string} */ text) =>
     setDrafts((old) => {
@@ -90,7 +78,7 @@ export function RecordForm({ name, schemas }) {
     });
   const save = async (/** @type {Draft[]} */ saved) => {
     const unsaved = editOf(name, saved, schemas);
-    if (unsaved) await send(unsaved.edit, unsaved.read);
+    if (unsaved) await edit(unsaved.edit, unsaved.read);
     setDrafts((old) => old.map((draft) => (saved.includes(draft) ? { ...draft, isSaved: true } : draft)));
     reload();
   };
@@ -107,16 +95,21 @@ export function RecordForm({ name, schemas }) {
   };
   const remove = async () => {
     if (!(await ask(texts.confirmDelete(name), { yes: t.common.delete }))) return;
-    await deleteOpenItem(() => send({ collection: "maps", key: name, op: "delete" }, map).then(discard), "maps");
+    await deleteOpenItem(() => edit({ collection: "maps", key: name, op: "delete" }, map).then(discard), "maps");
+    if ((await pendingChange("maps", name))?.refusal) go("maps", "id", name);
   };
 
   const others = [...Object.keys(map?.fields ?? {}), ...drafts.map(({ field }) => field)].sort();
   const fields = [...new Set([...fieldsOf(schemas), ...others])];
   /** @type {Violation[] | undefined} */
-  const refusal = /** @type {any} */ (failure)?.problem?.errors;
+  const refusal =
+    /** @type {any} */ (failure)?.problem?.errors ?? (change?.refusal?.errors.length ? change.refusal.errors : undefined);
   const errors = refusal ?? map?.errors ?? [];
   // The field of the first error may be out of view.
   const summary = errors.filter((error, index) => (refusal && index === 0) || !fields.includes(pathOf(error)[0]));
+  const violations =
+    errors.length > 0 &&
+    html`${refusal ? texts.refused : texts.invalidHelp} ${summary.map((error) => html`<p>${formatViolation(error)}</p>`)}`;
   const newInput = (/** @type {"field" | "text"} */ part, /** @type {string} */ label) => ({
     value: added[part],
     placeholder: label,
@@ -130,7 +123,7 @@ export function RecordForm({ name, schemas }) {
       ${fields.map(
         (field) => html`<${Field}
           key=${field}
-          ...${{ field, schemas, isRunning }}
+          ...${{ name, field, schemas, isRunning }}
           value=${memberOf(map?.fields, field)}
           draft=${drafts.find((draft) => draft.field === field)}
           errors=${errors.filter((error) => pathOf(error)[0] === field)}
@@ -148,14 +141,9 @@ export function RecordForm({ name, schemas }) {
           <p class="muted">${texts.help}</p>`
       }
       <div class="sticky">
-        <${Failure} error=${!refusal && failure} />
-        ${
-          errors.length > 0 &&
-          html`<div class="failure" role="alert">
-            ${refusal ? texts.refused : texts.invalidHelp}
-            ${summary.map((error) => html`<p>${formatViolation(error)}</p>`)}
-          </div>`
-        }
+        <${Failure} error=${!Object(failure).problem?.errors && failure} />
+        <${Pending} change=${change} children=${refusal && violations} />
+        ${!change?.refusal && violations && html`<div class="failure" role="alert">${violations}</div>`}
         ${
           mayWrite &&
           html`<div class="actions">
@@ -169,10 +157,10 @@ export function RecordForm({ name, schemas }) {
 }
 
 /**
- * @param {{ field: string, value: unknown, draft?: Draft, schemas: StoredSchema[], errors: Violation[], isRunning: boolean,
+ * @param {{ name: string, field: string, value: unknown, draft?: Draft, schemas: StoredSchema[], errors: Violation[], isRunning: boolean,
  *   type: (text: string) => void, add: (by: number) => void, remove: () => void }} properties
  */
-function Field({ field, value, draft, schemas, errors, isRunning, type, add, remove }) {
+function Field({ name, field, value, draft, schemas, errors, isRunning, type, add, remove }) {
   const id = useId();
   const property = propertyOf(schemas, [field]);
   const stored = value === undefined ? "" : write(value, property);
@@ -194,6 +182,7 @@ function Field({ field, value, draft, schemas, errors, isRunning, type, add, rem
     onInput: (/** @type {any} */ event) => type(event.target.value),
   };
   const control = () => {
+    if (!draft && filesOf(value).length) return html`<${Files} id=${id} record=${name} files=${filesOf(value)} />`;
     if (choices && isEditable) {
       const options = new Set([...choices.map((choice) => write(choice, property)), stored, text]);
       return html`<select ...${input}>${[...options].map((option) => html`<option key=${option} value=${option}>${option}</option>`)}</select>`;

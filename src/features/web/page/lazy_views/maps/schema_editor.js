@@ -1,5 +1,5 @@
 // An admin writes the schema of a prefix, and can check the stored maps against it first. Others only read it.
-import { isSame } from "../../../../../../clients/javascript/src/copy/edits.js";
+import { isSame } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
 import { formatJson, readJson } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayManage } from "../../data.js";
 import { texts } from "../../texts/maps.js";

@@ -1,5 +1,5 @@
 // The stored schemas, as far as the page needs them for columns and forms. Only nodes validate.
-import { memberOf } from "../../../../../../clients/javascript/src/copy/edits.js";
+import { memberOf } from "../../../../../../clients/javascript/src/copy/merge_patch.js";
 import { grapevine, userName } from "../../data.js";
 
 /** @typedef {{ prefix: string, schema: any, indexes: { field: string, ready: boolean }[] }} StoredSchema */

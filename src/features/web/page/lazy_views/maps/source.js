@@ -1,7 +1,7 @@
 // The rows of the table and their number: from a node, or from the copy if no node responds.
 import { matches, parseWhere } from "../../../../../../clients/javascript/src/copy/app/where.js";
 import { formatJson, sleep } from "../../../../../../clients/javascript/src/util.js";
-import { read } from "../../data.js";
+import { read, withRefused } from "../../data.js";
 import { useRows } from "../../list.js";
 import { onChange } from "../../ui.js";
 import { useEffect, useMemo, useState } from "../../vendor/hooks.js";
@@ -61,14 +61,16 @@ export function useRecords(query, where, schemas, rules) {
   const readPage = useMemo(() => {
     /** @type {(cursor: string | null) => Promise<Page>} */
     const fromNode = async (cursor) => {
-      if (cache) return { items: sortRecords(await cache.read(), query), next: null };
       const paging = { order, descending: descending || undefined, cursor, limit: cursor ? MORE_ROWS : FIRST_ROWS };
-      return requestPage({ ...selection, ...paging });
+      const page = cache
+        ? { items: sortRecords(await cache.read(), query), next: null }
+        : await requestPage({ ...selection, ...paging });
+      return withRefused("maps", page, cursor, ({ key, fields }) => key.startsWith(prefix) && matches(parseWhere(where), fields));
     };
     /** @type {(copy: import("../../../../../../clients/javascript/src/copy/synced_store.js").SyncedStore) => Promise<Page>} */
     const fromCopy = async (copy) => {
       const conditions = parseWhere(where);
-      const records = (await copy.list("maps", prefix)).map(({ value }) => value);
+      const records = (await copy.list("maps", prefix)).map(({ value, pending }) => ({ ...value, pending }));
       return {
         items: sortRecords(
           records.filter(({ fields }) => matches(conditions, fields)),

@@ -1,4 +1,5 @@
 // Draws records as rows, under headers that sort them.
+import { describeRefusal } from "../../data.js";
 import { List } from "../../list.js";
 import { texts } from "../../texts/maps.js";
 import { t } from "../../texts/views.js";
@@ -67,8 +68,10 @@ function cell(record, { id, isNumber }) {
 }
 
 /** @param {{ record: MapEntry }} properties */
-function Marks({ record: { conflicts, errors = [] } }) {
+function Marks({ record: { conflicts, errors = [], pending } }) {
+  const state = pending?.refusal ? describeRefusal(pending.refusal) : t.contacts.waits;
   const { title } = t.conflicts;
   return html`${conflicts > 0 && html`<b class="mark-conflict" role="img" aria-label=${title} title=${title}><${Icon} name="conflict" /></b>`}
+    ${pending && html`<b class=${pending.refusal ? "mark-invalid" : "muted"} role="img" aria-label=${state} title=${state}>${pending.refusal ? "!" : "…"}</b>`}
     ${errors.length > 0 && html`<b class="mark-invalid" role="img" aria-label=${texts.invalid} title=${errors.map(formatViolation).join("\n")}>!</b>`}`;
 }

@@ -1,15 +1,23 @@
 // Brings the changes of a collection into a local copy. Several tabs may download at once.
 
+import { indexRange } from "../database.js";
+import {
+  deferredKeys,
+  inheritProgress,
+  progressKey,
+  readProgress,
+  storePage,
+} from "../progress.js";
+import { requestDeferred } from "./deferred.js";
 import { requestPage } from "./page_request.js";
-import { deferredKeys, inheritProgress, progressKey, readProgress, storePage } from "./progress.js";
-import { isSuspended } from "./queue.js";
+import { setAside } from "./set_aside.js";
 
-/** @import { ChangesPage } from "../api.js" */
-/** @import { Database } from "./database.js" */
-/** @import { GrapevineError } from "../error.js" */
-/** @import { Grapevine } from "../grapevine.js" */
-/** @import { Progress, Scope } from "./progress.js" */
-/** @import { Change, CopyChange } from "../types.js" */
+/** @import { ChangesPage } from "../../api.js" */
+/** @import { Database } from "../database.js" */
+/** @import { GrapevineError } from "../../error.js" */
+/** @import { Grapevine } from "../../grapevine.js" */
+/** @import { Progress, Scope } from "../progress.js" */
+/** @import { Change, CopyChange } from "../../types.js" */
 
 /** @typedef {{ since?: string, awaited?: string, prefix?: string, list_left?: boolean }} Cursor */
 
@@ -18,7 +26,7 @@ const PAGE_SIZE = 1_000;
 const MAX_DEFERRED = 10_000;
 /** A tab with another filter can make a download repeat this many requests. */
 const MAX_OVERTAKEN_PAGES = 3;
-const TABLES = ["entities", "meta", "edits", "outcomes"];
+const TABLES = ["entities", "meta", "edits", "setAside"];
 
 /**
  * Gets the changes since the last time. Returns false if the collection is too large.
@@ -26,12 +34,11 @@ const TABLES = ["entities", "meta", "edits", "outcomes"];
  * @param {Database} database
  * @param {Scope} scope
  * @param {{ signal: AbortSignal, onChange: (changes?: CopyChange[]) => Promise<void>,
- *   upload: () => Promise<void>, repeat: () => Promise<boolean>,
- *   loadRecovery: import("./synced_store.js").LoadRecovery }} options `upload` sends all edits
- *   that wait. `repeat` sends the merged ones again, and returns true if there are any.
+ *   upload: () => Promise<void>, repeat: () => Promise<boolean> }} options `upload` sends all
+ *   edits that wait. `repeat` sends the merged ones again, and returns true if there are any.
  */
 export async function download(client, database, scope, options) {
-  const { loadRecovery, signal, onChange, upload, repeat } = options;
+  const { signal, onChange, upload, repeat } = options;
   const { collection, prefix, filter } = scope;
   const query = { collection, prefix, where_by_prefix: filter?.json };
   let mayDefer = true;
@@ -50,16 +57,16 @@ export async function download(client, database, scope, options) {
   let prefetched;
   let hasRepeated = false;
   let overtakenPages = 0;
-  /** @type {import("./app/copy_filter.js").OtherFilter[] | undefined} */
+  /** @type {import("../app/copy_filter.js").OtherFilter[] | undefined} */
   let otherFilters;
   for (;;) {
     const progress = await database.read(["meta"], ({ meta }) => inheritProgress(meta, scope));
     const { isComplete, detour, overflow, awaited } = progress;
     const since = positionOf(progress);
     mayDefer = deferredKeys(progress).length < MAX_DEFERRED;
-    const setAside = progress.mayBeLost ? (await loadRecovery()).setAside : undefined;
+    const keepLost = progress.mayBeLost ? setAside : undefined;
     // A record that has left must not look like a lost one.
-    const recovery = filter && setAside && { list_left: true };
+    const recovery = filter && keepLost && { list_left: true };
     // A prefix without keys takes a reading to its end at no cost.
     const cursor = {
       since,
@@ -90,23 +97,23 @@ export async function download(client, database, scope, options) {
     }
     const result = await database.write(TABLES, async (tables) => {
       const { meta, edits } = tables;
-      const [[waiting], lastEdit = "", lastSent = 0] = await Promise.all([
-        edits.list({}, 1),
-        meta.get("lastEdit"),
-        meta.get("lastSent"),
+      const [[waiting], [sent]] = await Promise.all([
+        edits.keys({}, 1),
+        edits.keys(indexRange("state", "sent"), 1),
       ]);
       // Another tab has sent edits, and has no results yet. If the page contains these edits, the
       // copy would apply them a second time.
-      const next = isSuspended(waiting)
-        ? (await edits.list()).find((edit) => !isSuspended(edit))
-        : waiting;
-      if (page?.items.length && next?.seq <= lastSent) return "upload";
+      if (page?.items.length && sent) return "upload";
       // Another tab has stored a newer page, or has cleared the copy.
       if (positionOf(await readProgress(meta, scope)) !== since) return "retry";
       const other = page ? progressWithoutRows(progress, page) : { mayBeLost: !overflow };
       if (!page || other) {
         meta.put(other, progressKey(scope));
-        return other?.overflow && !page?.next && !overflow?.skipsRest ? "too large" : "retry";
+        if (!page) {
+          meta.put(1, "countCursor");
+          return "upload";
+        }
+        return other?.overflow && !page.next && !overflow?.skipsRest ? "too large" : "retry";
       }
       const isOvertaken = await filter?.isOvertaken(tables, scope, page.items, otherFilters);
       if (isOvertaken && overtakenPages++ < MAX_OVERTAKEN_PAGES) return "retry";
@@ -115,16 +122,16 @@ export async function download(client, database, scope, options) {
         response.catch(() => {});
         prefetched = { since: page.token, response };
       }
-      return { waiting, lastEdit, ...(await storePage(tables, scope, progress, page, setAside)) };
+      return { waiting, ...(await storePage(tables, scope, progress, page, keepLost)) };
     });
     if (result === "too large") return false;
     if (result === "upload") await upload();
     if (!page || typeof result === "string") continue;
-    const { fits, values, deferred = [], waiting, lastEdit } = result;
+    const { fits, values, deferred = [], waiting } = result;
     // Without edits that wait, readers can take the values as they are.
     const changes = values?.flatMap((value, index) => {
       const { key } = page.items[index];
-      const current = waiting || filter?.excludes({ key, value }) ? undefined : { value, lastEdit };
+      const current = waiting || filter?.excludes({ key, value }) ? undefined : { value };
       return value === null ? [] : { collection, key, current };
     });
     const hasNewState =
@@ -133,7 +140,6 @@ export async function download(client, database, scope, options) {
     if (fits === false) return false;
     if (!fits || page.next !== null) continue;
     if (!deferred.length) return true;
-    const { requestDeferred } = await loadRecovery();
     const extra = await requestDeferred(client, { query, signal }, page, deferred);
     if (!extra) return true;
     prefetched = { since: page.token, response: Promise.resolve(extra) };

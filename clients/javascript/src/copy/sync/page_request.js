@@ -2,8 +2,8 @@
 
 import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
 
-/** @import { Grapevine } from "../grapevine.js" */
-/** @import { Call } from "../types.js" */
+/** @import { Grapevine } from "../../grapevine.js" */
+/** @import { Call } from "../../types.js" */
 
 /** A value up to this size is never deferred. */
 const SMALL_VALUE_BYTES = 16_000;

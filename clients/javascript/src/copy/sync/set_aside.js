@@ -1,16 +1,16 @@
 // Keeps the rows that the cluster lacks, or has in an older state, for example after a restore.
 //
-// Each becomes an outcome with the edit that would bring it back. Only the application sends that
-// edit, because somebody may have deleted the record on purpose.
+// Each is stored as the edit that would bring it back. Only the application sends that edit, because
+// somebody may have deleted the record on purpose. A counter is never set aside: see `upload.js`.
 
 import { setKeyOf } from "../database.js";
-import { isSame, LISTS } from "../edits.js";
-import { diff, literalFields } from "./patches.js";
+import { LISTS } from "../edits.js";
+import { isObject, isSame, literalFields, memberOf } from "../merge_patch.js";
 
 /** @import { Table } from "../database.js" */
 /** @import { StoredEntity } from "../../types.js" */
 
-const VERSION_FORMAT = 4;
+const VERSION_FORMATS = [4, 5];
 const REPLICA_BYTES = 6;
 /** From this value on, the first byte of an integer says that 2, 4 or 8 bytes follow. */
 const FIRST_LENGTH_MARK = 251;
@@ -28,11 +28,11 @@ const CONTACT_FIELDS = [
 ];
 
 /**
- * @param {Table} outcomes
+ * @param {Table} table
  * @param {StoredEntity} row
  * @param {unknown} [current] The value in the cluster.
  */
-export function setAside(outcomes, { collection, key, value }, current) {
+export function setAside(table, { collection, key, value }, current) {
   const [ours, theirs] = /** @type {{ version?: string, expires_at?: string }[]} */ ([
     value,
     current,
@@ -49,7 +49,7 @@ export function setAside(outcomes, { collection, key, value }, current) {
     // Values that others wrote after the loss must not be replaced without a conflict.
     version: covers(ours.version, theirs?.version) ? theirs.version : undefined,
   };
-  outcomes.put({ edit, status: "set_aside" });
+  table.put({ edit });
 }
 
 /** @param {string} collection @param {any} ours @param {any} theirs */
@@ -72,17 +72,25 @@ function restoringOperation(collection, ours, theirs) {
     }
     case "sets":
       return !theirs && { op: "patch", patch: { add: [ours.member] } };
-    case "counters": {
-      // A counter has no version. Most only rise, so a lower value counts as older.
-      const by = Number(BigInt(ours.value) - BigInt(theirs?.value ?? 0));
-      return (by > 0 || (by < 0 && !theirs)) && { op: "increment", by };
-    }
+    case "counters":
+      return undefined;
     default: {
       if (!theirs) return { op: "create", contact: contactDraft(ours) };
       const patch = diff(patchForm(theirs), patchForm(ours));
       return patch && { op: "patch", patch };
     }
   }
+}
+
+/** Returns the merge patch from `before` to `after`, unless they are equal. @param {object} before @param {object} after @returns {object | undefined} */
+function diff(before, after) {
+  const changes = Object.keys({ ...before, ...after }).flatMap((name) => {
+    const old = memberOf(before, name);
+    const value = memberOf(after, name);
+    if (isSame(old, value)) return [];
+    return [[name, isObject(old) && isObject(value) ? diff(old, value) : (value ?? null)]];
+  });
+  return changes.length ? Object.fromEntries(changes) : undefined;
 }
 
 /** Returns the parts of a contact that an edit can write. @param {Record<string, unknown>} contact */
@@ -123,7 +131,7 @@ function covers(version, other) {
 function lastWrites(version = "") {
   const text = atob(version.replaceAll("-", "+").replaceAll("_", "/"));
   const bytes = Array.from(text, (char) => char.charCodeAt(0));
-  if (bytes.shift() !== VERSION_FORMAT) return undefined;
+  if (!VERSION_FORMATS.includes(bytes.shift() ?? 0)) return undefined;
   const readInteger = () => {
     const first = bytes.shift() ?? 0;
     if (first < FIRST_LENGTH_MARK) return first;

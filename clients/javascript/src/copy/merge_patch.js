@@ -1,0 +1,62 @@
+// JSON values, and the merge patches that change them.
+
+import { formatJson } from "../util.js";
+
+/** @import { Fields } from "../types.js" */
+
+/** @param {unknown} value @returns {value is Record<string, unknown>} */
+export const isObject = (value) =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+/** True for `{ $replace: value }`, which stores the value as a whole. @param {any} value */
+const isReplacement = (value) => isObject(value) && Object.keys(value).join() === "$replace";
+/** True if a patch merges it by members. @param {unknown} value @returns {value is Fields} */
+export const hasMembers = (value) => isObject(value) && !isReplacement(value);
+/** @param {unknown} value @returns {unknown} */
+export const literal = (value) => (isReplacement(value) ? memberOf(value, "$replace") : value);
+/** @param {unknown} object @param {string} name */
+export const memberOf = (object, name) =>
+  isObject(object) && Object.hasOwn(object, name) ? object[name] : undefined;
+
+/**
+ * Compares JSON values. A node may have changed the order of members.
+ * @param {unknown} one
+ * @param {unknown} other
+ * @returns {boolean}
+ */
+export function isSame(one, other) {
+  if (Array.isArray(one) && Array.isArray(other))
+    return one.length === other.length && one.every((item, index) => isSame(item, other[index]));
+  if (!isObject(one) || !isObject(other)) return formatJson(one) === formatJson(other);
+  return Object.keys({ ...one, ...other }).every((name) =>
+    isSame(memberOf(one, name), memberOf(other, name)),
+  );
+}
+
+/**
+ * Returns `value` after a merge patch (RFC 7396).
+ * @param {unknown} value
+ * @param {unknown} patch
+ * @returns {unknown}
+ */
+export function mergePatch(value, patch) {
+  return hasMembers(patch) ? mergeMembers(value, patch) : literal(patch);
+}
+
+/** At the top of a map, `$replace` is a name. @param {unknown} value @param {Fields} [patch] */
+export function mergeMembers(value, patch = {}) {
+  const fields = new Map(Object.entries(isObject(value) ? value : {}));
+  for (const [name, change] of Object.entries(patch)) {
+    if (change === null) fields.delete(name);
+    else fields.set(name, mergePatch(fields.get(name), change));
+  }
+  return Object.fromEntries(fields);
+}
+
+/** Returns the fields of a `put` that stores `fields` as they are. @param {object} fields @returns {Fields} */
+export function literalFields(fields) {
+  const entries = Object.entries(fields).map(([name, value]) => [
+    name,
+    isReplacement(value) ? { $replace: value } : value,
+  ]);
+  return Object.fromEntries(entries);
+}

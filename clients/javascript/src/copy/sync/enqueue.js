@@ -1,0 +1,130 @@
+// Adds an edit or a group to the queue, with its id, its time, and the version that was read.
+
+import { GrapevineError } from "../../error.js";
+import { uuid } from "../../util.js";
+import { entityOf, rowKey } from "../database.js";
+import { applyEdits, baseOf, createdPaths, editIds, isRemoval } from "../edits.js";
+import { entityEdits, groupBy, isCount, MAX_EDITS, requestBytes } from "../queue.js";
+import { rowWriter } from "../rows.js";
+import { splitByVersion, wholeVersion } from "../versions.js";
+import { joinEdit, storeJoined } from "./join.js";
+
+/** @import { Table } from "../database.js" */
+/** @import { Edit, PendingEdit, ReadValue } from "../../types.js" */
+
+/**
+ * @typedef {object} NewEdit
+ * @property {Edit} edit It has passed `checkEdit`.
+ * @property {ReadValue} [read] The entity as the person saw it.
+ * @property {boolean} [mustBeNew] If true, the copy must not have the entity.
+ */
+/**
+ * @typedef {object} EnqueueOptions
+ * @property {(edit: Edit) => boolean} isCopied
+ * @property {(edit: Edit) => boolean} isFiltered True if the copy may lack a record that exists.
+ * @property {boolean} keepsRead
+ * @property {number} maxEditBytes
+ * @property {boolean} isDelayed
+ */
+
+/**
+ * Returns by how many edits the queue has grown; nothing if refused edits may have changed.
+ * @param {Record<string, Table>} tables
+ * @param {NewEdit[]} given
+ * @param {EnqueueOptions} options
+ */
+export async function enqueue({ entities, edits: queue, meta }, given, options) {
+  const { isCopied, isFiltered, keepsRead, maxEditBytes, isDelayed } = options;
+  const group = given.length > 1 ? uuid() : undefined;
+  const targets = [...groupBy(given, ({ edit }) => entityOf(edit)).values()];
+  const hasQueue = !group || (await queue.lastKey());
+  // A counter or a set can have very many edits, so they are read only if they can be joined.
+  const canJoin = (/** @type {Edit} */ edit) =>
+    isCount(edit) ? !group : edit.collection !== "sets" || isRemoval(edit);
+  const [newId, clockOffsetMs = 0, rows, queued] = await Promise.all([
+    editIds(meta),
+    meta.get("clockOffset"),
+    Promise.all(targets.map(([{ edit }]) => entities.get([edit.collection, rowKey(edit)]))),
+    Promise.all(
+      targets.map(([{ edit }]) => (hasQueue && canJoin(edit) ? entityEdits(queue, edit) : [])),
+    ),
+  ]);
+  const now = new Date();
+  const added = [];
+  let growth = 0;
+  for (const [index, newEdits] of targets.entries()) {
+    const row = rows[index];
+    let edits = queued[index];
+    for (const { edit, read, mustBeNew } of newEdits) {
+      const { collection, key } = edit;
+      const current = read ?? applyEdits(row?.value, edits);
+      if (mustBeNew && current)
+        throw new GrapevineError(`the record ${key} exists; change it with a form`, {
+          kind: "conflict",
+        });
+      // Without a row, the copy could not show the edit.
+      if (read?.version && !row && keepsRead && !isCopied(edit))
+        (await rowWriter({ entities, meta }))({ collection, key, value: read });
+      const isKnown = mustBeNew || row?.round || (isCopied(edit) && !isFiltered(edit));
+      for (const part of partsOf(edit, read, current, isKnown)) {
+        const pending = /** @type {PendingEdit} */ ({
+          ...part,
+          id: newId(),
+          at: now.toISOString(),
+          state: isDelayed ? "delayed" : "waiting",
+          group,
+          isNew: !row && !current && !edits.length && collection !== "sets",
+          ...(edit.patch && !part.creates && isFiltered(edit) && { needsRow: true }),
+          // Only times order the values of a key, so a slow request must not make this one later.
+          ...(collection === "kv" && { not_after: now.getTime() + clockOffsetMs }),
+        });
+        added.push(pending);
+        edits = joinEdit(edits, pending);
+      }
+    }
+    storeJoined(queue, queued[index], edits, newId);
+    growth += edits.length - queued[index].length;
+  }
+  checkSize(added, maxEditBytes);
+  return queued.flat().some(({ refusal }) => refusal) ? undefined : growth;
+}
+
+/**
+ * Adds what the person had seen to an edit. Fields with different versions need an edit each.
+ * @param {Edit} edit
+ * @param {ReadValue} [read]
+ * @param {ReadValue} [current] Without `read`, it is the entity in the copy.
+ * @param {boolean} [isKnown] False if the map may have more than the copy knows.
+ * @returns {(Edit & Partial<PendingEdit>)[]}
+ */
+export function partsOf(edit, read, current = read, isKnown = true) {
+  const { collection, op, patch = {} } = edit;
+  const isMap = collection === "maps";
+  const name = collection === "contacts" ? current?.name : undefined;
+  // These edits hide no value that could be a conflict.
+  if (op === "delete" || (!isMap && collection !== "contacts"))
+    return [{ ...edit, name, version: current?.version }];
+  if (op !== "patch") return [{ ...edit, name, version: wholeVersion(read ?? {}) }];
+  // A form that has removed the last field creates its record again, so it lists no paths.
+  const hasShape = read ? Object.keys(read.fields ?? {}).length > 0 : isKnown;
+  return splitByVersion(patch, read ?? {}, isMap ? Infinity : 1).map(([version, patch]) =>
+    isMap
+      ? {
+          ...edit,
+          version,
+          patch,
+          creates: hasShape ? createdPaths(current?.fields, patch) : undefined,
+        }
+      : { ...edit, version, patch, name, base: baseOf(current, patch) },
+  );
+}
+
+/** @param {PendingEdit[]} edits @param {number} maxBytes */
+function checkSize(edits, maxBytes) {
+  if (edits.length > MAX_EDITS) throw new RangeError(`a batch has at most ${MAX_EDITS} edits`);
+  const bytes = requestBytes(edits);
+  if (bytes > maxBytes)
+    throw new RangeError(
+      `this edit or batch has ${bytes} bytes, and a node accepts ${maxBytes}: use a file for large data`,
+    );
+}

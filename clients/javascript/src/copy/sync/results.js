@@ -1,0 +1,158 @@
+// Stores the results of a request. A merged edit moves into its row, and a refused one stays.
+
+import { entityOf, rowKey } from "../database.js";
+import { applyEdits, editIds } from "../edits.js";
+import { isSame } from "../merge_patch.js";
+import { entityEdits, fitting, groupBy, isCount, isMerged, orderKey, unitsOf } from "../queue.js";
+import { rowWriter } from "../rows.js";
+import { joinEdit, storeJoined } from "./join.js";
+
+/** @import { MergeResult } from "../../api.js" */
+/** @import { Table } from "../database.js" */
+/** @import { PendingEdit, Refusal } from "../../types.js" */
+
+/** @typedef {Omit<MergeResult, "id"> & { isRepeat?: boolean }} Result `isRepeat` follows a lost response. */
+/** @typedef {{ edit: PendingEdit, result: Result }} EditResult */
+
+/** Merged edits are retained for this time, up to this number and about this many bytes. */
+const MAX_RECENT_MS = 86_400_000;
+const MAX_RECENT = 500;
+const MAX_RECENT_BYTES = 250_000;
+/** A row cannot tell which counts a cluster has lost. So merged counts are retained for longer. */
+const MAX_COUNT_AGE_MS = 30 * 86_400_000;
+const MAX_COUNTS = 100_000;
+/** The refusals that a repeat cannot change. @type {Record<string, string>} */
+const FINAL_REASONS = {
+  lost: "somebody has stored a later value",
+  gone: "the contact does not exist",
+  too_old: "the change is older than the deletions that the nodes remember",
+};
+
+/** @param {PendingEdit} count */
+export const isExpired = ({ at }) => Date.now() - Date.parse(at) > MAX_COUNT_AGE_MS;
+
+/**
+ * @param {Result} result
+ * @param {PendingEdit[]} unit The edits that the node has judged together.
+ * @returns {Refusal}
+ */
+function refusalOf({ status, why = FINAL_REASONS[status] ?? status, errors = [] }, unit) {
+  const [prefix = "", number = 1] = /^edit (\d+) of the group: /.exec(why) ?? [];
+  return {
+    kind: /** @type {Refusal["kind"]} */ (status),
+    reason: why.slice(prefix.length),
+    key: (unit[Number(number) - 1] ?? unit[0]).key,
+    errors,
+    mayHaveArrived: unit.some(({ mayHaveArrived }) => mayHaveArrived),
+  };
+}
+
+/**
+ * @param {Record<string, Table>} tables
+ * @param {EditResult[]} results
+ */
+export async function storeResults(tables, results) {
+  const { edits: queue } = tables;
+  /** @type {(PendingEdit | undefined)[]} */
+  const stored = await Promise.all(results.map(({ edit }) => queue.get(edit.seq)));
+  const units = groupBy(
+    results.map(({ edit }) => edit),
+    ({ group, id }) => group ?? id,
+  );
+  const lastResults = new Map(results.map(({ edit, result }) => [orderKey(edit), result]));
+  const merged = [];
+  const refused = [];
+  for (const [index, { edit, result }] of results.entries()) {
+    const current = stored[index];
+    // Another tab has sent it too, or the person has discarded it.
+    if (current?.id !== edit.id) continue;
+    if (isMerged(result)) merged.push({ edit, result });
+    // An edit that has lost no longer matters if a later one has replaced it.
+    if (isMerged(result) || isMerged(lastResults.get(orderKey(edit)) ?? result)) {
+      queue.delete(edit.seq);
+      continue;
+    }
+    queue.put({
+      ...current,
+      state: result.status in FINAL_REASONS ? "failed" : "refused",
+      refusal: refusalOf(result, units.get(edit.group ?? edit.id) ?? [edit]),
+      mayHaveArrived: current.mayHaveArrived || edit.mayHaveArrived,
+    });
+    if (!isCount(edit)) refused.push(edit);
+  }
+  // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
+  if (!(await queue.lastKey())) queue.clear();
+  await storeRows(tables, merged);
+  await retain(
+    tables,
+    merged.map(({ edit }) => edit),
+  );
+  if (refused.length) await joinRefused(tables, refused);
+}
+
+/** @param {Record<string, Table>} tables @param {EditResult[]} merged */
+async function storeRows({ entities, meta }, merged) {
+  // Downloads go on after a refusal, so the row may already contain an edit that had arrived.
+  const missing = merged.filter(({ edit, result }) => !edit.refusal || result.status === "applied");
+  const targets = [...groupBy(missing, ({ edit }) => entityOf(edit)).values()];
+  const rows = await Promise.all(
+    targets.map(([{ edit }]) => entities.get([edit.collection, rowKey(edit)])),
+  );
+  const putRow = await rowWriter({ entities, meta });
+  for (const [index, results] of targets.entries()) {
+    const edits = results.map(
+      ({ edit: { refusal, ...edit }, result: { version = edit.version } }) =>
+        edit.op === "patch" && edit.collection !== "sets" ? edit : { ...edit, version },
+    );
+    const { collection } = edits[0];
+    const key = rowKey(edits[0]);
+    // The node may only lack the record. The next download compares the clocks.
+    const isDeleted = results.at(-1)?.result.deleted && !rows[index]?.clock;
+    const value = isDeleted ? undefined : applyEdits(rows[index]?.value, edits);
+    if (value) putRow({ ...rows[index], collection, key, value });
+    else entities.delete([collection, key]);
+  }
+}
+
+/** Retains merged edits for a node that lacks them. @param {Record<string, Table>} tables @param {PendingEdit[]} merged */
+async function retain({ meta, counts }, merged) {
+  const mergedMs = Date.now();
+  const recent = [
+    ...(await readRecent(meta)),
+    ...merged.map(({ refusal, ...edit }) => ({ ...edit, mergedMs })),
+  ];
+  meta.put(fitting(unitsOf(recent.reverse()), MAX_RECENT_BYTES, MAX_RECENT).reverse(), "recent");
+  const added = merged.filter(isCount);
+  if (added.length === 0) return;
+  for (const { id, at, collection, key, op, by } of added)
+    counts.put({ id, at, collection, key, op, by });
+  const lastSeq = Number(await counts.lastKey());
+  for (const count of await counts.list({}, 2 * added.length))
+    if (isExpired(count) || count.seq <= lastSeq - MAX_COUNTS) counts.delete(count.seq);
+}
+
+/**
+ * The person may have corrected an edit while it had no response. Then the change gets a new try.
+ * @param {Record<string, Table>} tables
+ * @param {PendingEdit[]} refused
+ */
+async function joinRefused({ edits: queue, meta }, refused) {
+  const newId = await editIds(meta);
+  const reads = [...groupBy(refused, entityOf).values()].map(([edit]) => entityEdits(queue, edit));
+  for (const edits of await Promise.all(reads)) {
+    if (edits.some(({ state }) => state === "sent" || state === "failed")) continue;
+    const joined = edits.reduce(joinEdit, []);
+    if (isSame(edits, joined)) continue;
+    storeJoined(queue, edits, joined, newId);
+    const last = (await entityEdits(queue, edits[0])).at(-1);
+    if (last) queue.put({ ...last, state: "waiting", refusal: undefined });
+  }
+}
+
+/** Returns the last merged edits, the oldest first. @param {Table} meta */
+export async function readRecent(meta) {
+  /** @type {PendingEdit[]} */
+  const recent = (await meta.get("recent")) ?? [];
+  const oldestMs = Date.now() - MAX_RECENT_MS;
+  return recent.filter(({ mergedMs = 0 }) => mergedMs > oldestMs);
+}

@@ -1,0 +1,390 @@
+// Sends the edits of a local copy.
+//
+// After a reload or a lost session, the copy may reach a node that lacks its last merged edits. So
+// `meta` retains them under "recent", and the copy sends them again when a node needs them.
+
+import { isFromFirewall } from "../../error.js";
+import { entityOf, indexRange } from "../database.js";
+import { editIds, isRemoval, requestForm } from "../edits.js";
+import {
+  changesOf,
+  fitting,
+  isCount,
+  isMerged,
+  judgesResult,
+  MAX_EDITS,
+  readChanges,
+  readDue,
+  requestBytes,
+  stepsOf,
+  unitsOf,
+} from "../queue.js";
+import { withNewId } from "./join.js";
+import { isExpired, readRecent, storeResults } from "./results.js";
+import { INITIAL_BYTES, TransferSize } from "./transfer_size.js";
+
+/** @import { Database, Table } from "../database.js" */
+/** @import { GrapevineError } from "../../error.js" */
+/** @import { Grapevine } from "../../grapevine.js" */
+/** @import { EditResult, Result } from "./results.js" */
+/** @import { PendingEdit } from "../../types.js" */
+
+/** A smaller request does not fail because of its size. */
+const MIN_BLOCKED_BYTES = 16_000;
+/** The pause after a refusal grows with the size of the edits, to spare a metered link. */
+const MIN_PAUSE_MS = 2_000;
+const MAX_PAUSE_MS = 600_000;
+const RETRY_BYTES_PER_MS = 20;
+
+export class Uploader {
+  #client;
+  #database;
+  #signal;
+  #maxEditBytes;
+  #size = new TransferSize();
+  /** The time of the next try of the refused changes, as `performance.now()`. */
+  #retryAt = 0;
+  #isDelayOver = true;
+
+  /**
+   * @param {Grapevine} client
+   * @param {Database} database
+   * @param {AbortSignal} signal
+   * @param {number} maxEditBytes
+   */
+  constructor(client, database, signal, maxEditBytes) {
+    this.#client = client;
+    this.#database = database;
+    this.#signal = signal;
+    this.#maxEditBytes = maxEditBytes;
+  }
+
+  /** Rejects if no node responds. */
+  async #ping() {
+    await this.#client.request("GET", "/healthz", { signal: this.#signal }).catch((error) => {
+      // A proxy may respond to this path itself, or forward only `/v1`.
+      if (!isFromFirewall(error)) throw error;
+      return this.#mergeNothing();
+    });
+  }
+
+  /**
+   * Throws `error`, unless a node responds and only `batch` seems unable to reach it: the batch is
+   * too large for the line, or a firewall dislikes it.
+   * @param {unknown} error
+   * @param {PendingEdit[]} batch
+   */
+  async #requireBlocked(error, batch) {
+    const { kind } = /** @type {GrapevineError} */ (error);
+    const bytes = requestBytes(batch);
+    if (kind !== "unreachable" || (!isFromFirewall(error) && bytes < MIN_BLOCKED_BYTES))
+      throw error;
+    this.#size.shrink(bytes);
+    await this.#mergeNothing();
+  }
+
+  /** Rejects if no request for a merge reaches a node. */
+  async #mergeNothing() {
+    await this.#merge([]).catch((cause) => {
+      if (!isRefusal(cause)) throw cause;
+    });
+  }
+
+  /** Lets the next upload try the refused changes again. */
+  endPause() {
+    this.#retryAt = 0;
+  }
+
+  /** Lets the next upload send the delayed edits. */
+  endDelay() {
+    this.#isDelayOver = true;
+  }
+
+  /**
+   * Sends the changes that wait. Refused ones come last, if their pause is over.
+   * @param {boolean} isOnline
+   * @param {(results: EditResult[]) => Promise<void>} onSent Is called after each request.
+   */
+  async sendAll(isOnline, onSent) {
+    await this.#repeatCounts();
+    if (this.#isDelayOver) {
+      this.#isDelayOver = false;
+      await this.#resume("delayed");
+    }
+    const refused = await this.#database.read(["edits"], ({ edits }) =>
+      edits.keys(indexRange("state", "refused"), 1),
+    );
+    let shouldRetry = refused.length > 0 && performance.now() >= this.#retryAt;
+    await this.#sendDue(isOnline, (results) => {
+      // A deletion makes space in the quota.
+      shouldRetry ||= results.some(({ edit, result }) => isMerged(result) && isRemoval(edit));
+      return onSent(results);
+    });
+    if (!shouldRetry) return;
+    this.endPause();
+    await this.#resume("refused");
+    await this.#sendDue(isOnline, onSent);
+  }
+
+  /** Makes the edits of a state due. @param {PendingEdit["state"]} state */
+  async #resume(state) {
+    await this.#database.write(
+      ["edits"],
+      async ({ edits }) => {
+        for (const edit of await edits.list(indexRange("state", state)))
+          edits.put({ ...edit, state: "waiting" });
+      },
+      "relaxed",
+    );
+  }
+
+  /** @param {boolean} isOnline @param {(results: EditResult[]) => Promise<void>} onSent */
+  async #sendDue(isOnline, onSent) {
+    const first = await this.#database.read(["edits"], ({ edits }) =>
+      readDue(edits, MIN_BLOCKED_BYTES),
+    );
+    if (first.length === 0) return;
+    // An edit that was sent cannot be joined any more, even if the request has failed.
+    if (!isOnline || requestBytes(first) >= MIN_BLOCKED_BYTES) await this.#ping();
+    for (let results = await this.#send(); results; results = await this.#send())
+      await onSent(results);
+    this.#size.grow(0, false);
+  }
+
+  /** Makes one request, unless no edit is due. @returns {Promise<EditResult[] | undefined>} */
+  async #send() {
+    const { batch, rests, recent } = await this.#database.write(["edits", "meta"], (tables) =>
+      takeBatch(tables, this.#size.bytes, this.#maxEditBytes),
+    );
+    if (batch.length === 0) return undefined;
+    /** @type {Result[]} */
+    let responses;
+    try {
+      const start = performance.now();
+      responses = await this.#mergeAfter(recent, batch);
+      // A small request says nothing about the speed of the line.
+      this.#size.grow(performance.now() - start, requestBytes(batch) > INITIAL_BYTES / 2);
+    } catch (error) {
+      if (isRefusal(error)) this.#size.shrink(requestBytes(batch));
+      else await this.#requireBlocked(error, batch);
+      // One change must not hold up the others.
+      if (unitsOf(batch).length > 1) return this.#send();
+      const { message: why, mayHaveHappened } = /** @type {GrapevineError} */ (error);
+      const status = isRefusal(error) ? "rejected" : "blocked";
+      responses = batch.map(() => ({
+        status,
+        why,
+        isRepeat: mayHaveHappened || !isRefusal(error),
+      }));
+    }
+    this.#signal.throwIfAborted();
+    const results = responses.flatMap((result, index) => {
+      const edit = { ...batch[index], ...(result.isRepeat && { mayHaveArrived: true }) };
+      const rest = (!isMerged(result) && rests.get(edit.seq)) || [];
+      return [edit, ...rest].map((edit) => ({ edit, result }));
+    });
+    await this.#database.write(["entities", "edits", "counts", "meta"], (tables) =>
+      storeResults(tables, results),
+    );
+    const refused = batch.filter((_, index) => !isMerged(responses[index]));
+    if (refused.length) {
+      const now = performance.now();
+      const retryAt =
+        Math.max(this.#retryAt, now + MIN_PAUSE_MS) + requestBytes(refused) / RETRY_BYTES_PER_MS;
+      this.#retryAt = Math.min(retryAt, now + MAX_PAUSE_MS);
+    }
+    return results;
+  }
+
+  /** Sends the retained counts again after the cluster has lost writes. A node skips those it has. */
+  async #repeatCounts() {
+    for (;;) {
+      const { cursor, next } = await this.#database.read(
+        ["meta", "counts"],
+        async ({ meta, counts }) => {
+          const cursor = await meta.get("countCursor");
+          return { cursor, next: cursor ? await counts.list({ from: cursor }, MAX_EDITS) : [] };
+        },
+      );
+      if (!cursor) return;
+      await this.#repeat(
+        next.filter((count) => !isExpired(count)),
+        0,
+      );
+      await this.#database.write(["meta"], ({ meta }) =>
+        meta.put(next.length ? next.at(-1).seq + 1 : 0, "countCursor"),
+      );
+    }
+  }
+
+  /**
+   * Sends the merged edits again that no download has followed. Otherwise the next download could
+   * come from a node without them, and bring back older values. Returns true if any are retained.
+   * @param {boolean} [all] Also sends those that a download has followed.
+   */
+  async repeatMerged(all) {
+    const [downloaded, recent] = await this.#database.read(["meta"], ({ meta }) =>
+      Promise.all([meta.get("downloaded"), readRecent(meta)]),
+    );
+    await this.#repeat(recent, all ? 0 : recent.findIndex(({ id }) => id === downloaded) + 1);
+    return recent.length > 0;
+  }
+
+  /** @param {PendingEdit[]} recent @param {number} first The index of the first edit to send. */
+  async #repeat(recent, first) {
+    for (let start = first; start < recent.length; ) {
+      const batch = fitting(unitsOf(recent.slice(start)), this.#size.bytes);
+      try {
+        await this.#mergeAfter(recent.slice(0, start), batch);
+      } catch (error) {
+        if (!isRefusal(error)) {
+          await this.#requireBlocked(error, batch);
+          if (unitsOf(batch).length > 1) continue;
+        }
+      }
+      start += batch.length;
+    }
+  }
+
+  /** Records that the positions of the copy include all merged edits. */
+  async noteDownload() {
+    await this.#database.write(
+      ["meta"],
+      async ({ meta }) => {
+        const last = (await readRecent(meta)).at(-1)?.id;
+        if (!last) meta.delete("recent");
+        else if (last !== (await meta.get("downloaded"))) meta.put(last, "downloaded");
+      },
+      "relaxed",
+    );
+  }
+
+  /**
+   * Merges `batch` on a node that has the `recent` edits of the same entities.
+   * @param {PendingEdit[]} recent
+   * @param {PendingEdit[]} batch
+   */
+  async #mergeAfter(recent, batch) {
+    const lastIds = new Map(recent.map((edit) => [entityOf(edit), edit.id]));
+    const chained = batch.map((edit) => {
+      const follows = isCount(edit) ? undefined : lastIds.get(entityOf(edit));
+      if (follows) lastIds.set(entityOf(edit), edit.id);
+      return { ...edit, follows };
+    });
+    const results = await this.#merge(chained);
+    const behind = batch.filter((_, index) => results[index].status === "behind");
+    if (behind.length === 0) return results;
+    let missing = changesOf([...recent, ...behind])
+      .filter((change) => behind.includes(change[change.length - 1]))
+      .flat()
+      .filter((edit) => !behind.includes(edit));
+    const all = [...missing, ...behind];
+    if (missing.length && fitting(unitsOf(all), INITIAL_BYTES).length < all.length) {
+      // A needless conflict is better than a stall.
+      await this.#merge(missing).catch((error) => this.#requireBlocked(error, missing));
+      missing = [];
+    }
+    const rest = (await this.#merge([...missing, ...behind])).slice(missing.length);
+    return results.map((result) =>
+      result.status === "behind" ? { ...result, ...rest.shift() } : result,
+    );
+  }
+
+  /** Returns the result of each edit. @param {PendingEdit[]} batch @returns {Promise<Result[]>} */
+  async #merge(batch) {
+    const edits = batch.map(requestForm);
+    let attempts = 0;
+    let sent = new Date();
+    const json = {
+      // Each attempt reads the clock. A node would take an old `now` for a slow clock, and give the
+      // edits a later time than they have.
+      get now() {
+        attempts++;
+        sent = new Date();
+        return sent.toISOString();
+      },
+      edits,
+    };
+    const call = { json, repeatable: true, signal: this.#signal };
+    /** @type {{ now: string, results: Result[] }} */
+    const { now, results } = await this.#client.request("POST", "/v1/merge", call);
+    this.#signal.throwIfAborted();
+    // The node has read its clock at some time between the request and the response.
+    const [min, max] = [Date.now(), sent.getTime()].map((ms) => Date.parse(now) - ms);
+    await this.#database.write(
+      ["meta"],
+      async ({ meta }) => {
+        const offsetMs = (await meta.get("clockOffset")) ?? 0;
+        if (offsetMs < min || offsetMs > max) meta.put(offsetMs < min ? min : max, "clockOffset");
+      },
+      "relaxed",
+    );
+    return attempts > 1 ? results.map((result) => ({ ...result, isRepeat: true })) : results;
+  }
+}
+
+/**
+ * Marks the edits of the next request as sent. Each change becomes one group.
+ *
+ * A large change crosses the line in parts. If a schema or a quota refuses a part, the rest may
+ * correct it, so the next try has as much as a node accepts. If that fails too, the rest shares the
+ * refusal: `rests` has it, by the `seq` of the edit before it.
+ * @param {Record<string, Table>} tables
+ * @param {number} lineBytes
+ * @param {number} maxBytes
+ */
+async function takeBatch({ edits: queue, meta }, lineBytes, maxBytes) {
+  const changes = await readChanges(queue, await readDue(queue, lineBytes));
+  /** @type {Map<number, PendingEdit[]>} */
+  const rests = new Map();
+  const parts = changes.map((change) => {
+    const { refusal } = change[0];
+    const steps = stepsOf(change);
+    // A node may have the edits without a response. They must not share the refusal of later ones.
+    const sent = refusal ? 0 : steps.findIndex(([{ state }]) => state !== "sent");
+    const part = fitting(
+      sent > 0 ? steps.slice(0, sent) : steps,
+      refusal && judgesResult(refusal) ? maxBytes : lineBytes,
+    );
+    if (refusal) rests.set(part[part.length - 1].seq, change.slice(part.length));
+    return part;
+  });
+  const count = fitting(parts, lineBytes).length;
+  const newId = await editIds(meta);
+  /** @type {PendingEdit[]} */
+  const batch = [];
+  for (const part of parts) {
+    if (batch.length === count) break;
+    const edits = withNewTime(part, newId).map((edit) => {
+      const mayHaveArrived = edit.mayHaveArrived || edit.state === "sent";
+      queue.put({ ...edit, state: "sent", mayHaveArrived });
+      return { ...edit, mayHaveArrived };
+    });
+    batch.push(...edits.map((edit) => ({ ...edit, group: edits[1] && edits[0].id })));
+  }
+  return { batch, rests, recent: count ? await readRecent(meta) : [] };
+}
+
+/**
+ * A change that was refused for its time is due only if the person wants it now. But a count that
+ * may have arrived keeps its time, because the nodes may have forgotten its id.
+ * @param {PendingEdit[]} edits
+ * @param {() => string} newId
+ * @returns {PendingEdit[]}
+ */
+function withNewTime(edits, newId) {
+  const isOld = edits.some(
+    ({ refusal }) => refusal?.kind === "too_old" || refusal?.kind === "lost",
+  );
+  if (!isOld || edits.some(({ state }) => state === "sent")) return edits;
+  const at = new Date().toISOString();
+  return edits.map(({ not_after, ...edit }) =>
+    isCount(edit) && edit.mayHaveArrived ? edit : { ...withNewId(edit, newId), at },
+  );
+}
+
+/** True if a node will never accept the request. @param {unknown} error */
+function isRefusal(error) {
+  const { status, field } = /** @type {GrapevineError} */ (error);
+  return [400, 403, 413, 422].includes(status) && field !== "Origin";
+}

@@ -1,0 +1,25 @@
+// The state of a record that has a change which no node has stored.
+import { discard } from "../../../../../clients/javascript/src/copy/sync/pending.js";
+// A form must be able to save, even if the network ends right after it has loaded.
+import "../../../../../clients/javascript/src/copy/sync/index.js";
+import { copy, describeRefusal } from "../data.js";
+import { t } from "../texts/views.js";
+import { ask, html } from "../ui.js";
+
+/** @param {{ change?: import("../data.js").PendingChange, children?: unknown }} properties `children` can replace the reason. */
+export function Pending({ change, children }) {
+  if (!change) return null;
+  if (!change.refusal) return html`<p class="note">${t.contacts.waits}</p>`;
+  return html`<div class="failure" role="alert">
+    ${children || describeRefusal(change.refusal)} <${Discard} drop=${(/** @type {any} */ tables) => discard(tables, change)} />
+  </div>`;
+}
+
+/** @param {{ drop: (tables: any) => unknown }} properties */
+export function Discard({ drop }) {
+  const confirm = async () => {
+    if (await ask(t.offline.confirmDiscard(1), { help: t.offline.confirmDiscardHelp, yes: t.common.discard }))
+      await copy?.changeQueue(drop);
+  };
+  return html`<button type="button" onClick=${confirm}>${t.common.discard}</button>`;
+}
