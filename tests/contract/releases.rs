@@ -16,6 +16,8 @@ use std::{
 
 use flate2::read::GzDecoder;
 use grapevine_contacts::SCHEMA;
+use grapevine_crdt::raw::HiddenValues;
+use grapevine_model::{EntityVersion, short_hash};
 use grapevine_secret::Secrets;
 use grapevine_store::{
     bundle::{FileKeys, restore},
@@ -61,6 +63,21 @@ struct Check {
     lacks: Vec<String>,
     /// Backups and bundles do not have this data.
     needs_directory: bool,
+}
+
+/// Since 0.6.0, the last 8 digits of a conflict's id are a hash of the visible value.
+fn convert_conflict_ids(check: &mut Check) {
+    let page = check
+        .json
+        .as_mut()
+        .filter(|_| check.path.ends_with("/conflicts"));
+    let conflicts = page.and_then(|page| page["items"].as_array_mut());
+    for conflict in conflicts.into_iter().flatten() {
+        let visible = conflict["shown"]["value"].to_string();
+        let hash = format!("{:032x}", short_hash(visible.as_bytes()));
+        let id = conflict["id"].as_str().expect("a conflict has an id");
+        conflict["id"] = [&id[..24], &hash[24..]].concat().into();
+    }
 }
 
 /// A clock that runs from a time in the past.
@@ -132,7 +149,11 @@ impl Fixture {
         let read = |release: PathBuf| {
             let folder = release.join(kind);
             let json = fs::read(folder.join("checks.json")).expect("the file exists");
-            let recording: Recording = serde_json::from_slice(&json).expect("the file is valid");
+            let mut recording: Recording =
+                serde_json::from_slice(&json).expect("the file is valid");
+            if release.ends_with("0.5.0") {
+                recording.checks.iter_mut().for_each(convert_conflict_ids);
+            }
             let secret = fs::read_to_string(release.join("secret")).expect("the file exists");
             Self {
                 secrets: Secrets::parse(&secret).expect("the secret is valid"),
@@ -210,6 +231,12 @@ fn includes(actual: &Value, expected: &Value) -> bool {
         (Value::Array(actual), Value::Array(expected)) => {
             let mut pairs = actual.iter().zip(expected);
             actual.len() == expected.len() && pairs.all(|(left, right)| includes(left, right))
+        }
+        // A version of 0.5.0 has no field for the hidden values.
+        (Value::String(actual), Value::String(expected)) if actual != expected => {
+            EntityVersion::from_text(actual).is_ok_and(|version| {
+                version.with_hidden(HiddenValues::default()).to_text() == *expected
+            })
         }
         _ => actual == expected,
     }
