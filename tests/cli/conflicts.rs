@@ -48,6 +48,7 @@ async fn the_words_in_the_list_of_conflicts_are_enough_to_resolve_them() {
     let ambiguous = run_on(&node, &["contacts", "choose", "Ada Byron", "title"]);
     assert!(String::from_utf8_lossy(&ambiguous.stderr).contains("several conflicts"));
     text_of(&node, &["contacts", "choose", "Ada Byron", "Poet"]);
+    text_of(&node, &["contacts", "dismiss", "Ada Byron", "Analyst"]);
     text_of(&node, &["contacts", "choose", "Ada Byron", "phone"]);
     let ada = json_of(&node, &["contacts", "dismiss", "Ada Byron"]).remove(0);
     assert_eq!(ada["title"], "Poet");

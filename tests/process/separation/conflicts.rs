@@ -10,7 +10,7 @@ use crate::support::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_split_all_nodes_list_the_same_conflicts_and_one_choice_settles_them() {
+async fn after_a_split_all_nodes_list_the_same_conflicts_and_a_choice_settles_one() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let nodes = joined(directory.path(), &["ann", "bob", "cat"]).await;
     let first = &clients(&nodes)[0];
@@ -101,8 +101,10 @@ async fn after_a_split_all_nodes_list_the_same_conflicts_and_one_choice_settles_
         let contact = node.contact(&id).await.expect("the contact exists");
         assert_eq!(
             (&contact["note"], &contact["conflicts"]),
-            (&json!("note 0"), &json!(1))
+            (&json!("note 0"), &json!(2))
         );
     }
-    same_bytes(&clients, &of_contact).await;
+    let left = same_bytes(&clients, &of_contact).await;
+    let left: Value = serde_json::from_slice(&left).expect("JSON");
+    assert_eq!(left["items"][0]["value"], "note 1");
 }

@@ -65,14 +65,13 @@ impl OfflineEdit {
         earlier.chain(duplicates).flat_map(dots)
     }
 
-    /// Returns true if the client had read or made the write `dot`, even if its cells are replaced.
+    /// Returns the writes that the client had read or made, even if their cells are replaced.
     #[must_use]
-    pub fn has_observed(&self, dot: Dot, context: MergeContext<'_>) -> bool {
-        let observation = self.observation(context.own);
-        observation.covers(dot)
-            || self
-                .traced_writes(context.entity, &observation)
-                .any(|own| own == dot)
+    pub fn observed_writes(&self, context: MergeContext<'_>) -> Observation {
+        let mut observation = self.observation(context.own);
+        let traced: Vec<_> = self.traced_writes(context.entity, &observation).collect();
+        observation.extend(traced);
+        observation
     }
 
     /// Returns the values that were conflicts when the client read the entity, with their

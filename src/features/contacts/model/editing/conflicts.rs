@@ -12,6 +12,8 @@
 //! Resolving a conflict is an edit of the field that has seen all of its cells. The other conflicts
 //! of the field stay: see `moved_conflicts`.
 
+use std::collections::BTreeMap;
+
 use grapevine_crdt::raw::{
     Cell, Dot, Entity, FieldCell, HiddenValues, LwwMapView, Timestamp, Value,
 };
@@ -83,9 +85,14 @@ pub(crate) fn lost_values(entity: &Entity) -> Vec<LostValue> {
         }
     }
     found.extend(moved_conflicts::read_all(entity).map(|(value, _)| value));
+    let mut winners = BTreeMap::new();
     found.retain(|value| {
-        let winner = visible_version(entity, &entries, value);
-        winner.is_none_or(|winner| winner.value != json_value(&value.attribute, &value.bytes))
+        let winner = winners.entry(value.attribute.clone()).or_insert_with(|| {
+            visible_version(entity, &entries, value).filter(|winner| !winner.value.is_null())
+        });
+        winner
+            .as_ref()
+            .is_none_or(|winner| winner.value != json_value(&value.attribute, &value.bytes))
     });
     found.sort_by_key(LostValue::position);
     found.dedup_by_key(|value| value.position());

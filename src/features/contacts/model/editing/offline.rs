@@ -1,6 +1,6 @@
 //! Edits of contacts that clients made offline.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
@@ -201,9 +201,8 @@ impl OfflineOperation for Operation {
             let (mut cells, outcome) =
                 patch.decide(offline, context.own, edit.at_ms, (dot, region));
             let hidden = edit.hidden_values(context, || hidden_values(&lost_values(entity)));
-            complete_edit(entity, &mut cells, &hidden, &|dot| {
-                edit.has_observed(dot, context)
-            });
+            let observed = LazyCell::new(|| edit.observed_writes(context));
+            complete_edit(entity, &mut cells, &hidden, &|dot| observed.covers(dot));
             (cells, outcome)
         };
         match self {
