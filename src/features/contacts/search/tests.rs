@@ -16,7 +16,7 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{MemoryRows, Rows, State, StoreError, WriteBatch, read_entity};
-use proptest::{prelude::*, test_runner::FileFailurePersistence};
+use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
@@ -215,10 +215,68 @@ fn query() -> impl Strategy<Value = String> {
     proptest::collection::vec(beginning, 1..4).prop_map(|words| words.join(" "))
 }
 
+fn check_search(steps: &[(usize, Option<Person>)], text: &str, limit: usize, group: Option<usize>) {
+    let mut book = Book::default();
+    book.write_all(steps);
+    let query = ContactQuery::read(text).expect("the query is valid");
+    let group = group.map(|group| WORDS[group]);
+    let all = book.all();
+    let in_group = |terms: &ContactTerms| group.is_none_or(|group| terms.groups.contains(group));
+    let expected: BTreeSet<&String> = all
+        .iter()
+        .filter(|(_, terms)| in_group(terms) && query.finds(terms).is_some())
+        .map(|(id, _)| id)
+        .collect();
+    let found = found(&mut book, &query, group, limit, |_| ());
+    assert_eq!(found.len(), expected.len(), "{found:?} {expected:?}");
+    assert_eq!(found.iter().collect::<BTreeSet<_>>(), expected);
+    if let [words] = query.readings()
+        && let [word] = words.as_slice()
+    {
+        let mut ranked = found.clone();
+        ranked.sort_by_key(|id| (rank(&all[id], word), id.clone()));
+        assert_eq!(found, ranked);
+    } else {
+        let reading = |id: &String| query.finds(&all[id]);
+        let in_name = |id: &String| {
+            let words = &query.readings()[reading(id).expect("search found the contact")];
+            let names = &all[id].name_words;
+            words
+                .iter()
+                .all(|word| names.iter().any(|name| name.starts_with(word.as_str())))
+        };
+        // A reading of one word has only one leg.
+        let leg = |id: &String| {
+            let reading = reading(id).expect("search found the contact");
+            (reading, query.readings()[reading].len() > 1 && !in_name(id))
+        };
+        let legs: Vec<_> = found.iter().map(leg).collect();
+        assert!(legs.is_sorted(), "{legs:?}");
+    }
+}
+
+#[test]
+fn search_orders_the_contacts_of_a_query_with_two_numbers() {
+    let person = |name, email| {
+        Some(Person {
+            name: vec![name],
+            organization: None,
+            group: None,
+            phone: None,
+            email,
+        })
+    };
+    check_search(
+        &[(0, person(0, Some(8))), (1, person(9, None))],
+        "20 020",
+        1,
+        None,
+    );
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         max_shrink_iters: 500,
-        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("regressions"))),
         ..ProptestConfig::default()
     })]
 
@@ -246,38 +304,7 @@ proptest! {
     fn search_finds_the_same_contacts_as_reading_all_of_them(
         steps in people(), text in query(), limit in 1..9_usize, group in proptest::option::of(0..WORDS.len())
     ) {
-        let mut book = Book::default();
-        book.write_all(&steps);
-        let query = ContactQuery::read(&text).expect("the query is valid");
-        let group = group.map(|group| WORDS[group]);
-        let all = book.all();
-        let in_group = |terms: &ContactTerms| group.is_none_or(|group| terms.groups.contains(group));
-        let expected: BTreeSet<&String> = all.iter()
-            .filter(|(_, terms)| in_group(terms) && query.finds(terms).is_some())
-            .map(|(id, _)| id)
-            .collect();
-        let found = found(&mut book, &query, group, limit, |_| ());
-        prop_assert_eq!(found.len(), expected.len(), "{:?} {:?}", found, expected);
-        prop_assert_eq!(found.iter().collect::<BTreeSet<_>>(), expected);
-        if let [words] = query.readings() && let [word] = words.as_slice() {
-            let mut ranked = found.clone();
-            ranked.sort_by_key(|id| (rank(&all[id], word), id.clone()));
-            prop_assert_eq!(found, ranked);
-        } else {
-            let reading = |id: &String| query.finds(&all[id]);
-            let in_name = |id: &String| {
-                let words = &query.readings()[reading(id).expect("search found the contact")];
-                let names = &all[id].name_words;
-                words.iter().all(|word| names.iter().any(|name| name.starts_with(word.as_str())))
-            };
-            // A reading of one word has only one leg.
-            let leg = |id: &String| {
-                let reading = reading(id).expect("search found the contact");
-                (reading, query.readings()[reading].len() > 1 && !in_name(id))
-            };
-            let legs: Vec<_> = found.iter().map(leg).collect();
-            prop_assert!(legs.is_sorted(), "{:?}", legs);
-        }
+        check_search(&steps, &text, limit, group);
     }
 
     #[test]

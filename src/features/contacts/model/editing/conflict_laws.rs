@@ -150,6 +150,45 @@ fn written(replica: usize, seq: u64) -> WriteStamp<'static> {
     )
 }
 
+fn check_unseen_values(steps: Vec<Step>) {
+    let (entities, writes) = run(steps);
+    let all = entities
+        .iter()
+        .fold(Entity::default(), |all, entity| merged(&all, entity));
+    let cells: Vec<&FieldCell> = writes.iter().flatten().collect();
+    let listed = conflicts(&all);
+    for cell in &cells {
+        let Some(name) = cell.field.attribute().filter(|name| !is_bookkeeping(name)) else {
+            continue;
+        };
+        let seen = cells
+            .iter()
+            .any(|other| other.field == cell.field && other.cell.seen.covers(cell.cell.dot));
+        let winner = all
+            .field(&cell.field)
+            .expect("the field was written")
+            .winner();
+        let same = winner.value == cell.cell.value;
+        let deleted = cell.cell.value == Value::Tombstone;
+        if seen || same || deleted || !all.is_visible() {
+            continue;
+        }
+        let value_is_listed = listed.iter().any(|conflict| {
+            conflict.lost.replica == cell.cell.dot.replica
+                && conflict.lost.at == cell.cell.rank.time()
+                && name.starts_with(&conflict.field)
+        });
+        // A phone with another position in the list, but the same content, is no conflict.
+        assert!(value_is_listed || name.starts_with("phones/"), "{cell:?}");
+    }
+}
+
+#[test]
+fn a_note_is_shown_or_listed_although_another_node_has_removed_an_equal_one() {
+    let put = |node, note: Option<&str>| Step::Put(node, json!({"name": "Ada", "note": note}));
+    check_unseen_values(vec![put(2, Some("a")), put(2, None), put(0, Some("a"))]);
+}
+
 proptest! {
     #[test]
     fn the_list_of_conflicts_does_not_depend_on_the_order_of_delivery(
@@ -182,31 +221,7 @@ proptest! {
     /// Computed from the writes alone, not from the merged fields.
     #[test]
     fn a_value_that_no_later_writer_saw_is_shown_or_listed(steps in vec(step(), 1..40)) {
-        let (entities, writes) = run(steps);
-        let all = entities.iter().fold(Entity::default(), |all, entity| merged(&all, entity));
-        let cells: Vec<&FieldCell> = writes.iter().flatten().collect();
-        let listed = conflicts(&all);
-        for cell in &cells {
-            let Some(name) = cell.field.attribute().filter(|name| !is_bookkeeping(name)) else {
-                continue;
-            };
-            let seen = cells.iter().any(|other| {
-                other.field == cell.field && other.cell.seen.covers(cell.cell.dot)
-            });
-            let winner = all.field(&cell.field).expect("the field was written").winner();
-            let same = winner.value == cell.cell.value;
-            let deleted = cell.cell.value == Value::Tombstone;
-            if seen || same || deleted || !all.is_visible() {
-                continue;
-            }
-            let value_is_listed = listed.iter().any(|conflict| {
-                conflict.lost.replica == cell.cell.dot.replica
-                    && conflict.lost.at == cell.cell.rank.time()
-                    && name.starts_with(&conflict.field)
-            });
-            // A phone with another position in the list, but the same content, is no conflict.
-            prop_assert!(value_is_listed || name.starts_with("phones/"), "{cell:?}");
-        }
+        check_unseen_values(steps);
     }
 
     #[test]

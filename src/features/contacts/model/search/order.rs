@@ -389,16 +389,30 @@ mod tests {
         }
     }
 
+    fn check_other_languages(text: &str) {
+        let root = key(0, text);
+        let own = own_languages(text);
+        for language in (0..CHINESE).filter(|index| !own.contains(index)) {
+            assert_eq!(
+                key(language + 1, text),
+                root,
+                "{}",
+                LANGUAGES[language].codes[0]
+            );
+        }
+    }
+
+    #[test]
+    fn a_digraph_with_an_accent_has_the_same_key_in_other_languages() {
+        check_other_languages("tý");
+    }
+
     proptest! {
         #[test]
         fn a_text_without_special_letters_has_the_same_key_in_all_languages(
             text in "[A-Za-zÀ-ɏ' -]{0,12}|[a-zA-Z]{2,8}"
         ) {
-            let root = key(0, &text);
-            let own = own_languages(&text);
-            for language in (0..CHINESE).filter(|index| !own.contains(index)) {
-                prop_assert_eq!(&key(language + 1, &text), &root, "{}", LANGUAGES[language].codes[0]);
-            }
+            check_other_languages(&text);
         }
     }
 }

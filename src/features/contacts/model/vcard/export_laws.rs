@@ -496,6 +496,21 @@ fn line() -> impl Strategy<Value = String> {
     (prop::sample::select(heads), value).prop_map(|(head, value)| format!("{head}:{value}\r\n"))
 }
 
+fn check_card(version: &str, lines: &str) {
+    let text = format!("BEGIN:VCARD\r\nVERSION:{version}\r\nFN:x\r\n{lines}END:VCARD\r\n");
+    for card in cards(text.as_bytes()) {
+        check(&card.identity.id, &imported(&card));
+    }
+}
+
+#[test]
+fn a_card_with_two_names_is_unchanged_after_export_and_import() {
+    check_card(
+        "2.1",
+        "N;SORT-AS=\"a,b\":\r\nN:data:image/png;base64,iVBORw0KGgo=\r\n",
+    );
+}
+
 proptest! {
     #[test]
     fn a_contact_is_unchanged_after_export_and_import(contact in contact()) {
@@ -507,9 +522,6 @@ proptest! {
         version in prop::sample::select(vec!["2.1", "3.0", "4.0"]),
         lines in vec(line(), 0..12),
     ) {
-        let text = format!("BEGIN:VCARD\r\nVERSION:{version}\r\nFN:x\r\n{}END:VCARD\r\n", lines.concat());
-        for card in cards(text.as_bytes()) {
-            check(&card.identity.id, &imported(&card));
-        }
+        check_card(version, &lines.concat());
     }
 }

@@ -103,6 +103,40 @@ fn run(start: Entity, steps: Vec<Step>, takes_turns: bool) -> (Entity, Vec<Edit>
     (all, edits)
 }
 
+fn check_unsettled_edits(steps: Vec<Step>) {
+    let (all, edits) = run(base(), steps, false);
+    let visible = read(&all)["addresses"].clone();
+    let mut offered = visible.as_array().expect("a list").clone();
+    offered.extend(
+        conflicts(&all)
+            .into_iter()
+            .map(|conflict| conflict.lost.value),
+    );
+    for (index, edit) in edits.iter().enumerate() {
+        let is_settled = edits.iter().any(|later| later.settled.contains(&index));
+        let is_offered = offered.iter().any(|entry| entry[edit.part] == edit.text);
+        assert!(
+            is_settled || is_offered,
+            "{} is not in {offered:?}",
+            edit.text
+        );
+    }
+    assert_eq!(&read(&aged(&all))["addresses"], &visible);
+}
+
+#[test]
+fn uploads_of_an_old_copy_between_patches_lose_no_edit() {
+    check_unsettled_edits(vec![
+        Step::Patch(1, 2),
+        Step::Upload(1, 1, false),
+        Step::Patch(1, 1),
+        Step::Patch(0, 2),
+        Step::Merge(0, 1),
+        Step::Upload(1, 0, false),
+        Step::Patch(2, 3),
+    ]);
+}
+
 proptest! {
     #[test]
     fn each_part_shows_its_last_edit(steps in steps()) {
@@ -119,15 +153,6 @@ proptest! {
 
     #[test]
     fn an_edit_that_nobody_has_settled_is_shown_or_listed(steps in steps()) {
-        let (all, edits) = run(base(), steps, false);
-        let visible = read(&all)["addresses"].clone();
-        let mut offered = visible.as_array().expect("a list").clone();
-        offered.extend(conflicts(&all).into_iter().map(|conflict| conflict.lost.value));
-        for (index, edit) in edits.iter().enumerate() {
-            let is_settled = edits.iter().any(|later| later.settled.contains(&index));
-            let is_offered = offered.iter().any(|entry| entry[edit.part] == edit.text);
-            prop_assert!(is_settled || is_offered, "{} is not in {offered:?}", edit.text);
-        }
-        prop_assert_eq!(&read(&aged(&all))["addresses"], &visible);
+        check_unsettled_edits(steps);
     }
 }
