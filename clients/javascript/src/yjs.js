@@ -158,6 +158,10 @@ export class YjsProvider extends EventTarget {
     this.#segments = segments.filter(
       (segment) => known.has(segment) || applySegment(this.#doc, segment, this),
     );
+    // Yjs parks an update that comes early. If that update has gaps, as a compacted one can, Yjs may
+    // miss the arrival of what it waits for. So the parked updates get another try.
+    const parked = this.#doc.store.pendingStructs;
+    if (parked) Y.applyUpdateV2(this.#doc, parked.update, this);
     this.dispatchEvent(new Event("state"));
     // A reader may lack the right to write. After an error, the next writer compacts.
     if (this.#mayCompact && this.#copy.state.isOnline && !this.refusal)

@@ -75,6 +75,24 @@ test("devices and tabs compact at once, and lose nothing of each other or of an 
   assert.deepEqual(await notes.conflicts(), []);
 });
 
+test("a text is complete although a compacted segment has a gap, and comes first", async (t) => {
+  const doc = new Y.Doc();
+  /** @type {Uint8Array[]} */
+  const updates = [];
+  doc.on("update", (update) => updates.push(update));
+  for (const [index, writer] of [1, 2, 1, 1].entries()) {
+    doc.clientID = writer;
+    doc.getText().insert(index, String(index));
+  }
+  const prefix = `${uuid()}/`;
+  const { client, copy, text } = await openText(t, prefix);
+  for (const update of [Y.mergeUpdates([updates[1], updates[3]]), updates[0], updates[2]]) {
+    await client.maps.put(prefix + uuid(), { 1: Buffer.from(update).toString("base64") });
+    await copy.sync();
+  }
+  await until(() => String(text) === "0123", "the text is complete");
+});
+
 test("a refused text stays with its reason, and a record of another kind does no harm", async (t) => {
   t.mock.method(console, "error", () => {});
   const prefix = `${uuid()}/`;
