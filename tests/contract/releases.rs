@@ -63,6 +63,9 @@ struct Check {
     lacks: Vec<String>,
     /// Backups and bundles do not have this data.
     needs_directory: bool,
+    /// A version of 0.5.0 does not name the hidden values.
+    #[serde(skip)]
+    has_old_versions: bool,
 }
 
 /// Since 0.6.0, the last 8 digits of a conflict's id are a hash of the visible value.
@@ -77,6 +80,22 @@ fn convert_conflict_ids(check: &mut Check) {
         let hash = format!("{:032x}", short_hash(visible.as_bytes()));
         let id = conflict["id"].as_str().expect("a conflict has an id");
         conflict["id"] = [&id[..24], &hash[24..]].concat().into();
+    }
+}
+
+fn remove_hidden_values(json: &mut Value) {
+    if let Some(Ok(version)) = json["version"].as_str().map(EntityVersion::from_text)
+        && version != version.clone().with_hidden(HiddenValues::default())
+    {
+        json["version"] = version
+            .with_hidden(HiddenValues::default())
+            .to_text()
+            .into();
+    }
+    match json {
+        Value::Object(members) => members.values_mut().for_each(remove_hidden_values),
+        Value::Array(items) => items.iter_mut().for_each(remove_hidden_values),
+        _ => {}
     }
 }
 
@@ -152,7 +171,10 @@ impl Fixture {
             let mut recording: Recording =
                 serde_json::from_slice(&json).expect("the file is valid");
             if release.ends_with("0.5.0") {
-                recording.checks.iter_mut().for_each(convert_conflict_ids);
+                for check in &mut recording.checks {
+                    convert_conflict_ids(check);
+                    check.has_old_versions = true;
+                }
             }
             let secret = fs::read_to_string(release.join("secret")).expect("the file exists");
             Self {
@@ -213,7 +235,10 @@ impl Check {
         let response = response.expect("the node responds");
         let status = response.status();
         let text = response.text().await.expect("the response is complete");
-        let actual = serde_json::from_str(&text).unwrap_or_default();
+        let mut actual = serde_json::from_str(&text).unwrap_or_default();
+        if self.has_old_versions {
+            remove_hidden_values(&mut actual);
+        }
         let is_expected = status == self.status
             && self.json.iter().all(|json| includes(&actual, json))
             && self.contains.iter().all(|part| text.contains(part))
@@ -231,12 +256,6 @@ fn includes(actual: &Value, expected: &Value) -> bool {
         (Value::Array(actual), Value::Array(expected)) => {
             let mut pairs = actual.iter().zip(expected);
             actual.len() == expected.len() && pairs.all(|(left, right)| includes(left, right))
-        }
-        // A version of 0.5.0 has no field for the hidden values.
-        (Value::String(actual), Value::String(expected)) if actual != expected => {
-            EntityVersion::from_text(actual).is_ok_and(|version| {
-                version.with_hidden(HiddenValues::default()).to_text() == *expected
-            })
         }
         _ => actual == expected,
     }

@@ -350,6 +350,7 @@ impl Cluster {
                 arrival_ms: now_ms,
                 now_ms,
                 observed,
+                read: EventSet::new(),
                 hidden: Vec::new(),
                 offline: None,
             });
@@ -406,7 +407,8 @@ impl Cluster {
             return;
         };
         let own = NAMES.map(|_| Arc::default());
-        let has_version = !client.observed.is_empty();
+        let read = client.observed.clone();
+        let has_version = !read.is_empty();
         let mut has_removed_last_field = false;
         for (at_ms, operation) in client.edits {
             // "Limits" in `docs/reference/merging.md`: such a patch does not say that its map was
@@ -469,6 +471,7 @@ impl Cluster {
                 arrival_ms: self.now_ms + CLOCK_OFFSETS_MS[index],
                 now_ms: at_ms,
                 observed: client.observed.clone(),
+                read: read.clone(),
                 hidden: client.hidden.clone(),
                 offline: Some((node.known.clone(), has_version)),
             };

@@ -114,6 +114,23 @@ fn a_put_removes_the_hidden_values_of_a_record_that_was_created_twice() {
     }
 }
 
+#[test]
+fn a_field_that_is_removed_and_typed_again_does_not_expire_with_another_generation() {
+    let steps = [
+        run(0, Patch(PATCHES[10])),
+        run(1, Set("note")),
+        run(0, Expire(SHORT_MS)),
+        Step::Sync,
+        Step::EditOffline(
+            0,
+            true,
+            vec![Patch(PATCHES[4]), PatchCreatingAll(PATCHES[0])],
+        ),
+        Step::Merge(0),
+    ];
+    check_random_history(DataType::Map, &steps);
+}
+
 proptest! {
     #[test]
     fn random_histories_match_the_model(steps in vec(random_step(&[]), 0..60)) {

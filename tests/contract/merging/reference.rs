@@ -89,6 +89,8 @@ pub(super) struct Event {
     /// The writer's clock.
     pub(super) now_ms: u64,
     pub(super) observed: EventSet,
+    /// The part of `observed` that an offline client has read. The rest is its own edits.
+    pub(super) read: EventSet,
     /// The conflicts that an offline client had when it read.
     pub(super) hidden: Vec<HiddenValue>,
     /// For an offline edit: the events of the node that merged it, and whether it had a version.
@@ -229,11 +231,23 @@ impl History {
         };
         let exists = self.exists(view, now_ms);
         let live = self.live(view, now_ms).into_iter().filter(|_| exists);
-        let generations: EventSet = live.map(|write| write.generation).collect();
+        // A patch expires with the map that was read, whichever fields its client has removed.
+        let has_map = self.data_type == DataType::Map && self.exists(view, 0);
+        let read = |now_ms| {
+            let applies = has_map && self.exists(&event.read, now_ms);
+            self.live(&event.read, now_ms)
+                .into_iter()
+                .filter(move |_| applies)
+        };
+        let generations: EventSet = live
+            .chain(read(now_ms))
+            .map(|write| write.generation)
+            .collect();
         // Rule 6.
         let stored = self
             .live(view, 0)
             .into_iter()
+            .chain(read(0))
             .filter(|write| write.kind != Kind::Map)
             .map(|write| write.generation);
         let latest = stored.max_by_key(|generation| {
