@@ -190,3 +190,20 @@ export function ifFound(response) {
     throw error;
   });
 }
+
+/** These types cannot run a script. */
+const PASSIVE_TYPE = /^((image|audio|video)\/[\w.-]+|application\/pdf|text\/plain)(;[^,]*)?$/;
+
+/**
+ * Returns a URL for content from anybody. A `blob:` URL has the origin of the application. So a
+ * stranger's HTML or SVG could read the user's token when it is opened in a tab. A `data:` URL has
+ * no origin.
+ * @param {Blob} blob
+ */
+export async function safeUrl(blob) {
+  if (blob.type.startsWith("image/svg+xml"))
+    return `data:image/svg+xml,${encodeURIComponent(await blob.text())}`;
+  // The codecs of a recording are a list with commas, and a browser needs none of them.
+  const type = [blob.type, blob.type.split(";")[0]].find((text) => PASSIVE_TYPE.test(text));
+  return URL.createObjectURL(blob.slice(0, blob.size, type ?? "application/octet-stream"));
+}

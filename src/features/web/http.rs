@@ -68,10 +68,10 @@ const NOT_PRELOADED: [&str; 11] = [
 ];
 
 /// Scripts and styles come from this node alone, and nothing runs that is written in the HTML. The
-/// page may ask other nodes, to go on when this one fails. `blob:` is for photos, which need an
-/// access token.
+/// page may ask other nodes, to go on when this one fails. `blob:` and `data:` are for photos,
+/// which need an access token.
 const POLICY: HeaderValue = HeaderValue::from_static(
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self' http: https:; \
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob: data:; connect-src 'self' http: https:; \
      worker-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
      require-trusted-types-for 'script'; trusted-types grapevine",
 );

@@ -5,7 +5,7 @@ import { applyEdits } from "../../../../clients/javascript/src/copy/edits.js";
 import { SyncedStore } from "../../../../clients/javascript/src/copy/synced_store.js";
 import { GrapevineError } from "../../../../clients/javascript/src/error.js";
 import { Grapevine } from "../../../../clients/javascript/src/grapevine.js";
-import { sleep } from "../../../../clients/javascript/src/util.js";
+import { safeUrl, sleep } from "../../../../clients/javascript/src/util.js";
 import { language, t } from "./texts.js";
 
 /** @typedef {import("../../../../clients/javascript/src/client.js").Contact} Contact */
@@ -456,9 +456,10 @@ export function list(fetchPage, collection, prefix, show, cursor) {
 }
 
 /** Saves what comes from a node as a file. @param {Blob} blob @param {string} name */
-export function saveFile(blob, name) {
+export async function saveFile(blob, name) {
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(blob);
+  // Without its type, an SVG keeps its exact bytes.
+  link.href = await safeUrl(blob.slice());
   link.download = name;
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);

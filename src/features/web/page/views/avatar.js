@@ -1,4 +1,5 @@
 // The photo of a contact, or its initials.
+import { safeUrl } from "../../../../../clients/javascript/src/util.js";
 import { grapevine } from "../data.js";
 import { html } from "../ui.js";
 import { useEffect, useState } from "../vendor/hooks.js";
@@ -40,7 +41,7 @@ export function Avatar({ contact: { id, name, photo, updated_at }, alt = "" }) {
       const blob = photos.get(key) ?? (await grapevine.contacts.photo(id));
       photos.set(key, blob);
       if (photos.size > MAX_PHOTOS) photos.delete([...photos.keys()][0]);
-      if (isCurrent) setImage({ id, url: URL.createObjectURL(blob) });
+      if (isCurrent) setImage({ id, url: await safeUrl(blob) });
     };
     if (photos.has(key)) load();
     else queue.add(load);

@@ -1,5 +1,6 @@
 // The view of users and quotas.
 import assert from "node:assert/strict";
+import { createHash, randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Grapevine } from "../../../../../clients/javascript/src/client.js";
 import { Cluster } from "../../../../../clients/javascript/tests/cluster.js";
@@ -34,4 +35,32 @@ test("an admin sets a quota, blocks a user and purges a prefix", async (t) => {
   await page.getByText("Deleted items: 1").waitFor();
   assert.deepEqual((await admin.kv.list()).items, []);
   assert.deepEqual(errors, []);
+});
+
+test("a stranger's picture cannot read the admin's token, even in a tab of its own", async (t) => {
+  const [cluster, browser] = await Promise.all([Cluster.start(1), startBrowser()]);
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  const [{ url }] = cluster.nodes;
+  const admin = new Grapevine({ nodes: url });
+  admin.token = (await admin.tokens.createFirst()).token;
+  const script = "<script>document.documentElement.id = localStorage.token</script>";
+  const svg = `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">${script}</svg>`;
+  const type = "image/svg+xml";
+  const file = `evil/~files/${randomUUID()}`;
+  const sha256 = createHash("sha256").update(svg).digest("hex");
+  for (const key of ["evil.svg", `${file}/000000`]) await admin.kv.put(key, svg, { type });
+  await admin.maps.put("evil", { photo: { file, size: svg.length, type, sha256 } });
+  await admin.contacts.put("evil", { name: "Eve" });
+  await admin.contacts.setPhoto("evil", new Blob([svg], { type }));
+
+  const { page, context, show } = await visit(browser, url, { token: admin.token });
+  for (const view of ["keys/id/evil.svg", "maps/id/evil", "contacts/id/evil"]) {
+    await show(view);
+    const image = page.locator("main img").last();
+    await image.evaluate((element) => /** @type {HTMLImageElement} */ (element).decode());
+    const tab = await context.newPage();
+    await tab.goto(String(await image.getAttribute("src")));
+    assert.deepEqual(await tab.evaluate(() => [document.documentElement.id, origin]), ["", "null"], view);
+    await tab.close();
+  }
 });

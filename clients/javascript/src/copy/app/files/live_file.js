@@ -1,28 +1,13 @@
 // One file for a user interface: its state, and its content as a `Blob` and a URL.
 
+import { safeUrl } from "../../../util.js";
 import { Live } from "../live.js";
-import { BINARY_TYPE } from "./attachment.js";
 
 /** @import { Session } from "../session.js" */
 /** @import { Attachment, FileStatus } from "../../../types.js" */
 
-/** These types cannot run a script. */
-const PASSIVE_TYPE = /^((image|audio|video)\/[\w.-]+|application\/pdf|text\/plain)(;[^,]*)?$/;
 /** @type {FileStatus} */
 const INITIAL = { state: "on_its_way", transferredBytes: 0 };
-
-/**
- * A `blob:` URL has the origin of the application. So a teammate's HTML or SVG could read the
- * user's data when it is opened in a tab. A `data:` URL has no origin.
- * @param {Blob} blob
- */
-async function safeUrl(blob) {
-  if (blob.type.startsWith("image/svg+xml"))
-    return `data:image/svg+xml,${encodeURIComponent(await blob.text())}`;
-  // The codecs of a recording are a list with commas, and a browser needs none of them.
-  const type = [blob.type, blob.type.split(";")[0]].find((text) => PASSIVE_TYPE.test(text));
-  return URL.createObjectURL(blob.slice(0, blob.size, type ?? BINARY_TYPE));
-}
 
 /**
  * Calls `set` with each new status. Returns the function that ends this.

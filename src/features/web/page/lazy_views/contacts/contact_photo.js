@@ -1,4 +1,5 @@
 // The photo at the top of a contact, and how a person changes it.
+import { safeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, mayWrite } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { html, Icon, IconButton } from "../../ui.js";
@@ -31,7 +32,7 @@ export function Photo({ contact, run, changed }) {
 /** Scales a photo down, because a contact takes no large one. @param {File} file @returns {Promise<Blob>} */
 async function smaller(file) {
   // Unlike `createImageBitmap`, an image element reads SVG too.
-  const image = Object.assign(new Image(), { src: URL.createObjectURL(file) });
+  const image = Object.assign(new Image(), { src: await safeUrl(file) });
   const refuse = () => Promise.reject(new Error(t.contacts.noImage));
   await image
     .decode()

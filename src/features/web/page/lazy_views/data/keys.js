@@ -1,5 +1,5 @@
 // Key-values: browse by prefix, look at a value, and change it.
-import { indentJson } from "../../../../../../clients/javascript/src/util.js";
+import { indentJson, safeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, list, mayWrite, now, read, saveFile } from "../../data.js";
 import { t } from "../../texts/views.js";
 import { formatNumber, formatSize } from "../../texts.js";
@@ -113,9 +113,9 @@ function Counted({ name, text }) {
 function Picture({ blob, name }) {
   const [source, setSource] = useState("");
   useEffect(() => {
-    const address = URL.createObjectURL(blob);
-    setSource(address);
-    return () => URL.revokeObjectURL(address);
+    const address = safeUrl(blob);
+    address.then(setSource);
+    return () => address.then(URL.revokeObjectURL);
   }, [blob]);
   return source && html`<img class="picture" src=${source} alt=${name} />`;
 }

@@ -1,6 +1,6 @@
 // The files in a field of a record: images are shown, and each file can be saved.
 import { attachmentsOf, parseAttachment } from "../../../../../../clients/javascript/src/copy/app/files/attachment.js";
-import { path } from "../../../../../../clients/javascript/src/util.js";
+import { path, safeUrl } from "../../../../../../clients/javascript/src/util.js";
 import { grapevine, saveFile } from "../../data.js";
 import { formatSize } from "../../texts.js";
 import { Failure, html, useAction } from "../../ui.js";
@@ -8,8 +8,7 @@ import { useEffect, useState } from "../../vendor/hooks.js";
 
 /** @typedef {import("../../../../../../clients/javascript/src/client.js").Attachment & { record?: string }} Attachment */
 
-/** These types cannot run a script, even if somebody opens the image in a tab. */
-const IMAGE_TYPE = /^image\/(png|jpeg|gif|webp|avif)$/;
+const IMAGE_TYPE = /^image\/(png|jpeg|gif|webp|avif|svg\+xml)$/;
 const MAX_IMAGE_BYTES = 20_000_000;
 /** A record can arrive before its file. */
 const RETRY_MS = 5_000;
@@ -29,7 +28,7 @@ export const nameOf = ({ name, type }) => name ?? type;
 async function fetchFile({ file, type, record }, signal) {
   /** @type {Response} */
   const response = await grapevine.request("GET", path("files", file), { query: { record }, isRaw: true, signal });
-  return new Blob([await response.blob()], { type: IMAGE_TYPE.test(type) ? type : "application/octet-stream" });
+  return new Blob([await response.blob()], { type });
 }
 
 /** @param {{ id: string, record: string, files: Attachment[] }} properties */
@@ -61,7 +60,7 @@ function useImage(file) {
     const { signal } = closing;
     const load = () =>
       fetchFile(file, signal).then(
-        (blob) => signal.aborted || setUrl(URL.createObjectURL(blob)),
+        async (blob) => signal.aborted || setUrl(await safeUrl(blob)),
         () => signal.aborted || setTimeout(load, RETRY_MS),
       );
     if (IMAGE_TYPE.test(file.type) && file.size <= MAX_IMAGE_BYTES) load();
