@@ -377,22 +377,3 @@ async fn edits_that_arrive_before_their_record_are_judged_and_protected() {
     assert_eq!(entry["fields"]["creator"], "bob");
     assert_eq!(entry["conflicts"], 0);
 }
-
-#[tokio::test]
-async fn a_user_cannot_delete_the_file_of_a_read_only_field() {
-    let cluster = TestCluster::new();
-    let (node, tokens) = start(&cluster).await;
-    let [office, ann, _] = actors(&node, &tokens);
-    let [signature, photo] = [1, 2].map(|id| format!("order1/~files/{}", Uuid::from_u128(id)));
-    let info = json!({"file": signature, "size": 1, "sha256": ""});
-    let order = json!({"status": "open", "approved": info});
-    office.call("PUT", ORDER, order, 201).await;
-    for (file, status) in [(signature, 409), (photo, 204)] {
-        let part = format!("/v1/kv/{file}/000000");
-        office.call("PUT", &part, json!(1), 204).await;
-        ann.call("PUT", &format!("{part}?ttl=1h"), json!(1), status)
-            .await;
-        ann.call("DELETE", &part, Value::Null, status).await;
-    }
-    node.shutdown().await;
-}

@@ -2,12 +2,11 @@
 //!
 //! The `cache` has the stored schemas, each `compiled` by the library `boon`. That library has no
 //! limits, so `keywords` restricts the schemas, and `cost` bounds the work for one record.
-//! The `judge` applies them to the writes of clients, and `files` protects their attachments.
+//! The `judge` applies them to the writes of clients.
 
 pub(crate) mod cache;
 pub(crate) mod compiled;
 mod cost;
 pub(crate) mod errors;
-pub(crate) mod files;
 pub(crate) mod judge;
 mod keywords;

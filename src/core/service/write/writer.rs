@@ -21,7 +21,7 @@ use crate::{
     access::CommandTimer,
     data::shared_names,
     fencing::checks,
-    schemas::{cache::RecordSchemas, files::check_part, judge::RecordJudge},
+    schemas::{cache::RecordSchemas, judge::RecordJudge},
 };
 
 /// The approximate size limit for all entities that one request reads to change them. All other
@@ -180,12 +180,6 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             if is_immutable && file::changes_part(context.entity, &cells, request.now_ms) {
                 let detail = "a part of a file never changes; attach a new file instead";
                 return Err(ServiceError::conflict(None, detail));
-            }
-            if is_immutable
-                && !cells.is_empty()
-                && request.grant.as_deref().is_some_and(Grant::is_user)
-            {
-                check_part(&request.schemas, id, context, request.now_ms)?;
             }
             if request.scope().is_limited() {
                 shared_names::check(

@@ -76,7 +76,8 @@ test("the guide quotes the code of the work orders", async () => {
 });
 
 test("an order is reassigned, finished offline, approved by the office and billed once", async (t) => {
-  const [install, servers, tokens, create, addresses, reassign, cheat, approve, tighten, report, bill, ...rest] = blocks("sh");
+  const [install, servers, tokens, create, addresses, reassign, cheat, approve, archive, tighten, report, bill, ...rest] =
+    blocks("sh");
   assert.deepEqual(rest, []);
   const [pump, boiler, lock] = ["Repair the pump", "Check the boiler", "Replace the lock"];
   const browser = await startBrowser();
@@ -124,6 +125,7 @@ test("an order is reassigned, finished offline, approved by the office and bille
   await run("grapevine cluster wait --members 2");
   await run(cheat);
   const [waiting] = await run(approve);
+  await run(archive);
   assert.match(waiting, /"editor": ?"ann"/);
   await form(bob, pump).getByText("done, 3 hours approved").waitFor();
 
