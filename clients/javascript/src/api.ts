@@ -280,6 +280,7 @@ export interface Schemas {
   RotationBody: RotationBody;
   RotationProgress: RotationProgress;
   Route: Route;
+  RuleReport: RuleReport;
   SchemaEntry: SchemaEntry;
   SchemaError: SchemaError;
   SetChange: SetChange;
@@ -464,7 +465,7 @@ export interface BlockBody {
    */
   blocked: boolean;
   /**
-   * The claim `sub`, or the id of a limited access token.
+   * The claim `sub`, or the name or the id of a limited access token.
    */
   user: string;
 }
@@ -720,6 +721,11 @@ export interface Change {
   matches?: {
     [k: string]: boolean;
   };
+  /**
+   * In `/v1/changes`: true if no page can have the value, because merged edits have made it too
+   * large. Remove some fields of the map. Otherwise it is missing.
+   */
+  too_large?: boolean;
   /**
    * The current value. It is missing if the entity is deleted or has left, or if the value is
    * too large for an event or for `max_value_bytes`.
@@ -3491,6 +3497,19 @@ export interface RotationProgress {
    * The fingerprint of the old secret; null if the change could not begin yet.
    */
   old?: string | null;
+}
+/**
+ * The effect of a change of a block or a quota.
+ */
+export interface RuleReport {
+  /**
+   * For a block: the ids of the access tokens that have the given name or id.
+   */
+  tokens: string[];
+  /**
+   * The reason why the change affects nobody whom this node knows; null if it has an effect.
+   */
+  warning: string | null;
 }
 /**
  * The schema of the maps under a prefix.

@@ -232,6 +232,7 @@
  * @property {boolean} isBehind True while the copy goes on with a node that lacks writes which
  *   another node had.
  * @property {number} deferred The number of large records that have not crossed a bad line yet.
+ * @property {string[]} tooLarge The keys of the records that no node can send.
  * @property {string[]} complete The collections that were copied to their end.
  * @property {string[]} partial The collections that have more entities than the copy may hold. The
  *   copy then has only those that were given to `keep`, or edited.

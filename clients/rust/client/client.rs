@@ -31,9 +31,8 @@ use crate::{
     record_locks::RecordLocks,
 };
 
-/// Maximum number of bytes of a response that is held in memory. The largest is a page of a list: 8
-/// MiB and one entity.
-const MAX_RESPONSE_BYTES: usize = 32 * 1_024 * 1_024;
+/// Maximum number of bytes of a response that is held in memory. No node sends more at once.
+const MAX_RESPONSE_BYTES: usize = 256 * 1_024 * 1_024;
 /// A node is checked when its response has not begun after this time.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// A larger request may itself delay the pings on a slow link, so it is never given up for them.
@@ -438,7 +437,7 @@ async fn read_response(
         .map_err(Failure::NoResponse)?
     {
         if body.len() + data.len() > MAX_RESPONSE_BYTES {
-            return Err(Failure::NoResponse("the answer is too long".to_owned()));
+            return Err(Failure::NoResponse("the response is too long".to_owned()));
         }
         body.extend_from_slice(&data);
     }

@@ -57,6 +57,7 @@ pub use data::idempotency::{
     RecordPool, RecordedCount, RequestRow,
 };
 pub use data::instant::{read_instant, rfc3339};
+pub use data::json_size;
 pub use data::kv;
 pub use data::kv::kv_json;
 pub use data::map;

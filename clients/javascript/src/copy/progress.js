@@ -29,6 +29,7 @@ import { rowWriter } from "./rows.js";
  * @property {boolean} [hasDoubtfulRows] A node that is behind has added rows under a filter.
  * @property {string} [awaited] Further positions whose writes the rows contain.
  * @property {string[]} [deferred] The keys whose large values the pages have left out.
+ * @property {string[]} [tooLarge] Those of them that no node can send.
  * @property {{ since: string, isComplete: boolean, deferred?: string[] }} [detour] The progress on
  *   nodes that are behind. Meanwhile `since` stays as it is, and no row is swept.
  * @property {[string, Clock | undefined][]} [deletions] The rows that were deleted last.
@@ -115,8 +116,11 @@ export async function storePage(tables, scope, progress, page, setAside) {
   const putRow = await rowWriter({ entities, meta });
   const deleted = new Map(progress.deletions);
   const omitted = new Set(deferredKeys(progress));
+  const tooLarge = new Set(progress.tooLarge);
   const values = page.items.map((change, index) => {
     const key = keys[index];
+    if (change.too_large) tooLarge.add(key);
+    else tooLarge.delete(key);
     if (!change.value && !change.deleted && !change.left) {
       omitted.add(key);
       return null;
@@ -164,8 +168,11 @@ export async function storePage(tables, scope, progress, page, setAside) {
       ? { ...progress, awaited, hasDoubtfulRows, detour: { since, isComplete, deferred } }
       : { since, round: firstRound, isComplete, deferred, ...fullRead };
     const deletions = [...deleted].slice(-MAX_DELETIONS);
-    meta.put({ ...next, deletions, storedMs: Date.now() }, progressKey(scope));
-    return { fits: true, deferred, values: hasSwept ? undefined : values };
+    meta.put(
+      { ...next, deletions, tooLarge: [...tooLarge], storedMs: Date.now() },
+      progressKey(scope),
+    );
+    return { fits: true, deferred, tooLarge, values: hasSwept ? undefined : values };
   }
   entities.clear(range);
   // The positions of other prefixes count on these rows.

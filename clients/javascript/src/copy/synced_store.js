@@ -87,6 +87,7 @@ export class SyncedStore extends EventTarget {
     isOnline: true,
     isBehind: false,
     deferred: 0,
+    tooLarge: [],
     complete: [],
     partial: [],
     waiting: 0,
@@ -462,7 +463,10 @@ export class SyncedStore extends EventTarget {
       ]);
       const areComplete = progress.map((one) => (one.detour ?? one).isComplete);
       const isBehind = progress.some(({ detour }) => detour);
-      const deferred = progress.flatMap(deferredKeys).length;
+      const tooLarge = progress.flatMap((one) => one.tooLarge ?? []);
+      const deferred = progress
+        .flatMap(deferredKeys)
+        .filter((key) => !tooLarge.includes(key)).length;
       // The loop must begin to poll.
       if (
         (isBehind && !this.state.isBehind) ||
@@ -471,7 +475,15 @@ export class SyncedStore extends EventTarget {
       )
         this.#syncSoon();
       const complete = this.#collections.filter((name) => this.#holdsForAll(name, areComplete));
-      this.#set({ waiting: unsent - refused, refused, setAside, complete, isBehind, deferred });
+      this.#set({
+        waiting: unsent - refused,
+        refused,
+        setAside,
+        complete,
+        isBehind,
+        deferred,
+        tooLarge,
+      });
     });
   }
 

@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 
 /// A changed entity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "the JSON has these flags")]
 pub struct Change {
     /// The collection: `contacts`, `counters`, `kv`, `maps`, `sets` or `topics`.
     pub collection: String,
@@ -36,6 +37,10 @@ pub struct Change {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub value: Option<Value>,
+    /// In `/v1/changes`: true if no page can have the value, because merged edits have made it too
+    /// large. Remove some fields of the map. Otherwise it is missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub too_large: bool,
     /// Only in `/v1/changes` with `allow_behind`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -80,6 +85,7 @@ impl Change {
             local: false,
             conflicts: None,
             value,
+            too_large: false,
             clock: None,
         }
     }

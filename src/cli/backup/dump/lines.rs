@@ -11,8 +11,8 @@ use serde_json::Value;
 /// called `name`, and that of a topic `topic`.
 pub(crate) const DUMP_VERSION: u64 = 3;
 
-/// Maximum number of bytes of a line. A value of 64 MiB in base64 fits, together with its key.
-const MAX_LINE_BYTES: u64 = 96 * 1024 * 1024;
+/// Maximum number of bytes of a line. The largest response of a node fits.
+const MAX_LINE_BYTES: u64 = 256 * 1024 * 1024;
 
 /// The kind of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

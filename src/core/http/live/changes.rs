@@ -72,6 +72,7 @@ pub(crate) struct ChangesQuery {
             description = "A page; if `next` is not null, request the next page with it as `since`",
             body = ChangesPage
         ),
+        (status = 409, description = "With `key`: the value is too large for a page"),
         (status = 410, description = "The token is too old: start again without it")
     )
 )]

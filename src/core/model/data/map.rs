@@ -29,6 +29,7 @@ pub use patch::Patch;
 pub use proposal::{ProposedRecord, pointer};
 pub use term::{index_term, is_shared_term, split_term, term_tail};
 pub(crate) use tree::stored_values;
+pub(crate) use value::JSON_FORMAT;
 pub use value::{FieldValue, InvalidMap, check_field, escape_fields};
 pub use value_count::{MAX_VALUES, VALUES_PER_OBJECT, adds_too_many_values, count_values};
 pub use view::Map;

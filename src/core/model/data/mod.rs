@@ -10,6 +10,7 @@ pub(crate) mod fencing;
 pub mod file;
 pub(crate) mod idempotency;
 pub(crate) mod instant;
+pub mod json_size;
 pub mod kv;
 pub mod map;
 mod number;

@@ -6,7 +6,11 @@
 use std::sync::Arc;
 
 use grapevine_api::{Change, ChangesPage};
-use grapevine_model::{Collection, Limit, PartitionSet, Role, Since, kv::MAX_VALUE_BYTES};
+use grapevine_model::{
+    Collection, KeyRanges, Limit, PartitionSet, Position, Role, Since,
+    json_size::{MAX_EXPANSION, MAX_ITEM_BYTES, json_bytes},
+    kv::MAX_VALUE_BYTES,
+};
 use grapevine_store::DeltaBudget;
 
 use super::{changes::change, entity_clock::entity_clock};
@@ -96,23 +100,46 @@ impl Service {
         }
         let missing: Vec<String> = missing.iter().map(Since::to_text).collect();
         let is_first = since.as_ref().and_then(Since::base).is_none();
-        let mut reads_left = if filter.fields.is_empty() {
-            1
-        } else {
-            MAX_FILTERED_READS
-        };
         let renderer = Arc::new(PageRenderer {
             features: self.features.clone(),
             signer: self.signer.clone(),
             filter,
             now_ms: self.now_ms(),
             max_value_bytes: request.max_value_bytes,
+            is_single_key: request.key.is_some(),
             has_clocks: awaited.is_some(),
             is_behind,
             // The missing writes may be those that make a map match.
             lists_left: !is_behind && (request.lists_left || !is_first),
         });
+        let (items, next) = self
+            .fill_page(caller, now, since, budget, &selection, renderer)
+            .await?;
+        Ok(ChangesPage {
+            items,
+            next: matches!(next, Since::Page(_)).then(|| next.to_text()),
+            token: next.to_text(),
+            awaited: is_behind.then(|| missing.join(",")),
+        })
+    }
+
+    /// Returns the changes of one page, and the position after them.
+    async fn fill_page(
+        &self,
+        caller: &Caller,
+        now: (CutView, Position),
+        mut since: Option<Since>,
+        mut budget: DeltaBudget,
+        selection: &KeyRanges,
+        renderer: Arc<PageRenderer>,
+    ) -> Result<(Vec<Change>, Since), ServiceError> {
+        let mut reads_left = if renderer.filter.fields.is_empty() {
+            1
+        } else {
+            MAX_FILTERED_READS
+        };
         let mut items = Vec::new();
+        let start = since;
         let mut rest = budget;
         loop {
             let renderer = Arc::clone(&renderer);
@@ -120,6 +147,17 @@ impl Service {
             let read = self.read_page(caller, now.clone(), since, rest, selection.clone(), render);
             let (result, next) = read.await?;
             let (changes, bytes) = result?;
+            // The budget counts stored bytes, and JSON can be several times as large.
+            if may_be_too_large(budget.bytes - rest.bytes + bytes)
+                && json_bytes(&[&items, &changes]) > MAX_ITEM_BYTES
+                && budget.entities.min(items.len() + changes.len()) > 1
+            {
+                budget.entities = budget.entities.min(items.len() + changes.len()) / 2;
+                rest = budget;
+                since = start;
+                items.clear();
+                continue;
+            }
             rest.entities = rest.entities.saturating_sub(changes.len());
             rest.bytes = rest.bytes.saturating_sub(bytes);
             items.extend(changes);
@@ -128,23 +166,25 @@ impl Service {
             let has_more = matches!(next, Since::Page(_));
             let has_room = rest.entities > budget.entities / 2 && rest.bytes > budget.bytes / 2;
             if !has_more || !has_room || reads_left == 0 {
-                return Ok(ChangesPage {
-                    items,
-                    next: has_more.then(|| next.to_text()),
-                    token: next.to_text(),
-                    awaited: is_behind.then(|| missing.join(",")),
-                });
+                return Ok((items, next));
             }
         }
     }
 }
 
+/// Returns false if the JSON of this many stored bytes surely fits into a response.
+const fn may_be_too_large(stored_bytes: usize) -> bool {
+    stored_bytes > MAX_ITEM_BYTES / MAX_EXPANSION
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
 struct PageRenderer {
     features: Features,
     signer: VersionSigner,
     filter: Filter,
     now_ms: u64,
     max_value_bytes: Option<usize>,
+    is_single_key: bool,
     has_clocks: bool,
     is_behind: bool,
     lists_left: bool,
@@ -172,6 +212,14 @@ impl PageRenderer {
                 )
             };
             let Some(mut item) = item else { continue };
+            if may_be_too_large(entity.encoded_bytes()) && json_bytes(&item) > MAX_ITEM_BYTES {
+                if self.is_single_key {
+                    let detail = "the value is too large to be read; remove some of its fields";
+                    return Err(ServiceError::conflict(Some("key"), detail));
+                }
+                item.value = None;
+                item.too_large = true;
+            }
             // The value of a set's change names its member.
             if let Some(max_bytes) = self.max_value_bytes
                 && id.collection() != Collection::Sets

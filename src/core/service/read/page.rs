@@ -21,6 +21,7 @@ const MAX_SCANNED_PER_PAGE: usize = 20_000;
 /// entity that reaches this limit is the last.
 const MAX_READ_BYTES_PER_PAGE: usize = 64 * 1_024 * 1_024;
 /// The maximum size in bytes of the items of a page. The item that reaches this limit is the last.
+/// An item that exceeds it alone gets a page of its own.
 pub(crate) const PAGE_BYTES: usize = 8 * 1_024 * 1_024;
 
 /// A request for one page of a list.
@@ -85,7 +86,7 @@ impl PageBuilder {
                 return ControlFlow::Break(());
             }
             Ok(None) => {}
-            Ok(Some(_)) if is_full => {
+            Ok(Some(item)) if is_full || (self.bytes > 0 && item.len() > PAGE_BYTES) => {
                 self.has_more = true;
                 return ControlFlow::Break(());
             }

@@ -189,7 +189,10 @@ fn run(
             Some(rules) => rules.recover(&command, id, writer),
             None => command.run(id, writer),
         },
-        Command::LoadMetadata(data) => command::load(id, *data, features, writer),
+        Command::LoadMetadata(data) => {
+            writer.is_recovery = true;
+            command::load(id, *data, features, writer)
+        }
         Command::Unbind(epoch) => writer.unbind(id, epoch).map(|()| Reply::Deleted),
         Command::Purge => purge_entity(id, writer),
         Command::ReserveKey(key) => reserve_key(id, key, writer),

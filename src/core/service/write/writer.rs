@@ -9,7 +9,9 @@ use std::{
 use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
 use grapevine_model::{
-    Collection, EntityId, FeatureName, Grant, Role, Scope, file, kv,
+    Collection, EntityId, FeatureName, Grant, Role, Scope, file,
+    json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
+    kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
     offline_edit::{cancel_duplicates, has_stale_duplicates},
     set::SetKey,
@@ -102,7 +104,8 @@ pub struct CommandWriter<'a, 'w> {
     pub read_bytes: usize,
     /// True if the command has found that its request, with its idempotency key, was made before.
     pub is_replay: bool,
-    /// True if an admin restores a value from a backup, which can also replace a part of a file.
+    /// True if an admin restores a value from a backup or a dump. It can replace a part of a file,
+    /// and its JSON has no limit.
     pub(crate) is_recovery: bool,
     pub(crate) written: Vec<WriteReceipt>,
     /// True if the command has written a value, so it is more than a deletion.
@@ -163,6 +166,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         let request = self.context;
         let fence = self.holder_fence(id)?;
         let is_immutable = file::is_part(id) && !self.is_recovery;
+        let limits_json = id.collection() == Collection::Maps && !self.is_recovery;
         let mut missed_epoch = None;
         self.write_under(fence.as_ref(), id, &mut |context| {
             // A binding can arrive from an absent node after an admin has unbound its key.
@@ -180,6 +184,12 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             if is_immutable && file::changes_part(context.entity, &cells, request.now_ms) {
                 let detail = "a part of a file never changes; attach a new file instead";
                 return Err(ServiceError::conflict(None, detail));
+            }
+            if limits_json && adds_too_many_escapes(context.entity, &cells) {
+                let detail = format!(
+                    "the map would have more than {MAX_ESCAPED_BYTES} bytes as JSON; use a file"
+                );
+                return Err(ServiceError::too_large(None, detail));
             }
             if request.scope().is_limited() {
                 shared_names::check(

@@ -127,7 +127,7 @@ export async function download(client, database, scope, options) {
     if (result === "too large") return false;
     if (result === "upload") await upload();
     if (!page || typeof result === "string") continue;
-    const { fits, values, deferred = [], waiting } = result;
+    const { fits, values, deferred = [], tooLarge, waiting } = result;
     // Without edits that wait, readers can take the values as they are.
     const changes = values?.flatMap((value, index) => {
       const { key } = page.items[index];
@@ -135,12 +135,15 @@ export async function download(client, database, scope, options) {
       return value === null ? [] : { collection, key, current };
     });
     const hasNewState =
-      awaited !== page.awaited || deferred.length !== deferredKeys(progress).length;
+      awaited !== page.awaited ||
+      deferred.length !== deferredKeys(progress).length ||
+      tooLarge?.size !== progress.tooLarge?.length;
     if (changes?.length !== 0 || !isComplete || hasNewState) await onChange(changes);
     if (fits === false) return false;
     if (!fits || page.next !== null) continue;
-    if (!deferred.length) return true;
-    const extra = await requestDeferred(client, { query, signal }, page, deferred);
+    const readable = deferred.filter((key) => !tooLarge?.has(key));
+    if (!readable.length) return true;
+    const extra = await requestDeferred(client, { query, signal }, page, readable);
     if (!extra) return true;
     prefetched = { since: page.token, response: Promise.resolve(extra) };
   }

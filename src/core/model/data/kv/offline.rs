@@ -10,8 +10,11 @@ use serde_json::{Value, json};
 
 use super::{EncodedValue, KeyValue};
 use crate::{
-    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit, merged,
-    offline_edit::traced, rfc3339,
+    EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit,
+    json_size::{MAX_ESCAPED_BYTES, MAX_EXPANSION, json_bytes},
+    merged,
+    offline_edit::traced,
+    rfc3339,
 };
 
 /// The maximum size of a value that won, in bytes. The response leaves out the bytes of a larger
@@ -87,8 +90,13 @@ pub fn kv_json(entity: &Entity, now_ms: u64, max_bytes: usize) -> Option<Value> 
     }
     if value.bytes.len() <= max_bytes {
         match core::str::from_utf8(&value.bytes) {
-            Ok(text) => json["text"] = text.into(),
-            Err(_) => json["base64"] = STANDARD.encode(&value.bytes).into(),
+            Ok(text)
+                if text.len() <= MAX_ESCAPED_BYTES / MAX_EXPANSION
+                    || json_bytes(text) <= MAX_ESCAPED_BYTES =>
+            {
+                json["text"] = text.into();
+            }
+            Ok(_) | Err(_) => json["base64"] = STANDARD.encode(&value.bytes).into(),
         }
     }
     Some(json)

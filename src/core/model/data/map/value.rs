@@ -26,7 +26,7 @@ pub(super) const BASE64: &str = "$base64";
 pub(super) const REPLACE: &str = "$replace";
 
 const BYTES_FORMAT: u8 = 1;
-pub(super) const JSON_FORMAT: u8 = 2;
+pub(crate) const JSON_FORMAT: u8 = 2;
 /// The name of a user that a node has written. It reads like other bytes, but is never a conflict.
 pub(super) const STAMP_FORMAT: u8 = 3;
 

@@ -1,28 +1,32 @@
 //! Reads of maps.
 
-use grapevine_api::{Change, MapEntry};
+use grapevine_api::{Change, MapEntry, SchemaError};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{
     Collection, EntityId,
+    json_size::MAX_ITEM_BYTES,
     map::{Map, MapConflicts},
     rfc3339,
 };
 use serde_json::json;
 
 use crate::{
+    ServiceError,
     data::to_api,
     offline::signer::VersionSigner,
     schemas::{cache::RecordSchemas, errors::MAX_REPORTED_ERRORS},
 };
 
-/// Like [`map_entry`], with the errors that the schemas of the map find.
-pub(super) fn checked_entry(
+/// Returns the JSON of a map in a list, with the errors that its schemas find. A user gets no
+/// fields of a map that is too large for a response, so that the list can go on.
+pub(super) fn listed_entry(
     signer: &VersionSigner,
     schemas: &RecordSchemas,
     id: &EntityId,
     entity: &Entity,
     map: &Map<'_>,
-) -> MapEntry {
+    is_user: bool,
+) -> Result<Vec<u8>, ServiceError> {
     let mut entry = map_entry(signer, id, entity, map);
     if schemas.applies_to(id.key()) {
         // A damaged schema must not make its records unreadable.
@@ -30,7 +34,18 @@ pub(super) fn checked_entry(
         entry.errors = errors.unwrap_or_default();
         entry.errors.truncate(MAX_REPORTED_ERRORS);
     }
-    entry
+    let json = to_api::json(&entry)?;
+    if !is_user || json.len() <= MAX_ITEM_BYTES {
+        return Ok(json);
+    }
+    entry.fields.clear();
+    entry.version.clear();
+    let reason = "is too large to be read; remove some of its fields".to_owned();
+    entry.errors = vec![SchemaError {
+        path: String::new(),
+        reason,
+    }];
+    to_api::json(&entry)
 }
 
 /// Returns `map`, which `entity` shows, with everything that is known of it.

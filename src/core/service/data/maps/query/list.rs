@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{cursor::encode_cursor, matches::Matches, request::MapQuery, search::Search};
 use crate::{
     Call, Caller, Handler, Page, PageRequest, RequiredWrites, Service, ServiceCall, ServiceError,
-    Session,
-    data::{maps::reads::checked_entry, to_api},
-    read::long_read::replica_read,
+    Session, data::maps::reads::listed_entry, read::long_read::replica_read,
     sharding::wait_for_required,
 };
 
@@ -74,10 +72,11 @@ impl Service {
         let reader = self.read(caller, session).await?;
         let signer = self.signer.clone();
         let schemas = self.schemas.get(&self.store.snapshot())?;
+        let is_user = caller.scope().is_limited();
         let page = reader.list(Collection::Maps, request, move |reader, id, entity| {
             let map = Map::read(entity, reader.now_ms);
-            let entry = map.map(|map| checked_entry(&signer, &schemas, id, entity, &map));
-            entry.as_ref().map(to_api::json).transpose()
+            map.map(|map| listed_entry(&signer, &schemas, id, entity, &map, is_user))
+                .transpose()
         });
         let Page { items, next } = page.await?;
         let next = next.map(String::into_bytes);
@@ -198,8 +197,8 @@ impl Service {
                     if call.is_count {
                         return Ok(Some(Bytes::new()));
                     }
-                    let entry = checked_entry(&signer, &schemas, id, entity, map);
-                    to_api::json(&entry).map(|json| Some(Bytes::from(json)))
+                    listed_entry(&signer, &schemas, id, entity, map, call.rights.is_some())
+                        .map(|json| Some(Bytes::from(json)))
                 };
                 let search = Search {
                     snapshot: intact.as_ref().unwrap_or(&*snapshot),
