@@ -222,10 +222,12 @@ impl Action {
                 let [node] = &client.each_node()?[..] else {
                     bail!("give exactly one --node: the node that leaves");
                 };
+                let status = node.cluster().status().await?;
                 layout::hand_over(node).await?;
                 node.cluster().leave(Duration::from_secs(seconds)).await?;
                 let text = "the node has left the cluster; stop it when no client reads from it";
                 output.emit_text(&json!({ "left": true }), text)?;
+                forget::warn_of_key(&status);
             }
             Self::Voters { action } => {
                 let voters = match action {

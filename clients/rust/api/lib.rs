@@ -57,7 +57,7 @@ pub use admin::tokens::{
     AccessRight, NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };
 pub use admin::users::{
-    BlockBody, PrefixInfo, PurgeBody, PurgeReport, QuotaBody, UserInfo, UsersReport,
+    BlockBody, PrefixInfo, PurgeBody, PurgeReport, QuotaBody, RuleReport, UserInfo, UsersReport,
 };
 pub use data::batch::{BatchBody, BatchResults, WriteBody, WriteResult};
 pub use data::conflicts::{Conflict, ConflictCounts, FieldVersion};

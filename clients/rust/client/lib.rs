@@ -78,9 +78,9 @@ pub use grapevine_api::{
     MemberPartitions, MergeResult, NewInvitation, NewToken, NodeStatus, PartitionSize, PrefixInfo,
     PruneFilesBody, PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody, RebalancePlan,
     RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
-    RejectedProperty, Replacement, RestoreResult, Route, SchemaEntry, SchemaError, ShardingStatus,
-    TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport, UserInfo,
-    UsersReport, WinningEdit, WriteBody, WriteConcern,
+    RejectedProperty, Replacement, RestoreResult, Route, RuleReport, SchemaEntry, SchemaError,
+    ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport,
+    UserInfo, UsersReport, WinningEdit, WriteBody, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -1,13 +1,13 @@
 //! `grapevine users`: shows, limits, blocks and erases the users of an application.
 
 use clap::{Args, Subcommand};
-use grapevine_client::{PrefixInfo, PurgeBody, UserInfo, UsersReport};
+use grapevine_client::{PrefixInfo, PurgeBody, RuleReport, UserInfo, UsersReport};
 use indicatif::DecimalBytes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     nodes::NodeArgs,
-    terminal::{Column, Confirmation, counted, or_dash, table},
+    terminal::{Column, Confirmation, Output, counted, or_dash, table},
 };
 
 const DEFAULT_LIMIT: u16 = 20;
@@ -46,13 +46,13 @@ enum Action {
     /// Refuse all requests of a user on all nodes, and end the user's streams
     #[command(after_help = "Example:\n  grapevine users block eve")]
     Block {
-        /// Claim `sub`, or id of a limited token
+        /// Claim `sub`, or name or id of a limited token
         user: String,
     },
     /// Lift the block of a user
     #[command(after_help = "Example:\n  grapevine users unblock eve")]
     Unblock {
-        /// Claim `sub`, or id of a limited token
+        /// Claim `sub`, or name or id of a limited token
         user: String,
     },
     /// Delete all data under a prefix, with its conflicts
@@ -99,25 +99,31 @@ impl UsersArgs {
                 prefix,
                 size: QuotaSize(bytes),
             } => {
-                users.set_quota(&prefix, bytes).await?;
+                let report = users.set_quota(&prefix, bytes).await?;
                 let text = match bytes {
                     Some(bytes) => format!("{prefix} has a quota of {}", DecimalBytes(bytes)),
                     None => format!("{prefix} has the default quota"),
                 };
-                output.emit_text(&json!({"prefix": prefix, "bytes": bytes}), &text)?;
-            }
-            Action::Block { user } => {
-                users.set_blocked(&user, true).await?;
-                output.emit_text(
-                    &json!({"user": user, "blocked": true}),
-                    &format!("{user} is blocked"),
+                emit_rule(
+                    &mut output,
+                    json!({"prefix": prefix, "bytes": bytes}),
+                    report,
+                    text,
                 )?;
             }
+            Action::Block { user } => {
+                let report = users.set_blocked(&user, true).await?;
+                let change = json!({"user": user, "blocked": true});
+                emit_rule(&mut output, change, report, format!("{user} is blocked"))?;
+            }
             Action::Unblock { user } => {
-                users.set_blocked(&user, false).await?;
-                output.emit_text(
-                    &json!({"user": user, "blocked": false}),
-                    &format!("{user} is not blocked"),
+                let report = users.set_blocked(&user, false).await?;
+                let change = json!({"user": user, "blocked": false});
+                emit_rule(
+                    &mut output,
+                    change,
+                    report,
+                    format!("{user} is not blocked"),
                 )?;
             }
             Action::Purge {
@@ -129,13 +135,34 @@ impl UsersArgs {
                 let consequence = format!("this deletes all data of {subject} on all nodes");
                 confirmation.require(&consequence).await?;
                 output.emit(&users.purge(&PurgeBody { prefix, user }).await?, |report| {
-                    let items = counted(report.deleted, "item", "items");
-                    format!("deleted {items} under {}", report.prefixes.join(", "))
+                    let prefixes = report.prefixes.join(", ");
+                    match report.deleted {
+                        0 => format!("nothing was deleted: there is no data under {prefixes}"),
+                        count => format!(
+                            "deleted {} under {prefixes}",
+                            counted(count, "item", "items")
+                        ),
+                    }
                 })?;
             }
         }
         output.flush()
     }
+}
+
+/// Prints the effect of a `change`. A warning takes the place of the text for `success`.
+fn emit_rule(
+    output: &mut Output,
+    mut change: Value,
+    report: RuleReport,
+    mut success: String,
+) -> anyhow::Result<()> {
+    if !report.tokens.is_empty() {
+        success = format!("{success}; access tokens: {}", report.tokens.join(", "));
+        change["tokens"] = json!(report.tokens);
+    }
+    change["warning"] = json!(report.warning);
+    output.emit_text(&change, &report.warning.unwrap_or(success))
 }
 
 fn report_text(report: &UsersReport) -> String {

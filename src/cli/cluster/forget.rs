@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
-use grapevine_api::Member;
+use grapevine_api::{ClusterStatus, Member};
 use grapevine_client::{Client, LockOutReport};
 use grapevine_cluster::name_list;
 use serde_json::json;
@@ -79,6 +79,22 @@ pub(super) async fn lock_out(
         );
     }
     Ok(())
+}
+
+/// Says that a leaf which has left can still connect. `status` is that of the node before it left.
+pub(super) fn warn_of_key(status: &ClusterStatus) {
+    let name = &status.node.name;
+    if status
+        .members
+        .iter()
+        .any(|member| member.leaf && member.name == *name)
+    {
+        eprintln!(
+            "grapevine: the key and the access token of an invited leaf still work; to end them, \
+             run `grapevine cluster forget {} --revoke` on a hub",
+            printable(name)
+        );
+    }
 }
 
 fn lock_out_text(report: &LockOutReport) -> String {

@@ -117,7 +117,7 @@ impl Invitations {
             client.cluster().revoke_invitation(&id).await?;
             output.emit_text(
                 &json!({ "id": id, "revoked": true }),
-                &format!("revoked {id}"),
+                &format!("revoked {id}; nodes that have already joined keep their access"),
             )?;
         }
         Ok(())

@@ -90,6 +90,10 @@ impl Put {
             .context("the schema is not valid JSON")?;
         if self.check || self.dry_run {
             check(client, prefix, &schema, output).await?;
+            let start = prefix.split('*').next().unwrap_or_default();
+            if client.maps().list(start).next().await?.is_none() {
+                eprintln!("grapevine: warning: there is no record under {prefix} to check");
+            }
         }
         let text = if self.dry_run {
             format!("all records under {prefix} are valid; the schema was not stored")

@@ -276,6 +276,22 @@ impl Grants {
         Ok(deadlines)
     }
 
+    /// Returns the grants whose name or id is `text`. Blocks while it reads.
+    pub fn named(&self, text: &str) -> Result<Vec<Grant>, StoreError> {
+        let mut grants = Vec::new();
+        let listing = Listing::new(Collection::Tokens, "", None);
+        self.store.snapshot().list(&listing, &mut |id, entity| {
+            let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
+            grants.extend(
+                grant.filter(|grant| {
+                    grant.name() == text || Some(grant.id()) == GrantId::parse(text)
+                }),
+            );
+            ControlFlow::Continue(())
+        })?;
+        Ok(grants)
+    }
+
     /// Returns the grant `id`, suspended or not; `None` if it does not exist or was revoked.
     pub fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
         stored(&self.store.snapshot(), id)

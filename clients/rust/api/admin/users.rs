@@ -49,7 +49,7 @@ pub struct UserInfo {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BlockBody {
-    /// The claim `sub`, or the id of a limited access token.
+    /// The claim `sub`, or the name or the id of a limited access token.
     pub user: String,
     /// False lifts the block.
     pub blocked: bool,
@@ -66,6 +66,16 @@ pub struct QuotaBody {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub bytes: Option<u64>,
+}
+
+/// The effect of a change of a block or a quota.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RuleReport {
+    /// For a block: the ids of the access tokens that have the given name or id.
+    pub tokens: Vec<String>,
+    /// The reason why the change affects nobody whom this node knows; null if it has an effect.
+    #[schema(required)]
+    pub warning: Option<String>,
 }
 
 /// The data to purge. Give one of the fields.

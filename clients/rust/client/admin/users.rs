@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use grapevine_api::{BlockBody, PurgeBody, PurgeReport, QuotaBody, UsersReport};
+use grapevine_api::{BlockBody, PurgeBody, PurgeReport, QuotaBody, RuleReport, UsersReport};
 
 use crate::{client::Client, connection::call::Call, error::Result};
 
@@ -40,10 +40,10 @@ impl Users<'_> {
     ///
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
-    pub async fn set_blocked(&self, user: &str, blocked: bool) -> Result<()> {
+    pub async fn set_blocked(&self, user: &str, blocked: bool) -> Result<RuleReport> {
         let user = user.to_owned();
         let call = Call::put("/v1/admin/users/block").json(&BlockBody { user, blocked })?;
-        self.0.send(call).await.map(drop)
+        self.0.send(call).await?.json()
     }
 
     /// Sets the quota of a prefix on all nodes. `None` restores the default.
@@ -52,10 +52,10 @@ impl Users<'_> {
     ///
     /// # Errors
     /// The [common errors](crate::ClientError#common-errors).
-    pub async fn set_quota(&self, prefix: &str, bytes: Option<u64>) -> Result<()> {
+    pub async fn set_quota(&self, prefix: &str, bytes: Option<u64>) -> Result<RuleReport> {
         let prefix = prefix.to_owned();
         let call = Call::put("/v1/admin/users/quota").json(&QuotaBody { prefix, bytes })?;
-        self.0.send(call).await.map(drop)
+        self.0.send(call).await?.json()
     }
 
     /// Deletes all data under a prefix or of a user, with its conflicts. Repeat it after an error.

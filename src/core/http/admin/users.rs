@@ -1,13 +1,12 @@
 //! `/v1/admin/users`: shows, limits, blocks and erases the users of an application.
 
-use axum::http::StatusCode;
-use grapevine_api::{BlockBody, PurgeBody, PurgeReport, QuotaBody, UsersReport};
+use grapevine_api::{BlockBody, PurgeBody, PurgeReport, QuotaBody, RuleReport, UsersReport};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
     openapi::describe::SessionTokenHeader,
-    request::{ApiRequest, ApiResult, empty, ok_json, query::Limit, with_token},
+    request::{ApiRequest, ApiResult, ok_json, query::Limit, with_token},
 };
 
 const DEFAULT_LIMIT: usize = 20;
@@ -41,12 +40,11 @@ pub(crate) async fn get(request: ApiRequest<UsersQuery>) -> ApiResult {
 #[utoipa::path(
     put, path = "/v1/admin/users/block", tag = "admin: access", operation_id = "setUserBlock",
     request_body(content = BlockBody, example = json!({"user": "eve", "blocked": true})),
-    responses((status = 204, description = "The change is stored"))
+    responses((status = 200, description = "The change is stored", body = RuleReport))
 )]
 pub(crate) async fn block(mut request: ApiRequest) -> ApiResult {
     let body: BlockBody = request.json().await?;
-    request.state.set_block(&request.caller, body).await?;
-    Ok(empty(StatusCode::NO_CONTENT))
+    ok_json(&request.state.set_block(&request.caller, body).await?)
 }
 
 /// Set the quota of a prefix
@@ -55,12 +53,11 @@ pub(crate) async fn block(mut request: ApiRequest) -> ApiResult {
     request_body(
         content = QuotaBody, example = json!({"prefix": "teams/red/", "bytes": 500_000_000})
     ),
-    responses((status = 204, description = "The change is stored"))
+    responses((status = 200, description = "The change is stored", body = RuleReport))
 )]
 pub(crate) async fn quota(mut request: ApiRequest) -> ApiResult {
     let body: QuotaBody = request.json().await?;
-    request.state.set_quota(&request.caller, body).await?;
-    Ok(empty(StatusCode::NO_CONTENT))
+    ok_json(&request.state.set_quota(&request.caller, body).await?)
 }
 
 /// Purge a prefix, or the data of a user

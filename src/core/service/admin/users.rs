@@ -1,14 +1,18 @@
 //! Shows an admin who uses the most, and stores blocks and quotas.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use grapevine_api::{BlockBody, QuotaBody, UserInfo, UsersReport};
+use grapevine_api::{BlockBody, QuotaBody, RuleReport, UserInfo, UsersReport};
 use grapevine_model::{EntityId, Grant, GrantId, Right, Role, UserRule};
 
 use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api};
 
 /// Maximum length of a list that is extended by the prefixes or users with a rule.
 const MAX_ROWS: usize = 10_000;
+const UNLIMITED: &str = "a token without a limit cannot be blocked; revoke it";
 
 impl Service {
     /// Returns the `limit` largest prefixes and this node's busiest users, and those with a rule.
@@ -58,26 +62,67 @@ impl Service {
         Ok(GrantId::parse(user).map_or(Ok(None), |id| self.grants.find(id))?)
     }
 
-    /// Blocks or unblocks a user.
-    pub async fn set_block(&self, caller: &Caller, body: BlockBody) -> Result<(), ServiceError> {
+    /// Returns the access tokens whose name or id is `user`.
+    pub(super) async fn tokens_named(&self, user: &str) -> Result<Vec<Grant>, ServiceError> {
+        let grants = self.grants.clone();
+        let user = user.to_owned();
+        self.long_read(move || Ok(grants.named(&user)?)).await
+    }
+
+    /// Blocks or unblocks a user. A name stands for the JWTs with that `sub`, which other nodes may
+    /// accept, and for all limited access tokens with that name.
+    pub async fn set_block(
+        &self,
+        caller: &Caller,
+        BlockBody { user, blocked }: BlockBody,
+    ) -> Result<RuleReport, ServiceError> {
         self.require_hub_admin(caller)?;
-        let id = rule_id(UserRule::Block, "user", &body.user)?;
-        if !body.blocked {
-            return self.set_rule(caller, "users unblock", id, None).await;
-        }
-        if self
-            .token_of_user(&body.user)?
-            .is_some_and(|grant| !grant.is_user())
+        if blocked
+            && self
+                .token_of_user(&user)?
+                .is_some_and(|grant| !grant.is_user())
         {
-            let detail = "a token without a limit cannot be blocked; revoke it";
-            return Err(ServiceError::invalid("user", detail));
+            return Err(ServiceError::invalid("user", UNLIMITED));
         }
-        self.set_rule(caller, "users block", id, Some(self.now_ms()))
-            .await
+        let named = self.tokens_named(&user).await?;
+        let limited = named.iter().filter(|grant| grant.is_user());
+        let tokens: Vec<_> = limited.map(|grant| grant.id().to_string()).collect();
+        let subjects: BTreeSet<_> = tokens.iter().chain([&user]).collect();
+        let mut known = self.users_by_requests().await?;
+        known.retain(|info| subjects.contains(&info.user));
+        let warning = if !blocked {
+            let was_blocked = known.iter().any(|info| info.blocked_at.is_some());
+            (!was_blocked).then(|| format!("nothing has changed: {user} was not blocked"))
+        } else if named.len() > tokens.len() {
+            Some(format!(
+                "an access token named {user} still works: {UNLIMITED}"
+            ))
+        } else {
+            let is_known = !tokens.is_empty() || known.iter().any(|info| info.requests > 0);
+            (!is_known).then(|| format!(
+                "this node knows no user or access token {user}; the block applies only to JWTs \
+                 with exactly this sub"
+            ))
+        };
+        let operation = if blocked {
+            "users block"
+        } else {
+            "users unblock"
+        };
+        for subject in subjects {
+            let id = rule_id(UserRule::Block, "user", subject)?;
+            self.set_rule(caller, operation, id, blocked.then(|| self.now_ms()))
+                .await?;
+        }
+        Ok(RuleReport { tokens, warning })
     }
 
     /// Sets the quota of a prefix, or restores the default.
-    pub async fn set_quota(&self, caller: &Caller, body: QuotaBody) -> Result<(), ServiceError> {
+    pub async fn set_quota(
+        &self,
+        caller: &Caller,
+        body: QuotaBody,
+    ) -> Result<RuleReport, ServiceError> {
         self.require_hub_admin(caller)?;
         let id = rule_id(UserRule::Quota, "prefix", &body.prefix)?;
         if let (Some(_), prefix) = Right::split_collection(&body.prefix)
@@ -86,7 +131,17 @@ impl Service {
             let detail = format!("a quota covers its prefix in all collections; write {prefix}");
             return Err(ServiceError::invalid("prefix", detail));
         }
-        self.set_rule(caller, "users quota", id, body.bytes).await
+        self.set_rule(caller, "users quota", id, body.bytes).await?;
+        let prefix = body.prefix;
+        let warning = (!self.is_user_prefix(&prefix).await?).then(|| {
+            format!(
+                "the change is stored, but no user of this node has exactly the prefix {prefix}"
+            )
+        });
+        Ok(RuleReport {
+            tokens: Vec::new(),
+            warning,
+        })
     }
 
     async fn set_rule(

@@ -87,10 +87,14 @@ impl UnbindJob<'_> {
         service.wait_until_caught_up().await?;
         if let Some(lease) = &body.reset {
             let token = read_holder(&*service.store.snapshot(), lease)?.token();
-            self.report.warning = Some(format!(
-                "after a reset, the fencing tokens of {lease:?} can be lower than {token}; other \
+            self.report.warning = Some(if token == 0 {
+                format!("this node knows no holder of the lease {lease:?}")
+            } else {
+                format!(
+                    "after a reset, the fencing tokens of {lease:?} can be lower than {token}; other \
                  systems that have seen this token must forget it too"
-            ));
+                )
+            });
         }
         if !body.dry_run {
             let _writing = service.begin_writing()?;

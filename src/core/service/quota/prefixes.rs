@@ -16,7 +16,7 @@ const MAX_RANGES: usize = 100;
 
 /// The prefixes of the access tokens, of the admins' quotas, and of `jwt_write`.
 pub(super) struct UserPrefixes {
-    /// The prefixes that depend on no claim.
+    /// The prefixes in rights that depend on no claim.
     fixed: BTreeSet<String>,
     index: PrefixIndex,
     templates: Vec<RightTemplate>,
@@ -24,6 +24,14 @@ pub(super) struct UserPrefixes {
 }
 
 impl Service {
+    /// Returns true if an access token or `jwt_write` gives a user exactly this prefix.
+    pub(crate) async fn is_user_prefix(&self, prefix: &str) -> Result<bool, StoreError> {
+        let prefixes = self.user_prefixes(&self.settings.user_templates).await?;
+        let mut templates = prefixes.templates.iter();
+        Ok(prefixes.fixed.contains(prefix)
+            || templates.any(|template| template.prefix_of(prefix) == Some(prefix)))
+    }
+
     /// Reads the prefixes. `templates` is the setting `jwt_write` of the node that needs them.
     pub(super) async fn user_prefixes(
         &self,
@@ -36,7 +44,7 @@ impl Service {
             .filter_map(|text| RightTemplate::parse(text))
             .collect();
         blocking(move || {
-            let mut fixed: BTreeSet<String> = overrides.bytes.keys().cloned().collect();
+            let mut fixed = BTreeSet::new();
             let tokens = Listing::new(Collection::Tokens, "", None);
             snapshot.list(&tokens, &mut |id, entity| {
                 let grant = GrantId::parse(id.key()).and_then(|id| Grant::read(id, &entity));
@@ -49,7 +57,7 @@ impl Service {
                 let without_claims = template.expand(|_| &[]).unwrap_or_default();
                 fixed.extend(without_claims.iter().map(quota_prefix));
             }
-            let index = fixed.iter().collect();
+            let index = fixed.iter().chain(overrides.bytes.keys()).collect();
             Ok(UserPrefixes {
                 fixed,
                 index,
@@ -63,7 +71,7 @@ impl Service {
 
 impl UserPrefixes {
     pub(super) fn is_empty(&self) -> bool {
-        self.fixed.is_empty() && self.templates.is_empty()
+        self.fixed.is_empty() && self.overrides.bytes.is_empty() && self.templates.is_empty()
     }
 
     /// Returns the prefixes for which a key counts.
@@ -78,7 +86,9 @@ impl UserPrefixes {
             .filter_map(|template| template.prefix_of(key));
         self.index
             .candidates(collection, key)
-            .filter(|prefix| self.fixed.contains(&**prefix))
+            .filter(|prefix| {
+                self.fixed.contains(&**prefix) || self.overrides.bytes.contains_key(&**prefix)
+            })
             .chain(of_claims.map(Cow::Borrowed))
             .collect()
     }
@@ -89,6 +99,7 @@ impl UserPrefixes {
         let mut starts: Vec<&str> = self
             .fixed
             .iter()
+            .chain(self.overrides.bytes.keys())
             .map(String::as_str)
             .chain(templates)
             .collect();

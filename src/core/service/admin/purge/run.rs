@@ -26,7 +26,7 @@ impl Service {
         caller.require(Role::Admin)?;
         let ranges = match (&body.prefix, &body.user) {
             (Some(prefix), None) => self.ranges_of_prefix(prefix)?,
-            (None, Some(user)) => self.ranges_of_user(user)?,
+            (None, Some(user)) => self.ranges_of_user(user).await?,
             _ => return Err(ServiceError::invalid("body", "give one of prefix and user")),
         };
         // A node that lacks the data would report that nothing is left.
@@ -72,10 +72,17 @@ impl Service {
             .collect())
     }
 
-    fn ranges_of_user(&self, user: &str) -> Result<Vec<Limit>, ServiceError> {
+    async fn ranges_of_user(&self, user: &str) -> Result<Vec<Limit>, ServiceError> {
         let refusal = |reason: &str| {
             ServiceError::invalid("user", format!("{reason}; purge each prefix instead"))
         };
+        if let Some(token) = self.tokens_named(user).await?.first() {
+            let limits = token.scope().limits(Role::Add).into_iter().flatten();
+            let prefixes: BTreeSet<_> = limits.map(|limit| &limit.prefix).collect();
+            return Err(refusal(&format!(
+                "{user} is an access token, and others may share its prefixes {prefixes:?}"
+            )));
+        }
         let issuer = self
             .issuer()
             .ok_or_else(|| refusal("this node accepts no JWTs"))?;

@@ -12,13 +12,20 @@ const SCAN_TIMEOUT_MS = 3_600_000;
 /** @returns {Promise<{ prefixes: any[], users: any[] }>} */
 const readReport = () => grapevine.request("GET", PATH, { timeoutMs: SCAN_TIMEOUT_MS });
 
+/** @param {"block" | "quota"} rule @param {object} json */
+async function setRule(rule, json) {
+  /** @type {{ warning: string | null }} */
+  const { warning } = await grapevine.request("PUT", `${PATH}/${rule}`, { json });
+  if (warning) notify(warning);
+}
+
 /** @param {string} user @param {boolean} blocked */
-const setBlocked = (user, blocked) => grapevine.request("PUT", `${PATH}/block`, { json: { user, blocked } });
+const setBlocked = (user, blocked) => setRule("block", { user, blocked });
 
 /** @param {Record<string, string>} fields */
 function setQuota({ prefix, megabytes }) {
   const bytes = megabytes ? Math.round(Number(megabytes) * 1e6) : null;
-  return grapevine.request("PUT", `${PATH}/quota`, { json: { prefix, bytes } });
+  return setRule("quota", { prefix, bytes });
 }
 
 /** @param {string} prefix */
