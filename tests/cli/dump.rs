@@ -161,7 +161,7 @@ async fn loading_a_dump_twice_gives_the_same_data_as_loading_it_once() {
         .lines()
         .map(str::to_owned)
         .collect();
-    lines[1] = json!({"contact": {"id": "nameless", "name": ""}}).to_string();
+    lines[1] = json!({"contact": {"id": "nameless"}}).to_string();
     let wrong = directory.path().join("wrong");
     fs::write(&wrong, lines.join("\n") + "\n").expect("the file can be written");
     let refused = load(&elsewhere, &wrong);

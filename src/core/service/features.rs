@@ -48,9 +48,6 @@ pub trait FeatureCollection: Sync {
     /// Returns the conflicts of an entity; `None` if it is deleted.
     fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>>;
 
-    /// Returns the command that deletes an entity.
-    fn deletion(&self) -> Command;
-
     /// Reads the offline edit `id`. It takes the fields that it uses out of `body`.
     fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError>;
 

@@ -10,8 +10,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Attributes, Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
-    Command, CommandWriter, EntityOperation, Feature, FeatureCollection, FeatureCommand,
-    HintedChange, OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
+    CommandWriter, EntityOperation, Feature, FeatureCollection, FeatureCommand, HintedChange,
+    OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
 };
 use grapevine_store::{Rows, StoreError};
 use serde_json::{Value, json};
@@ -61,10 +61,6 @@ impl FeatureCollection for Hooks {
 
     fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>> {
         entity.is_visible().then(|| conflicts(entity))
-    }
-
-    fn deletion(&self) -> Command {
-        ContactCommand::Delete.into()
     }
 
     fn merge_offline(

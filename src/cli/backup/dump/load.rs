@@ -369,6 +369,10 @@ async fn put_contact(client: &Client, id: &str, mut contact: Value) -> Result<()
     let card = contact
         .as_object_mut()
         .and_then(|fields| fields.remove("card"));
+    // An edit that had not seen a purge brings its contact back without a name.
+    if contact["name"] == "" {
+        contact["name"] = id.into();
+    }
     client.raw_data().put_contact(id, &contact).await?;
     match card {
         Some(card) => client.raw_data().put_card_data(id, &card).await,

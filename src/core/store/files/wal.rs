@@ -215,22 +215,12 @@ impl Wal {
         self.file.sync_data().map_err(StoreError::storage)
     }
 
-    /// Gives the space of all segments but one back to the file system, unless the file has a
-    /// commit after `mark`.
-    pub(crate) fn compact(&mut self, mark: &Mark) -> Result<(), StoreError> {
-        for (number, position) in self.record_index.iter().rev() {
-            if *number <= mark.number {
-                break;
-            }
-            if self.read_record(*position)?.is_some() {
-                return Ok(());
-            }
-        }
-        if self.segments.len() > 1 {
-            self.set_length(1)?;
-            self.file.sync_data().map_err(StoreError::storage)?;
-        }
-        Ok(())
+    /// Erases all records, because they can have purged values, and gives the space of all segments
+    /// but one back to the file system. `data.redb` must have all commits.
+    pub(crate) fn clear(&mut self) -> Result<(), StoreError> {
+        self.set_length(self.segments.len().min(1))?;
+        self.write(0, &vec![0; self.length()])?;
+        self.file.sync_data().map_err(StoreError::storage)
     }
 
     /// Returns the length of all segments.

@@ -165,7 +165,10 @@ impl WriteBatch<'_> {
         new: &Entity,
     ) -> Result<(), StoreError> {
         if let Some(replaced_values) = self.schema.hooks(id.collection()).history {
-            if let Some(old) = old
+            if new.value_bytes() == 0 {
+                // A deletion only hides the values. An entity without any was purged.
+                self.forget_history(partition, id)?;
+            } else if let Some(old) = old
                 && let Some(values) = replaced_values(old, new)?
             {
                 self.remember(partition, id, &values)?;

@@ -20,7 +20,9 @@ use crate::{
         data::{Data, Mark},
         disk::{FileSystem, WAL},
         memtable::Memtable,
-        opener::{Opener, ReplayedState, STORE_FILES, check_same_store, close_damaged, is_intact},
+        opener::{
+            Files, Opener, ReplayedState, STORE_FILES, check_same_store, close_damaged, is_intact,
+        },
         rebuild::{Losses, find_damage},
         wal::Wal,
     },
@@ -209,9 +211,9 @@ pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionSt
         bytes.map_err(|source| opener.directory_error(source))
     };
     let before = size()?;
+    flush_log(&opener, &mut files)?;
+    files.wal.clear()?;
     files.data.compact()?;
-    let (mark, _) = files.data.load()?;
-    files.wal.compact(&mark)?;
     drop(files);
     Ok(CompactionStats {
         before,
@@ -233,13 +235,8 @@ pub fn repair_clock(
 ) -> Result<ClockRepair, StoreError> {
     let opener = opener(directory, schema)?;
     let mut files = opener.open()?;
-    let ReplayedState { live, base } = opener.replay(&mut files)?;
-    let replayed = live.snapshot();
-    let mut mark = live.mark();
-    let mut state = replayed.state().clone();
     // Everything goes to `data.redb` first. A later replay would raise the clock again.
-    files.data.apply(&replayed.active, &base, &state, &mark)?;
-    drop((replayed, live));
+    let (mut mark, mut state) = flush_log(&opener, &mut files)?;
     let mut repaired = ClockRepair {
         clock_before: state.clock(),
         ..ClockRepair::default()
@@ -323,4 +320,15 @@ fn latest_within(
         std::ops::ControlFlow::Continue(())
     })?;
     Ok(sane)
+}
+
+/// Writes all commits of the log to `data.redb`. Returns the mark and the state after them.
+fn flush_log(opener: &Opener, files: &mut Files) -> Result<(Mark, State), StoreError> {
+    let ReplayedState { live, base } = opener.replay(files)?;
+    let replayed = live.snapshot();
+    let state = replayed.state().clone();
+    files
+        .data
+        .apply(&replayed.active, &base, &state, &live.mark())?;
+    Ok((live.mark(), state))
 }

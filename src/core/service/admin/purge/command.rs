@@ -1,17 +1,20 @@
 //! Purges one entity.
 
-use grapevine_crdt::raw::{Entity, LwwMapView, OrMapView, PnCounterView};
+use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, OrMapView, PnCounterView, Rank, Value};
 use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv, offline_edit::MAX_TRACE_BYTES,
     read_topic_key, set::SetKey,
 };
+use grapevine_store::Edit;
 
 use crate::{CommandWriter, CounterCommand, Preconditions, Reply, ServiceError, set_commands};
 
-/// Returns true if an entity of the core has something to purge, even if it is hidden or expired.
+/// Returns true if an entity has something to purge, even if it is hidden or expired.
 pub(super) fn has_data(id: &EntityId, entity: &Entity) -> bool {
     match id.collection() {
-        Collection::Topics => entity.is_visible(),
+        Collection::Topics | Collection::Contacts => {
+            entity.cells().any(|(_, cell)| cell.bytes().is_some())
+        }
         // The deadlines of a set go with its last member.
         Collection::Sets => {
             entity.is_visible() && SetKey::from_id(id).is_some_and(|set| set.id() != *id)
@@ -30,7 +33,7 @@ fn has_tallies(id: &EntityId, entity: &Entity) -> bool {
         && PnCounterView::new(entity, 0).tallies().next().is_some()
 }
 
-/// Deletes an entity of the core. Unlike a client's deletion, this also cancels the hidden edits of
+/// Deletes an entity. Unlike a client's deletion, this also cancels the hidden edits of
 /// an absent map, and needs no lease.
 pub(crate) fn purge_entity(
     id: &EntityId,
@@ -55,8 +58,9 @@ pub(crate) fn purge_entity(
                 Some((_, TopicEntity::Settings)) => {
                     Retention::remove(edit.entity, edit.dot, edit.time)
                 }
-                _ => LwwMapView::new(edit.entity).remove(edit.dot),
+                _ => erase(edit),
             },
+            Collection::Contacts => erase(edit),
             _ => OrMapView::new(edit.entity)
                 .write(edit.dot, edit.time, now_ms)
                 .clear()
@@ -64,4 +68,23 @@ pub(crate) fn purge_entity(
         };
         Ok((cells, Reply::Deleted))
     })
+}
+
+/// Removes an entity, and replaces its values by tombstones. A removal alone only hides them until
+/// garbage collection, which waits for absent members.
+fn erase(edit: &Edit<'_>) -> Vec<FieldCell> {
+    let mut cells = LwwMapView::new(edit.entity).remove(edit.dot);
+    for (key, field) in edit.entity.fields() {
+        if field.cells().any(|cell| cell.bytes().is_some()) {
+            let seen = key.attribute().map(|_| field.seen()).unwrap_or_default();
+            cells.push(FieldCell::new(
+                key.clone(),
+                Rank::at(edit.time),
+                edit.dot,
+                seen,
+                Value::Tombstone,
+            ));
+        }
+    }
+    cells
 }

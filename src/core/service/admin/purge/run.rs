@@ -6,10 +6,7 @@ use grapevine_api::{PurgeBody, PurgeReport};
 use grapevine_model::{Collection, EntityId, Limit, Right, Role};
 
 use super::command::has_data;
-use crate::{
-    Caller, Command, FeatureCollection, PageRequest, Service, ServiceError, Session, Write, Writes,
-    cbor,
-};
+use crate::{Caller, Command, PageRequest, Service, ServiceError, Session, Write, Writes, cbor};
 
 /// Other writes run between two steps.
 const ENTITIES_PER_STEP: usize = 500;
@@ -106,8 +103,6 @@ impl Service {
         written: &mut Writes,
     ) -> Result<u64, ServiceError> {
         self.features.require(range.collection)?;
-        let rules = self.features.collection(range.collection);
-        let command = rules.map_or(Command::Purge, FeatureCollection::deletion);
         let mut request = PageRequest {
             prefix: range.prefix.clone(),
             after: None,
@@ -119,18 +114,14 @@ impl Service {
             let reader = self.read(caller, session).await?;
             let range = range.clone();
             let page = reader.list(range.collection, request.clone(), move |_, id, entity| {
-                let exists = match rules {
-                    Some(rules) => rules.to_json(id.key(), entity).is_some(),
-                    None => has_data(id, entity),
-                };
-                (exists && range.allows(id))
+                (has_data(id, entity) && range.allows(id))
                     .then(|| cbor::to_vec(id))
                     .transpose()
             });
             let page = self.unless_closing(page).await??;
             let mut writes = Vec::new();
             for item in &page.items {
-                writes.push(Write::new(cbor::decode(item)?, command.clone()));
+                writes.push(Write::new(cbor::decode(item)?, Command::Purge));
             }
             for reply in self.write_all(caller, session, writes, written).await? {
                 reply?;
