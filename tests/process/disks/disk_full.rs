@@ -268,8 +268,14 @@ async fn a_full_disk_can_be_left_by_deleting_and_compacting() {
     let (second, retained) = rest.split_at(rest.len() - 3);
     delete(&client, first).await;
     all_there(&client, rest).await;
-    let (status, problem) = put(&client, "more").await;
-    assert_eq!(status, StatusCode::INSUFFICIENT_STORAGE, "{problem:?}");
+    until("a write into the freed pages", async || {
+        let (status, problem) = put(&client, "more").await;
+        status
+            .is_success()
+            .then_some(())
+            .ok_or(format!("{problem:?}"))
+    })
+    .await;
     // A start works, although the disk is still full.
     let node = NodeProcess::start(node.kill_nine());
     let client = NodeClient::new(node.url());

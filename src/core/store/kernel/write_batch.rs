@@ -183,6 +183,8 @@ impl<'a> WriteBatch<'a> {
 
     /// Applies an operation from a peer. `announced` is the clock of the sender, and no time in the
     /// operation is later. If our clock is behind `announced`, it moves forward to it.
+    ///
+    /// If a page does not fit on the disk, its deletions are stored in spite of the error.
     pub fn apply(&mut self, op: Op, announced: Timestamp) -> Result<Outcome, StoreError> {
         self.admit(&op)?;
         let ours = &self.state.partition(op.partition).vector;
@@ -214,13 +216,40 @@ impl<'a> WriteBatch<'a> {
             self.state.observe(rejoin.frontier.rank.time());
         }
         self.origin = CellOrigin::Peer;
-        let changed = self.execute(op, None)?;
+        let is_page = matches!(op.claim, Claim::Nothing | Claim::Absorb { .. });
+        let page = (is_page && !self.has_space).then(|| op.clone());
+        let result = self.execute(op, None);
+        if let (Err(StoreError::NoSpace(_)), Some(page)) = (&result, page) {
+            self.state.observe(announced);
+            self.apply_deletions(page)?;
+        }
+        let changed = result?;
         self.state.observe(announced);
         Ok(if changed {
             Outcome::Applied
         } else {
             Outcome::Covered
         })
+    }
+
+    /// Merges those entities of `page` that need no space, and claims nothing. It leaves out the
+    /// counters, because a count must not arrive without its idempotency record.
+    fn apply_deletions(&mut self, page: Op) -> Result<(), StoreError> {
+        for entity in page.entities {
+            if entity.has_counts_beyond(&self.state.partition(page.partition).vector) {
+                continue;
+            }
+            let op = Op {
+                partition: page.partition,
+                entities: vec![entity],
+                claim: Claim::Nothing,
+            };
+            match self.execute(op, None) {
+                Ok(_) | Err(StoreError::NoSpace(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Like [`Self::apply`], but gives dots and times to the cells that a [`Claim::Rejoin`]

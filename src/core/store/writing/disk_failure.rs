@@ -24,6 +24,7 @@ use crate::{
         data::Data,
         flusher::{Flusher, FlusherExit},
         opener::{Files, ReplayedState, WAL, close_damaged},
+        reserve::has_free_pages,
     },
     kernel::ONLY_DELETIONS,
 };
@@ -64,8 +65,13 @@ impl Writer {
     /// Finds out whether the disk has space for new data, and reports a change.
     fn refresh_space(&mut self) -> bool {
         let had_space = self.has_space;
-        self.has_space = self.opener.has_space(self.publication.pending_bytes());
-        self.publication.set_has_space(self.has_space);
+        let pending = self.publication.pending_bytes();
+        let can_grow = self.opener.has_space(pending);
+        self.publication.set_has_space(can_grow);
+        self.has_space = can_grow
+            || self.publication.used_bytes().is_some_and(|used| {
+                has_free_pages(&self.opener.options.directory, used, pending).unwrap_or(false)
+            });
         if self.has_space && !had_space {
             tracing::info!("the disk has space again");
             self.publication.set_write_fault(None);

@@ -228,7 +228,12 @@ impl Publication {
         (live.active.bytes() + frozen) as u64
     }
 
-    /// Tells the flusher whether the disk has space for new data.
+    /// Returns the bytes of `data.redb` that are in use; `None` if the file has failed.
+    pub(crate) fn used_bytes(&self) -> Option<u64> {
+        self.live().view.used_bytes().ok()
+    }
+
+    /// Tells the flusher whether the disk has space for the files to grow.
     pub(crate) fn set_has_space(&self, has_space: bool) {
         self.live().has_space = has_space;
         if !has_space {

@@ -241,6 +241,7 @@ impl Engine {
             return transfers.start(step, cluster);
         };
         match purpose {
+            Purpose::Page(pull) if pulls.skip_page(step, cluster, rejoins, pull) => {}
             Purpose::Page(pull) | Purpose::Claim(pull) => {
                 pulls.abandon(cluster, pull);
                 if cluster.shards.is_bootstrapping(partition) {

@@ -3,20 +3,20 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use grapevine_model::{PartitionId, PartitionSet};
+use grapevine_model::PartitionId;
 use grapevine_util::backoff::Backoff;
 
 /// The pauses after a repeated failure.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
-/// The pauses while the store has no space. It still takes a page that has only deletions.
-const NO_SPACE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(60), Duration::from_secs(3_600));
+/// The pauses while the store has no space. Each pull then still brings the new deletions.
+const NO_SPACE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(900));
 
 /// The pauses of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct TransferPauses {
     partitions: BTreeMap<PartitionId, Pause>,
-    /// The pause of all user data, until the store has space again.
-    no_space: Option<Pause>,
+    /// True if a pause ends early when the store has space again.
+    waits_for_space: bool,
 }
 
 #[derive(Debug)]
@@ -48,11 +48,12 @@ impl Pause {
 impl TransferPauses {
     pub(crate) fn record_failure(&mut self, partition: PartitionId, now_ms: u64, has_space: bool) {
         if !has_space {
-            self.no_space
-                .get_or_insert(Pause::new(NO_SPACE_BACKOFF))
-                .begin(now_ms);
+            self.waits_for_space = true;
+            self.partitions
+                .entry(partition)
+                .or_insert(Pause::new(NO_SPACE_BACKOFF));
         }
-        // The first failure of a partition causes no pause.
+        // With space, the first failure of a partition causes no pause.
         self.partitions
             .entry(partition)
             .and_modify(|pause| pause.begin(now_ms))
@@ -64,15 +65,12 @@ impl TransferPauses {
     }
 
     pub(crate) const fn waits_for_space(&self) -> bool {
-        self.no_space.is_some()
+        self.waits_for_space
     }
 
     pub(crate) fn is_paused(&self, partition: PartitionId, now_ms: u64) -> bool {
-        let shared = self
-            .no_space
-            .iter()
-            .filter(|_| PartitionSet::USER.contains(partition));
-        let mut pauses = shared.chain(self.partitions.get(&partition));
-        pauses.any(|pause| pause.is_active(now_ms))
+        self.partitions
+            .get(&partition)
+            .is_some_and(|pause| pause.is_active(now_ms))
     }
 }

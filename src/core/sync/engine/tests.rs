@@ -35,7 +35,8 @@ const ANN: ReplicaId = ReplicaId::from_bytes([2; 16]);
 const BOB: ReplicaId = ReplicaId::from_bytes([3; 16]);
 const UNIX_MS: u64 = 1_700_000_000_000;
 
-struct TestView(State);
+/// The state of a store, and whether its disk has space.
+struct TestView(State, bool);
 
 impl View for TestView {
     fn root(&self) -> Root {
@@ -49,6 +50,9 @@ impl View for TestView {
     }
     fn replica(&self) -> Option<ReplicaId> {
         Some(US)
+    }
+    fn has_space(&self) -> bool {
+        self.1
     }
 }
 
@@ -66,7 +70,7 @@ impl Bench {
     fn new(config: EngineConfig) -> Self {
         Self {
             engine: Engine::new(config),
-            view: TestView(State::default()),
+            view: TestView(State::default(), true),
             rng: Xoshiro256PlusPlus::seed_from_u64(7),
             now_ms: 0,
             serial: 0,
@@ -128,7 +132,7 @@ impl Bench {
         let ids = (origin, uuid::Uuid::nil());
         Report {
             links: vec![US],
-            ..Report::new(ids, self.serial, &TestView(state), &members)
+            ..Report::new(ids, self.serial, &TestView(state, true), &members)
         }
     }
 

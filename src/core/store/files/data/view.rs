@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use redb::{ReadableTable, StorageError};
+use redb::{ReadableTable, ReadableTableMetadata as _, StorageError};
 
 use super::{
     checked_table::{CheckedEntry, CheckedTable, Cursor, ReadOnlyTable},
@@ -16,7 +16,7 @@ use super::{
     log_deletions::MarkReader,
     long_values,
     packs::{self, PackIndex, Value, has_collection},
-    page_checksums::PageChecksums,
+    page_checksums::{PAGE_BYTES, PageChecksums},
     state_table::StateRows,
 };
 use crate::{
@@ -48,6 +48,17 @@ impl core::fmt::Debug for DataView {
 }
 
 impl DataView {
+    /// Estimates the bytes of the file that are in use, without reading it. A row of redb takes at
+    /// most one page, and the inner pages of its trees add about one in 32.
+    pub(crate) fn used_bytes(&self) -> Result<u64, StorageError> {
+        let tables = self
+            .tables
+            .iter()
+            .chain([&self.long_values, &self.log_deletions]);
+        let rows: u64 = tables.map(ReadOnlyTable::len).sum::<Result<_, _>>()?;
+        Ok((rows + rows / 32) * PAGE_BYTES as u64)
+    }
+
     fn table(&self, table: Table) -> &ReadOnlyTable {
         &self.tables[table.index()]
     }

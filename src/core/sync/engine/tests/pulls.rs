@@ -91,6 +91,28 @@ fn a_pull_with_a_failed_page_claims_nothing() {
 }
 
 #[test]
+fn a_pull_that_has_skipped_a_page_reads_on_and_claims_nothing_even_if_space_returns() {
+    let mut bench = Bench::with_peers(&[ANN]);
+    bench.view.1 = false;
+    bench.receive(ANN, summaries(&[(ANN, 2)]));
+    let next = Some(cursor(ANN, 1));
+    assert_eq!(
+        bench.receive(ANN, delta(0, written(ANN, 1), &[(ANN, 2)], 5, next)),
+        [apply(0, written(ANN, 1), Claim::Nothing)]
+    );
+    assert_eq!(
+        bench.step(Event::ApplyFailed(Ticket(0))),
+        [EngineCommand::Send(ANN, pull(1, &[], &[], next))]
+    );
+    bench.view.1 = true;
+    assert_eq!(
+        bench.receive(ANN, delta(1, written(ANN, 2), &[(ANN, 2)], 5, None)),
+        [apply(1, written(ANN, 2), Claim::Nothing)]
+    );
+    assert_eq!(bench.step(Event::Applied(Ticket(1), Outcome::Applied)), []);
+}
+
+#[test]
 fn a_pass_over_a_changing_state_is_followed_by_another_with_a_greater_base() {
     let mut bench = Bench::with_peers(&[ANN]);
     bench.receive(ANN, summaries(&[(ANN, 2)]));

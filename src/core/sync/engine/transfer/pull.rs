@@ -10,6 +10,9 @@
 //! Bulk data ends a pass, and can take hours. Meanwhile, a *preview* fetches newer writes: it is
 //! the next pass without its bulk data. It claims nothing, and the suspended pass goes on after it.
 //!
+//! On a full disk, the store takes only the deletions of a page. Such a pull is *partial*: it reads
+//! the rest of its pass for more deletions, and claims nothing.
+//!
 //! Invariant: before the claim, cells are applied with [`Claim::Nothing`], or as a page of a
 //! bootstrap.
 
@@ -45,7 +48,7 @@ pub(crate) enum Action {
     Claim(Op, Timestamp),
     /// Nothing was missing: the pull is complete.
     Complete,
-    /// Abandon the pull after too many passes.
+    /// Abandon the pull after too many passes, or at the end of a partial one.
     GiveUp,
 }
 
@@ -119,6 +122,8 @@ pub(crate) struct Pull {
     withheld: WithheldCounters,
     last: Option<FinalPage>,
     claiming: bool,
+    /// True if the store has skipped a part of a page.
+    is_partial: bool,
 }
 
 impl Pull {
@@ -157,6 +162,7 @@ impl Pull {
             withheld: WithheldCounters::default(),
             last: None,
             claiming: false,
+            is_partial: false,
         }
     }
 
@@ -239,7 +245,8 @@ impl Pull {
 
     /// Suspends the pass of a deferred pull. The next request is the first of a preview.
     pub(crate) fn begin_preview(&mut self) {
-        if let Some(base) = self.preview_base.clone() {
+        // The base of a preview would cover the writes that a partial pull has skipped.
+        if let Some(base) = self.preview_base.clone().filter(|_| !self.is_partial) {
             self.suspended = Some(SuspendedPass {
                 base: std::mem::replace(&mut self.base, base),
                 first: self.first.take(),
@@ -307,6 +314,11 @@ impl Pull {
             }
         }
         page.entities.extend(released.into_iter().flatten());
+        if self.is_partial {
+            // Their idempotency records may have been skipped.
+            page.entities
+                .retain(|entity| !entity.has_counts_beyond(self.base.vector()));
+        }
         self.cursor = page
             .next
             .map(|next| skip_later_bulk(next, vector.vector(), &page.vector));
@@ -326,7 +338,7 @@ impl Pull {
             self.base = pass.base;
             self.first = pass.first;
             self.cursor = pass.cursor;
-        } else if page.next.is_none() && clean {
+        } else if page.next.is_none() && clean && !self.is_partial {
             self.last = Some(FinalPage {
                 entities: page.entities,
                 vector: page.vector,
@@ -365,15 +377,23 @@ impl Pull {
         self.applying = self.applying.saturating_sub(1);
     }
 
+    /// Records that a page did not fit on the disk. Returns false if the pull cannot go on.
+    pub(crate) const fn on_skipped(&mut self) -> bool {
+        self.is_partial = true;
+        self.on_applied();
+        !self.is_bootstrap && !self.awaiting && self.last.is_none()
+    }
+
     /// Returns the next action. `ours` is our vector.
-    pub(crate) fn next_action(&mut self, ours: &VersionVector) -> Action {
+    pub(crate) fn next_action(&mut self, ours: &VersionVector, has_space: bool) -> Action {
         if self.awaiting || self.claiming {
             return Action::Wait;
         }
-        if self.passes > MAX_PASSES {
+        if self.passes > MAX_PASSES || (self.is_partial && self.passes > 1) {
             return Action::GiveUp;
         }
-        if self.last.is_none() && self.applying < self.max_applying {
+        let max_applying = if has_space { self.max_applying } else { 1 };
+        if self.last.is_none() && self.applying < max_applying {
             return Action::Request;
         }
         let Some(last) = self.last.take_if(|_| self.applying == 0) else {

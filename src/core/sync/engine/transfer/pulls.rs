@@ -143,6 +143,22 @@ impl Pulls {
         }
     }
 
+    /// Lets a pull go on without a page that did not fit. Returns false if it must be abandoned.
+    pub(crate) fn skip_page(
+        &mut self,
+        step: &mut Step<'_>,
+        cluster: &mut ClusterState,
+        rejoins: &Rejoins,
+        id: u64,
+    ) -> bool {
+        let goes_on =
+            !step.view.has_space() && self.in_flight.get_mut(&id).is_some_and(Pull::on_skipped);
+        if goes_on {
+            self.advance(step, cluster, rejoins, id);
+        }
+        goes_on
+    }
+
     fn advance(
         &mut self,
         step: &mut Step<'_>,
@@ -171,7 +187,10 @@ impl Pulls {
         let Some(pull) = self.in_flight.get_mut(&id) else {
             return;
         };
-        match pull.next_action(&step.view.partition(partition).vector) {
+        match pull.next_action(
+            &step.view.partition(partition).vector,
+            step.view.has_space(),
+        ) {
             Action::Wait => {}
             Action::Request if defers_bulk && pull.reads_bulk() => {}
             Action::Request => pull_messages::request_page(step, cluster, pull),
