@@ -153,6 +153,7 @@ impl Pair {
                 http: String::new(),
                 peer: String::new(),
                 metered: false,
+                is_time_source: false,
                 ephemeral: false,
                 unix_ms: UNIX_MS,
                 clock: peer.data.state.clock(),

@@ -107,6 +107,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        is_time_source: false,
         ephemeral: false,
         unix_ms: UNIX_MS,
         clock: Timestamp::from_unix_ms(UNIX_MS),

@@ -182,6 +182,7 @@ async fn write_the_seeds() {
         http: "127.0.0.1:7000".to_owned(),
         peer: "127.0.0.1:7001".to_owned(),
         metered: false,
+        is_time_source: false,
         ephemeral: false,
         unix_ms: TIME.unix_ms(),
         clock: TIME,

@@ -82,6 +82,7 @@ fn messages() -> Vec<Message> {
         http: "h".to_owned(),
         peer: "p".to_owned(),
         metered: true,
+        is_time_source: false,
         ephemeral: false,
         unix_ms: 14,
         clock,

@@ -53,6 +53,8 @@ pub struct PeerInfo {
     pub ephemeral: bool,
     /// Its wall clock (milliseconds since 1970-01-01T00:00:00Z).
     pub unix_ms: u64,
+    /// True if a leaf may take that time: most hubs agree with it now, or this is the only hub.
+    pub is_time_source: bool,
     /// Its hybrid logical clock.
     pub clock: Timestamp,
 }

@@ -16,7 +16,11 @@ use grapevine_secret::{Keyring, SecretFile};
 use grapevine_service::Checkpoints;
 use grapevine_store::Store;
 use grapevine_sync::engine::EngineConfig;
-use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
+use grapevine_util::{
+    clock::{AdjustableClock, WallClock},
+    future::boxed,
+    warnings::Warnings,
+};
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -57,7 +61,7 @@ pub(crate) async fn start(
     addresses: PeerAddresses,
     advertiser: Advertiser,
     store: Store,
-    clock: Arc<dyn WallClock>,
+    clock: Arc<AdjustableClock>,
 ) -> Result<Peering, NodeError> {
     let local = local_peer(&config, &advertiser);
     let timekeeper = Timekeeper::start(&store, local.metered, !config.seeds.is_empty()).await?;
@@ -104,6 +108,7 @@ pub(crate) async fn start(
     let listener = Switched(listener, switch.clone());
     let connector = Switched(PeerConnector::default(), switch.clone());
     let driver = Driver::start(settings, store.clone(), clock.clone(), listener, connector);
+    let clock: Arc<dyn WallClock> = clock;
     handover.serve(&driver);
     let features = StartingFeatures::start(&config, &store, &driver, &clock).await?;
 

@@ -19,7 +19,7 @@ use grapevine_service::{
 };
 use grapevine_store::{RequestClock, Store, StoreError, run_blocking};
 use grapevine_util::{
-    clock::{SystemClock, WallClock},
+    clock::{AdjustableClock, SystemClock, WallClock},
     future::BoxFuture,
 };
 use tokio::sync::{Mutex, watch};
@@ -104,7 +104,8 @@ impl NodeCore {
         http: Option<SocketAddr>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, NodeError> {
-        let store = open_store(config, &clock).await?;
+        let clock = Arc::new(AdjustableClock::new(clock));
+        let store = open_store(config, clock.clone()).await?;
         let advertiser = Advertiser::new(config, addresses.peer_addr, http);
         let started = async {
             check_guarded(config, &store)?;
@@ -219,7 +220,7 @@ impl NodeCore {
         addresses: PeerAddresses,
         advertiser: Advertiser,
         store: Store,
-        clock: Arc<dyn WallClock>,
+        clock: Arc<AdjustableClock>,
     ) -> Result<Self, NodeError> {
         let state = store.snapshot().state().clone();
         let is_new = state.cluster_mark() != ClusterMark::Founded && !state.is_standalone();
@@ -232,7 +233,7 @@ impl NodeCore {
             expect_cluster(&store).await?;
         }
         let expects_seeds = !is_founder && store.snapshot().state().has_met_cluster();
-        let first_token = FirstAccessToken::open(&config, &store, &clock).await?;
+        let first_token = FirstAccessToken::open(&config, &store, &(clock.clone() as _)).await?;
         let key_loader = KeyLoader::open(&config).await?;
         let hints = open_hints(&config).await?;
         let peer_addr = addresses.peer_addr;

@@ -12,14 +12,14 @@ use crate::{features, membership::identity::prepare_new_store_id, workers::worke
 /// Opens the store. A copy of another store gets an id of its own.
 pub(super) async fn open_store(
     config: &NodeConfig,
-    clock: &Arc<dyn WallClock>,
+    clock: Arc<dyn WallClock>,
 ) -> Result<Store, StoreError> {
     let open = |renew_id| {
         let options = StoreOptions {
             renew_id,
             ..store_options(config)
         };
-        let clock = Arc::clone(clock);
+        let clock = Arc::clone(&clock);
         // Replaying the write-ahead log may take seconds.
         blocking(move || Store::open(options, clock))
     };

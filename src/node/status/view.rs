@@ -144,6 +144,7 @@ impl ClusterView for NodeView {
         let mut warnings = self.node.known().copy_warnings.clone();
         warnings.extend(self.node.eviction_status.borrow().warnings());
         warnings.extend(self.node.driver.hub_warning());
+        warnings.extend(self.node.driver.clock_warning());
         warnings.extend(hub_key_warning(&self.node));
         warnings
     }

@@ -16,7 +16,7 @@ use grapevine_cluster::{
 use grapevine_contacts::SCHEMA;
 use grapevine_model::FeatureSet;
 use grapevine_store::{Store, StoreOptions};
-use grapevine_util::clock::SystemClock;
+use grapevine_util::clock::{AdjustableClock, SystemClock};
 
 use crate::support::nodes::{MemoryNetwork, TestCluster, put, put_many};
 
@@ -72,7 +72,7 @@ impl Pair {
             Driver::start(
                 DriverConfig::new(local, 60_000),
                 store.clone(),
-                Arc::new(SystemClock),
+                Arc::new(AdjustableClock::new(Arc::new(SystemClock))),
                 network.listen(name).expect("the address is free"),
                 network.clone(),
             )

@@ -252,6 +252,7 @@ impl World {
             http: String::new(),
             peer: String::new(),
             metered: self.is_leaf(number),
+            is_time_source: false,
             ephemeral: self.settings.ephemeral.contains(&number),
             unix_ms: self.wall_ms(number),
             clock: node.state.clock(),

@@ -17,7 +17,7 @@ use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
-use grapevine_util::clock::{SystemClock, WallClock};
+use grapevine_util::clock::{AdjustableClock, SystemClock, WallClock};
 use tempfile::TempDir;
 
 use super::{
@@ -306,7 +306,7 @@ impl NodeBuilder {
         let driver = Driver::start(
             self.driver.clone(),
             store.clone(),
-            Arc::new(SystemClock),
+            Arc::new(AdjustableClock::new(Arc::new(SystemClock))),
             listener.expect("the address is free"),
             self.connector.clone(),
         );

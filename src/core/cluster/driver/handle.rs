@@ -22,7 +22,11 @@ use grapevine_sync::{
         MAX_CLOCK_AHEAD_MS, MemberListRead, Refusal,
     },
 };
-use grapevine_util::{clock::WallClock, future::boxed, warnings::Warnings};
+use grapevine_util::{
+    clock::{AdjustableClock, WallClock as _},
+    future::boxed,
+    warnings::Warnings,
+};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
@@ -88,7 +92,7 @@ impl Driver {
     pub fn start(
         config: DriverConfig,
         store: Store,
-        clock: Arc<dyn WallClock>,
+        clock: Arc<AdjustableClock>,
         listener: impl Listener,
         connector: impl Connector,
     ) -> Self {
@@ -446,7 +450,13 @@ impl Driver {
     /// Returns why this node should accept no writes now, if its own clock is wrong.
     #[must_use]
     pub fn clock_fault(&self) -> Option<String> {
-        self.shared.clocks().fault(self.shared.now())
+        self.shared.clock_fault()
+    }
+
+    /// Returns a warning if this leaf uses the time of its hub, because its own clock is wrong.
+    #[must_use]
+    pub fn clock_warning(&self) -> Option<String> {
+        self.shared.clock_warning()
     }
 
     /// Returns why peers refuse this node although its clock is right: no peer is up, and the store

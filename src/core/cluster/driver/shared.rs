@@ -16,7 +16,10 @@ use grapevine_sync::{
     HubFitness, Message, PeerInfo,
     engine::{Clocks, EvictionId, Now},
 };
-use grapevine_util::{clock::WallClock, warnings::Warnings};
+use grapevine_util::{
+    clock::{AdjustableClock, WallClock as _},
+    warnings::Warnings,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uuid::Uuid;
@@ -115,7 +118,7 @@ pub(super) struct Shared {
     /// Our introduction, with the present addresses.
     pub(super) local: ArcSwap<LocalPeer>,
     pub(super) store: Store,
-    pub(super) clock: Arc<dyn WallClock>,
+    pub(super) clock: Arc<AdjustableClock>,
     pub(super) started: Instant,
     pub(super) accounts: TrafficStats,
     /// The traffic is counted in `accounts`.
@@ -195,9 +198,39 @@ impl Shared {
             http: local.http.clone(),
             peer: local.peer.clone(),
             metered: local.metered,
+            is_time_source: self.is_time_source(),
             ephemeral: local.ephemeral,
             unix_ms: self.clock.unix_ms(),
             clock: self.store.snapshot().state().clock(),
+        })
+    }
+
+    /// Hubs are linked only while their clocks agree, and the samples show a jump of ours at once.
+    fn is_time_source(&self) -> bool {
+        let reaches_most_hubs = self.store.snapshot().state().has_met_cluster()
+            && *lock(&self.network_fitness) == HubFitness::Fit;
+        self.store.confirmed_clock().is_self_confirming()
+            || (reaches_most_hubs && self.clocks().is_confirmed(self.now()))
+    }
+
+    /// Returns why this hub must accept no writes. The clients of a leaf have no other node, so a
+    /// leaf always accepts them.
+    pub(super) fn clock_fault(&self) -> Option<String> {
+        self.clocks()
+            .fault(self.now())
+            .filter(|_| !self.config.local.metered)
+    }
+
+    /// Returns a warning if this leaf does not go by the clock of its machine.
+    pub(super) fn clock_warning(&self) -> Option<String> {
+        let offset_ms = self.clock.offset_ms();
+        let side = if offset_ms > 0 { "behind" } else { "ahead" };
+        (offset_ms.unsigned_abs() > self.config.max_clock_skew_ms / 2).then(|| {
+            format!(
+                "the clock of this machine is {} s {side}, so this leaf uses the time of its hub; \
+             correct the clock with NTP",
+                offset_ms.unsigned_abs() / 1_000
+            )
         })
     }
 

@@ -132,7 +132,7 @@ impl EventLoop {
             self.shared.clocks().moved(now);
         }
         self.shared.confirm_time();
-        let fault = self.shared.clocks().fault(now);
+        let fault = self.shared.clock_fault();
         if fault.is_some() != self.clock_is_off {
             self.clock_is_off = fault.is_some();
             match fault {

@@ -164,6 +164,7 @@ fn info(replica: ReplicaId) -> PeerInfo {
         http: String::new(),
         peer: String::new(),
         metered: false,
+        is_time_source: false,
         ephemeral: false,
         unix_ms: UNIX_MS,
         clock: clock(),

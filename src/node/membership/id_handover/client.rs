@@ -103,6 +103,7 @@ impl HandoverClient {
             http: String::new(),
             peer: String::new(),
             metered: local.metered,
+            is_time_source: false,
             ephemeral: local.ephemeral,
             unix_ms: 0,
             clock: Timestamp::ZERO,

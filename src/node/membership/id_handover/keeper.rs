@@ -191,6 +191,7 @@ mod tests {
             http: String::new(),
             peer: String::new(),
             metered: true,
+            is_time_source: false,
             ephemeral: false,
             unix_ms: 0,
             clock: Timestamp::ZERO,

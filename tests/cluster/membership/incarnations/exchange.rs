@@ -106,6 +106,7 @@ impl Side {
             http: String::new(),
             peer: String::new(),
             metered: false,
+            is_time_source: false,
             ephemeral: false,
             unix_ms: UNIX_MS,
             clock: Timestamp::from_unix_ms(UNIX_MS),

@@ -169,11 +169,8 @@ async fn introduce(
         let _already_refused = linger(&mut link.receiver).await;
         return Err(HandshakeError::Credential(error));
     }
-    // The peer read its clock at some moment of the handshake. As far as a slow link explains that
-    // its time looks old, its clock is not behind.
+    compare_clocks(shared, &mut theirs, identity, began);
     let now = shared.now();
-    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    theirs.unix_ms += now.unix_ms.saturating_sub(theirs.unix_ms).min(took_ms);
     let ours = PeerInfo {
         unix_ms: now.unix_ms,
         ..local_hello
@@ -217,6 +214,23 @@ async fn introduce(
         link,
         permit,
     })
+}
+
+/// Corrects the time in `theirs` for a handshake that `began` a while ago. A leaf whose own clock
+/// is far off takes the time of its hub. The hub may still refuse this attempt, but not the next.
+fn compare_clocks(shared: &Shared, theirs: &mut PeerInfo, identity: PeerIdentity, began: Instant) {
+    // The peer read its clock at some moment of the handshake. As far as a slow link explains that
+    // its time looks old, its clock is not behind.
+    let now_ms = shared.now().unix_ms;
+    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    theirs.unix_ms += now_ms.saturating_sub(theirs.unix_ms).min(took_ms);
+    let is_far_off = theirs.unix_ms.abs_diff(now_ms) > shared.config.max_clock_skew_ms / 2;
+    if identity == PeerIdentity::Hub && theirs.is_time_source && is_far_off {
+        shared.clock.set(theirs.unix_ms);
+        if let Some(warning) = shared.clock_warning() {
+            tracing::warn!("{warning}");
+        }
+    }
 }
 
 /// Sends only the reason, and not our introduction. The other side may be a stranger, so this node

@@ -144,6 +144,7 @@ mod tests {
             http: "127.0.0.1:7000".to_owned(),
             peer: "127.0.0.1:7001".to_owned(),
             metered: false,
+            is_time_source: false,
             ephemeral: false,
             unix_ms,
             clock: Timestamp::from_unix_ms(unix_ms),
