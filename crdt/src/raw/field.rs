@@ -84,7 +84,9 @@ impl FieldKey {
         }
     }
 
-    pub(crate) fn is_trace(&self) -> bool {
+    /// Returns true for the key of a marker which says that an offline edit was applied.
+    #[must_use]
+    pub fn is_trace(&self) -> bool {
         self.attribute()
             .is_some_and(|name| name.starts_with(TRACE_PREFIX))
     }

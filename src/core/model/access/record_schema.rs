@@ -42,8 +42,12 @@ pub struct RecordSchema {
     pub read_only: Vec<String>,
     /// The top-level fields with `x-stamp`.
     pub stamps: Vec<(String, Stamp)>,
-    /// False if `x-deletable` is false, or if a field without a stamp is read-only.
+    /// The `default` of each read-only field that has one. It stands for an absent field.
+    pub defaults: Vec<(String, Value)>,
+    /// False if `x-deletable` is false, if a field is read-only, or if the record is immutable.
     pub is_deletable: bool,
+    /// True if users can only create records: `x-immutable`.
+    pub is_immutable: bool,
 }
 
 impl RecordSchema {
@@ -66,27 +70,36 @@ impl RecordSchema {
         if !json.is_object() {
             return Err(invalid("a schema must be a JSON object"));
         }
-        let is_deletable = json.get("x-deletable").map_or(Some(true), Value::as_bool);
+        let flag = |name, default| {
+            let value = json.get(name).map_or(Some(default), Value::as_bool);
+            value.ok_or_else(|| invalid(format!("{name} must be true or false")))
+        };
+        let is_immutable = flag("x-immutable", false)?;
         let mut schema = Self {
             prefix,
             text: text.to_owned(),
             indexes: json.get("x-indexes").map_or(Ok(Vec::new()), indexes)?,
             read_only: Vec::new(),
             stamps: Vec::new(),
-            is_deletable: is_deletable
-                .ok_or_else(|| invalid("x-deletable must be true or false"))?,
+            defaults: Vec::new(),
+            is_deletable: flag("x-deletable", true)? && !is_immutable,
+            is_immutable,
         };
         for (name, property) in json["properties"].as_object().into_iter().flatten() {
             if let Some(value) = property.get("x-stamp") {
                 schema.stamps.push((name.clone(), stamp(value)?));
             } else if property["readOnly"] == true {
                 schema.read_only.push(name.clone());
+                let default = property.get("default").cloned();
+                schema
+                    .defaults
+                    .extend(default.map(|value| (name.clone(), value)));
                 schema.is_deletable = false;
             }
         }
         if json["x-deletable"] == true && !schema.is_deletable {
             return Err(invalid(
-                "x-deletable cannot be true, because a delete would hide a read-only field",
+                "x-deletable cannot be true beside x-immutable or a read-only field",
             ));
         }
         Ok(schema)

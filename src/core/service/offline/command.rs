@@ -7,7 +7,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use grapevine_api::SchemaError;
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp, Value as CellValue};
 use grapevine_model::{
     EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, Schema, merged,
@@ -22,7 +21,7 @@ use serde_json::Value;
 use crate::{
     ServiceError,
     data::sets::commands,
-    schemas::judge::OfflineFacts,
+    schemas::judge::{GroupEdit, OfflineFacts},
     write::{
         CommandWriter, HintEdit, Reply, RequestContext,
         idempotency::keyed_request::{KeyScope, KeyedCount, Lookup},
@@ -171,9 +170,15 @@ impl OfflineCommand {
         let context = writer.context;
         let has_space = writer.batch.has_space();
         let is_exhausted = writer.is_prefix_exhausted(id);
-        let deferred = writer.is_in_transaction.then(RefCell::default);
+        if writer.is_in_transaction && writer.batch.entity(id)?.data_bytes() == 0 {
+            writer.new_records.insert(id.clone());
+        }
+        let group = writer.is_in_transaction.then(|| GroupEdit {
+            is_new_record: writer.new_records.contains(id),
+            deferred: RefCell::default(),
+        });
         let reply = writer.write(id, |edit| {
-            self.merge(edit, context, deferred.as_ref(), |cells| {
+            self.merge(edit, context, group.as_ref(), |cells| {
                 if (!has_space && self.deletes_unknown_key(edit, cells))
                     || (is_exhausted && self.deletes_nothing(edit, cells))
                 {
@@ -185,7 +190,7 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
-        writer.deferred_errors = deferred.unwrap_or_default().into_inner();
+        writer.deferred_errors = group.map(|group| group.deferred.take()).unwrap_or_default();
         if let Some((keyed, &dot)) = keyed.zip(writes(&reply).first()) {
             keyed.finish(dot, None, writer)?;
         }
@@ -212,13 +217,12 @@ impl OfflineCommand {
     }
 
     /// Returns the cells of the edit, and the reply for [`Self::note_written`]. `complete`
-    /// may add cells that the collection needs. `deferred` takes the errors of a schema that a later
-    /// edit of the same group may correct.
+    /// may add cells that the collection needs.
     pub fn merge(
         &self,
         edit: &Edit<'_>,
         context: &RequestContext,
-        deferred: Option<&RefCell<BTreeSet<SchemaError>>>,
+        group: Option<&GroupEdit>,
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
@@ -235,7 +239,7 @@ impl OfflineCommand {
             region: context.region.as_deref(),
             protected: judge.protected_fields(),
         });
-        let mut cells = judge.admit_edit(edit, cells, self.facts(deferred))?;
+        let mut cells = judge.admit_edit(edit, cells, self.facts(group))?;
         if let EditOutcome::Applied(later) | EditOutcome::Hidden(later) = &mut outcome {
             later.retain(|winner| !judge.is_reserved(&winner.field));
         }
@@ -258,16 +262,13 @@ impl OfflineCommand {
         ))
     }
 
-    fn facts<'a>(
-        &'a self,
-        deferred: Option<&'a RefCell<BTreeSet<SchemaError>>>,
-    ) -> Option<OfflineFacts<'a>> {
+    fn facts<'a>(&'a self, group: Option<&'a GroupEdit>) -> Option<OfflineFacts<'a>> {
         let version = &self.edit.version;
         match &self.source {
             EditSource::Client(json) => Some(OfflineFacts {
                 json,
                 version,
-                deferred,
+                group,
             }),
             // No write to a map can wait as a hint.
             EditSource::Hint(_) => None,

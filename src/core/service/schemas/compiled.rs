@@ -1,6 +1,6 @@
 //! A schema that is ready to check records.
 
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 use boon::{CompileError, Compiler, SchemaIndex, Schemas, SchemeUrlLoader};
 use grapevine_api::SchemaError;
@@ -45,8 +45,15 @@ impl CompiledSchema {
         })
     }
 
-    /// Returns the errors of `record`, sorted.
+    /// Returns the errors of `record`, sorted. An absent read-only field counts as its default.
     pub(crate) fn errors(&self, record: &Value) -> Vec<SchemaError> {
+        let mut record = Cow::Borrowed(record);
+        for (name, default) in &self.definition.defaults {
+            if record.is_object() && record.get(name).is_none() {
+                record.to_mut()[name] = default.clone();
+            }
+        }
+        let record = &*record;
         if !cost::is_bounded(&self.json, &self.json, record) {
             return vec![errors::incomplete()];
         }

@@ -46,6 +46,19 @@ struct Rules<'a> {
     reserved: Vec<String>,
     /// True if the client may neither delete the record nor change its lifetime.
     is_protected: bool,
+    /// True if the client may only create the record.
+    is_immutable: bool,
+    defaults: Vec<&'a (String, Value)>,
+}
+
+/// The place of an offline edit in its group.
+#[derive(Debug)]
+pub struct GroupEdit {
+    /// True if the record had no data before the group.
+    pub(crate) is_new_record: bool,
+    /// A later edit may correct this one. So the errors of the visible record do not refuse the
+    /// edit. They go here, for [`RecordJudge::check_corrected`].
+    pub(crate) deferred: RefCell<BTreeSet<SchemaError>>,
 }
 
 /// The facts of an offline edit that its cells do not show.
@@ -54,9 +67,7 @@ pub(crate) struct OfflineFacts<'a> {
     /// The edit as the client has sent it.
     pub(crate) json: &'a Value,
     pub(crate) version: &'a EntityVersion,
-    /// In a group, a later edit may correct this one. So the errors of the visible record do not
-    /// refuse the edit. They go here, for [`RecordJudge::check_corrected`].
-    pub(crate) deferred: Option<&'a RefCell<BTreeSet<SchemaError>>>,
+    pub(crate) group: Option<&'a GroupEdit>,
 }
 
 impl<'a> RecordJudge<'a> {
@@ -77,6 +88,8 @@ impl<'a> RecordJudge<'a> {
             stamps: BTreeMap::new(),
             reserved: Vec::new(),
             is_protected: false,
+            is_immutable: false,
+            defaults: Vec::new(),
         };
         for schema in schemas.matching(id.key())? {
             let definition = &schema.definition;
@@ -87,6 +100,8 @@ impl<'a> RecordJudge<'a> {
             if grant.is_some_and(Grant::is_user) {
                 rules.reserved.extend_from_slice(&definition.read_only);
                 rules.is_protected |= !definition.is_deletable;
+                rules.is_immutable |= definition.is_immutable;
+                rules.defaults.extend(&definition.defaults);
             }
         }
         Ok(Self(Some(rules)))
@@ -101,6 +116,14 @@ impl<'a> RecordJudge<'a> {
     /// Returns true if the client cannot write the field `name`.
     pub(crate) fn is_reserved(&self, name: &str) -> bool {
         self.0.as_ref().is_some_and(|rules| rules.is_reserved(name))
+    }
+
+    /// Refuses to choose or dismiss a conflict of a record that the client may not change.
+    pub(crate) fn check_settlement(&self) -> Result<(), ServiceError> {
+        match &self.0 {
+            Some(rules) if rules.is_immutable => Err(immutable()),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Begins a write whose cells then go to [`Self::admit`].
@@ -151,6 +174,10 @@ impl<'a> RecordJudge<'a> {
         let write = JudgedWrite::new(rules, edit, &cells, offline);
         write.check_protection(&cells)?;
         let mut errors = write.reserved_errors(&cells);
+        if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
+            cells.retain(|cell| cell.field.is_trace());
+            return write.is_repeat().then_some(cells).ok_or_else(immutable);
+        }
         if !rules.reserved.is_empty() {
             OrMapWrite::omit_fields(&mut cells, |name| rules.is_reserved(name));
             cells.extend(write.stamp_cells(&cells));
@@ -232,6 +259,35 @@ impl<'a> JudgedWrite<'a> {
         Err(violation([error(String::new(), reason)].into()))
     }
 
+    /// Returns true if the write creates the record, and only adds values. This node may lack the
+    /// real record. A cancellation or an increment would then change it without a conflict.
+    fn is_plain_creation(&self, cells: &[FieldCell]) -> bool {
+        let group = self.offline.and_then(|facts| facts.group);
+        let is_new = self.before.is_none() || group.is_some_and(|group| group.is_new_record);
+        let only_adds = |FieldCell { field, cell }: &FieldCell| {
+            let is_reserved = field
+                .map_field()
+                .is_some_and(|name| self.rules.is_reserved(name));
+            let mut stored = self.edit.entity.cells_of(field);
+            let replaces = stored.any(|old| old.bytes().is_some() && cell.seen.covers(old.dot));
+            let is_value = cell.bytes().is_some() || (field.is_creation() && !cell.is_marker());
+            is_reserved || field.is_trace() || (is_value && !replaces)
+        };
+        is_new && self.remains && cells.iter().all(only_adds)
+    }
+
+    /// Returns true if the write names only values that the record has, and removes none.
+    fn is_repeat(&self) -> bool {
+        let user_fields = |mut record: Value| {
+            if let Some(fields) = record.as_object_mut() {
+                fields.retain(|name, _| !self.rules.is_reserved(name));
+            }
+            record
+        };
+        let before = self.rules.visible(self.edit.entity).map(user_fields);
+        !self.proposed.fields.is_empty() && before == Some(user_fields(self.proposed.json.clone()))
+    }
+
     fn has_read_only_value(&self) -> bool {
         let rules = self.rules;
         let map = OrMapView::new(self.edit.entity);
@@ -252,14 +308,29 @@ impl<'a> JudgedWrite<'a> {
                 let is_deletion = !self.remains && self.proposed.fields.is_empty();
                 (others.is_empty() && !is_deletion, "is set by the node")
             } else {
-                (
-                    others.is_empty() || !self.may_repeat_old_value(name),
-                    "is read-only",
-                )
+                let is_ignored = self.may_repeat_old_value(name) || self.is_default(name, cells);
+                (others.is_empty() || !is_ignored, "is read-only")
             };
             (is_refused && self.changes(name)).then(|| error(pointer(name), reason))
         });
         errors.collect()
+    }
+
+    /// Returns true if the write gives the field `name` its default, as a new record or a form does.
+    fn is_default(&self, name: &str, cells: &[FieldCell]) -> bool {
+        // A creation can be repeated after the field has got a value.
+        let creates_record = cells
+            .iter()
+            .any(|cell| cell.field.is_creation() && cell.field.map_field().is_none());
+        let is_absent = self
+            .before
+            .as_ref()
+            .is_none_or(|map| map.get(name).is_none());
+        let mut defaults = self.rules.defaults.iter();
+        (creates_record || is_absent)
+            && defaults.any(|(field, default)| {
+                field == name && is_same(default, &self.proposed.json[name])
+            })
     }
 
     /// Returns false if the cells of the field `name` only repeat its value, or its absence.
@@ -366,8 +437,9 @@ impl<'a> JudgedWrite<'a> {
         }
         let is_complete = !is_incomplete(&added) && !is_incomplete(&named);
         added.append(&mut named);
-        if is_complete && let Some(deferred) = self.offline.and_then(|facts| facts.deferred) {
-            deferred
+        if is_complete && let Some(group) = self.offline.and_then(|facts| facts.group) {
+            group
+                .deferred
                 .borrow_mut()
                 .extend(added.extract_if(.., |error| visible.contains(error)));
         }
@@ -399,6 +471,10 @@ fn is_same(stored: &Value, copy: &Value) -> bool {
 fn error(path: String, reason: &str) -> SchemaError {
     let reason = reason.to_owned();
     SchemaError { path, reason }
+}
+
+fn immutable() -> ServiceError {
+    violation([error(String::new(), "cannot be changed by a user")].into())
 }
 
 fn violation(errors: BTreeSet<SchemaError>) -> ServiceError {

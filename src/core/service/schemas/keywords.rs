@@ -59,7 +59,9 @@ fn refusal(root: &Value, value: &Value, path: &[String]) -> Option<&'static str>
         ("readOnly", Value::Bool(true)) | ("x-stamp", Value::String(_)) if !is_field => {
             "is allowed only on a top-level field, directly under /properties"
         }
-        ("x-indexes" | "x-deletable", _) if !parent.is_empty() => "is allowed only at the top",
+        ("x-indexes" | "x-deletable" | "x-immutable", _) if !parent.is_empty() => {
+            "is allowed only at the top"
+        }
         ("x-index" | "x-indices" | "indexes", Value::Array(_)) if parent.is_empty() => {
             "is unknown; write x-indexes"
         }

@@ -114,6 +114,8 @@ pub struct CommandWriter<'a, 'w> {
     pub(crate) is_in_transaction: bool,
     /// The errors that the last edit of a group has added to its record.
     pub(crate) deferred_errors: BTreeSet<SchemaError>,
+    /// The entities of a group that had no data before it.
+    pub(crate) new_records: BTreeSet<EntityId>,
     /// The number of members of the sets that were deleted.
     pub(crate) cleared_members: u64,
     /// The sets that had too many members to be deleted, each with the number of those that have
@@ -139,6 +141,7 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
             writes_values: false,
             is_in_transaction: false,
             deferred_errors: BTreeSet::new(),
+            new_records: BTreeSet::new(),
             cleared_members: 0,
             large_sets: BTreeMap::new(),
             timer: CommandTimer::default(),

@@ -99,6 +99,7 @@ impl MapCommand {
                     written(with_lifetime(cells, lifetime))
                 }
                 Self::Settle(conflict, settlement) => {
+                    judge.check_settlement()?;
                     let cells = write
                         .settle(&conflict, settlement)
                         .ok_or_else(no_conflict)?;
