@@ -1,9 +1,21 @@
 //! The parts that the HTTPS clients of a node share.
 
-use std::{error::Error, iter::successors};
+use std::{error::Error, iter::successors, sync::Arc};
 
 use grapevine_client::explain_tls_error;
+use hyper::Uri;
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::{
+        legacy::connect::{HttpConnector, proxy::Tunnel},
+        proxy::matcher::Matcher,
+    },
+    rt::TokioIo,
+};
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::either::Either;
+use tower::ServiceExt as _;
 
 pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -34,4 +46,39 @@ pub(super) fn with_causes(error: &(dyn Error + 'static)) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(": ")
+}
+
+/// Returns the scheme, the host and the port. Without a port, a tunnel would always take 443.
+fn origin(url: &Uri) -> Result<Uri, BoxError> {
+    let scheme = url.scheme_str().unwrap_or_default();
+    let host = url.host().unwrap_or_default();
+    let default_port = if scheme == "https" { 443 } else { 80 };
+    let port = url.port_u16().unwrap_or(default_port);
+    Ok(format!("{scheme}://{host}:{port}").parse()?)
+}
+
+/// Connects to the host of `url`, through a proxy if `proxies` has one for it.
+pub(super) async fn open_stream(
+    url: &Uri,
+    tls: Arc<ClientConfig>,
+    proxies: &Matcher,
+) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>, BoxError> {
+    let origin = origin(url)?;
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    let direct = HttpsConnector::from((tcp, Arc::clone(&tls)));
+    let Some(proxy) = proxies.intercept(&origin) else {
+        return Ok(Either::Left(TokioIo::new(direct.oneshot(origin).await?)));
+    };
+    // This URI has no credentials, so it can be logged.
+    let proxy_url = proxy.uri();
+    let mut tunnel = Tunnel::new(proxy_url.clone(), direct);
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    match HttpsConnector::from((tunnel, tls)).oneshot(origin).await {
+        Ok(stream) => Ok(Either::Right(TokioIo::new(stream))),
+        Err(error) => Err(format!("{} (proxy {proxy_url})", with_causes(&*error)).into()),
+    }
 }

@@ -9,12 +9,13 @@ use grapevine_config::NodeConfig;
 use grapevine_secret::{read_bounded, write_private};
 use grapevine_service::access::{Issuer, KeySet};
 use http_body_util::{BodyExt as _, Limited};
-use hyper::{Request, StatusCode, Uri, header::USER_AGENT};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
+use hyper::{
+    Request, StatusCode, Uri,
+    client::conn::http1,
+    header::{HOST, USER_AGENT},
 };
+use hyper_util::{client::proxy::matcher::Matcher, rt::TokioIo};
+use rustls::ClientConfig;
 use serde_json::{Value, json};
 use tokio::{
     task::spawn_blocking,
@@ -23,7 +24,7 @@ use tokio::{
 
 use crate::{
     NodeError,
-    https::{BoxError, client_config, with_causes},
+    https::{BoxError, client_config, open_stream, with_causes},
 };
 
 /// The file in the data directory with the last keys from a URL.
@@ -39,11 +40,9 @@ const MIN_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_STEP: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-type HttpClient = Client<HttpsConnector<HttpConnector>, String>;
-
 enum Source {
     File(PathBuf),
-    Url(Uri, Box<HttpClient>),
+    Url(Uri, Arc<ClientConfig>),
 }
 
 /// Keeps the keys of an issuer up to date.
@@ -100,8 +99,12 @@ impl KeyLoader {
             }
             last_error = error;
             sleep(pause).await;
-            let requested = timeout(period, self.issuer.unknown_key_requested()).await;
-            pause = if requested.is_ok() && !has_changed {
+            // A node without keys is not ready, so a load balancer sends it no token.
+            let needs_key = self.issuer.keys().is_none()
+                || timeout(period, self.issuer.unknown_key_requested())
+                    .await
+                    .is_ok();
+            pause = if needs_key && !has_changed {
                 (pause + PAUSE_STEP).min(MAX_PAUSE).min(period)
             } else {
                 MIN_PAUSE
@@ -113,7 +116,7 @@ impl KeyLoader {
     async fn reload(&self) -> Result<bool, BoxError> {
         let jwks = match &self.source {
             Source::File(path) => read_json(path.clone()).await?,
-            Source::Url(url, client) => timeout(FETCH_TIMEOUT, fetch(client, url)).await??,
+            Source::Url(url, tls) => timeout(FETCH_TIMEOUT, fetch(url, tls)).await??,
         };
         let keys = KeySet::from_jwks(&jwks)?;
         let has_changed = self.issuer.keys().as_deref() != Some(&keys);
@@ -158,23 +161,25 @@ impl Source {
             Some("http") if is_local || insecure => {}
             _ => return Err("use https://, or anyone on the network can replace the keys".into()),
         }
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(client_config())
-            .https_or_http()
-            .enable_http1()
-            .build();
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(connector);
-        Ok(Self::Url(url, Box::new(client)))
+        Ok(Self::Url(url, Arc::new(client_config())))
     }
 }
 
-async fn fetch(client: &HttpClient, url: &Uri) -> Result<Value, BoxError> {
-    let request = Request::get(url)
+async fn fetch(url: &Uri, tls: &Arc<ClientConfig>) -> Result<Value, BoxError> {
+    // Without TLS, a proxy could replace the keys.
+    let proxies = match url.scheme_str() {
+        Some("https") => Matcher::from_env(),
+        _ => Matcher::builder().build(),
+    };
+    let stream = open_stream(url, Arc::clone(tls), &proxies).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // The task ends when the sender and the response are dropped.
+    tokio::spawn(connection);
+    let request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
+        .header(HOST, url.authority().map_or("", |host| host.as_str()))
         .header(USER_AGENT, "grapevine")
         .body(String::new())?;
-    let response = client.request(request).await?;
+    let response = sender.send_request(request).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("the response has the status {}", response.status()).into());
     }

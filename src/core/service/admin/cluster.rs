@@ -332,7 +332,7 @@ impl Service {
 
     /// Checks whether this node should get requests. This needs no access token.
     #[must_use]
-    pub fn readiness(&self) -> [HealthCheck; 8] {
+    pub fn readiness(&self) -> [HealthCheck; 9] {
         let probe = EntityId::new(Collection::Members, PROBE_KEY).expect("the key is short");
         let read = self.store.snapshot().entity(&probe);
         // A leaving node refuses writes, and its data gets old.
@@ -344,6 +344,8 @@ impl Service {
             .store
             .disk_fault()
             .map(|condition| format!("the condition of this node is {}", condition.name()));
+        let lacks_keys = self.issuer().is_some_and(|issuer| issuer.keys().is_none());
+        let no_keys = "this node has never loaded `jwt_keys`, so it refuses all JWTs; see its log";
         [
             ("leaving", is_leaving.then(|| leaving.to_owned())),
             ("reads", read.err().map(|error| error.to_string())),
@@ -353,6 +355,7 @@ impl Service {
             ("partitions", self.cluster.missing_partitions()),
             ("link", self.router.link_fault()),
             ("clock", clock),
+            ("jwt_keys", lacks_keys.then(|| no_keys.to_owned())),
         ]
     }
 

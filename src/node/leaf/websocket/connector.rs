@@ -5,32 +5,19 @@ use std::{future::pending, io, sync::Arc};
 use grapevine_cluster::transport::{Connection, Connector, TcpConnector};
 use grapevine_util::network::is_url;
 use hyper::{
-    StatusCode, Uri,
+    StatusCode,
     header::{HeaderValue, USER_AGENT},
 };
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::{
-        legacy::connect::{HttpConnector, proxy::Tunnel},
-        proxy::matcher::Matcher,
-    },
-    rt::TokioIo,
-};
+use hyper_util::client::proxy::matcher::Matcher;
 use rustls::ClientConfig;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    sync::OnceCell,
-    task::spawn_blocking,
-};
+use tokio::{sync::OnceCell, task::spawn_blocking};
 use tokio_tungstenite::{
     client_async_with_config,
     tungstenite::{Error, client::IntoClientRequest as _},
 };
-use tokio_util::either::Either;
-use tower::ServiceExt as _;
 
 use super::stream::{PATH, connection, limits};
-use crate::https::{BoxError, client_config, with_causes};
+use crate::https::{BoxError, client_config, open_stream, with_causes};
 
 /// Opens the connections of a node to its peers.
 #[derive(Default)]
@@ -54,8 +41,7 @@ impl PeerConnector {
     async fn connect_url(&self, address: &str) -> Result<Connection, BoxError> {
         let load = || spawn_blocking(|| Arc::new(client_config()));
         let tls = self.tls.get_or_try_init(load).await?;
-        let origin = origin(&address.parse()?)?;
-        let stream = open_stream(origin, Arc::clone(tls)).await?;
+        let stream = open_stream(&address.parse()?, Arc::clone(tls), &Matcher::from_env()).await?;
 
         let (seed, query) = address.split_at(address.find('?').unwrap_or(address.len()));
         let base = seed.trim_end_matches('/').replacen("http", "ws", 1);
@@ -68,39 +54,6 @@ impl PeerConnector {
             Err(Error::Io(error)) => Err(error.into()),
             Err(error) => Err(error.to_string().into()),
         }
-    }
-}
-
-/// Returns the scheme, the host and the port. Without a port, a tunnel would always take 443.
-fn origin(url: &Uri) -> Result<Uri, BoxError> {
-    let scheme = url.scheme_str().unwrap_or_default();
-    let host = url.host().unwrap_or_default();
-    let default_port = if scheme == "https" { 443 } else { 80 };
-    let port = url.port_u16().unwrap_or(default_port);
-    Ok(format!("{scheme}://{host}:{port}").parse()?)
-}
-
-/// Connects to `origin`, through a proxy if the environment names one for it.
-async fn open_stream(
-    origin: Uri,
-    tls: Arc<ClientConfig>,
-) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin, BoxError> {
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    let direct = HttpsConnector::from((tcp, Arc::clone(&tls)));
-    let Some(proxy) = Matcher::from_env().intercept(&origin) else {
-        return Ok(Either::Left(TokioIo::new(direct.oneshot(origin).await?)));
-    };
-    // This URI has no credentials, so it can be logged.
-    let proxy_url = proxy.uri();
-    let mut tunnel = Tunnel::new(proxy_url.clone(), direct);
-    if let Some(credentials) = proxy.basic_auth() {
-        tunnel = tunnel.with_auth(credentials.clone());
-    }
-    match HttpsConnector::from((tunnel, tls)).oneshot(origin).await {
-        Ok(stream) => Ok(Either::Right(TokioIo::new(stream))),
-        Err(error) => Err(format!("{} (proxy {proxy_url})", with_causes(&*error)).into()),
     }
 }
 
