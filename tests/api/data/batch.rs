@@ -266,14 +266,19 @@ async fn the_response_to_a_small_batch_has_a_bounded_size() {
 async fn the_response_to_small_offline_edits_has_a_bounded_size() {
     let server = TestNode::start_api().await;
     let contact = json!({ "name": "Ada", "note": "n".repeat(60_000) });
-    let put = server.json("PUT", "/v1/contacts/ada", &contact).await;
-    assert_eq!(put.status(), 201);
+    for id in 0..20 {
+        let put = server
+            .json("PUT", &format!("/v1/contacts/{id}"), &contact)
+            .await;
+        assert_eq!(put.status(), 201);
+    }
     // Each edit was made before that, by a client that had not read the contact.
     let edits: Vec<Value> = (0..200_u128)
         .map(|number| {
             json!({
                 "id": uuid::Uuid::from_u128(number).to_string(), "at": -3_600_000, "collection": "contacts",
-                "key": "ada", "op": "patch", "patch": { "note": number.to_string() },
+                "key": (number % 20).to_string(), "op": "patch",
+                "patch": { "note": number.to_string() },
             })
         })
         .collect();
