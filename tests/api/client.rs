@@ -314,3 +314,19 @@ async fn a_batch_is_repeated_only_if_that_changes_no_result() -> Result<(), Clie
     assert_eq!(direct.counters().get("stock").await?.value.value, 200);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_client_follows_no_redirect() {
+    let node = TestCluster::new().start("one", &[]).await;
+    let redirect = axum::response::Redirect::temporary(&(url(&node) + "/v1/cluster"));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port is free");
+    let address = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let router = axum::Router::new().fallback(move || std::future::ready(redirect.clone()));
+    tokio::spawn(axum::serve(listener, router).into_future());
+    for (address, works) in [(url(&node), true), (address, false)] {
+        assert_eq!(client(&[address]).cluster().status().await.is_ok(), works);
+    }
+    node.shutdown().await;
+}

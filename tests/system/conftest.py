@@ -74,3 +74,24 @@ def cluster(program, secret, tmp_path):
         cluster.start(program, names)
         yield cluster
         cluster.print_logs()
+
+
+@pytest.fixture
+def hub(start_node, secret):
+    """The only hub of a cluster with a secret. It has an admin token, and keeps its ports."""
+    hub = start_node("hub", cluster_secret_file=secret)
+    hub.settings |= {"http": hub.http, "peer": hub.peer}
+    hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
+    return hub
+
+
+@pytest.fixture
+def start_shop(start_node):
+    """A function that invites the leaf `shop` and starts it. The leaf uses the token of the hub."""
+
+    def start(hub, **settings):
+        shop = start_node("shop", join=hub.invite_leaves(), **settings)
+        shop.token = hub.token
+        return shop
+
+    return start

@@ -304,4 +304,8 @@ test("members get a token only while they are known to be current, and never a n
   const later = Date.now() + 120_000;
   t.mock.method(Date, "now", () => later);
   assert.deepEqual([grapevine.nodes, copy.nodes], [[url], [url]]);
+  const withoutTls = { failover_urls: ["*"], members: [{ http: "192.0.2.1:7801", alive: true }] };
+  t.mock.method(grapevine, "request", async () => withoutTls);
+  await grapevine.discover();
+  assert.deepEqual(grapevine.nodes, [url]);
 });

@@ -54,6 +54,13 @@ async fn history_and_conflicts_name_the_token_of_every_kind_of_write() {
         };
         assert_eq!(side["author"], expected, "{conflict}");
     }
+    let limited = world.limited(&admin, "read", "contacts", "").await;
+    for path in ["/v1/conflicts", "/v1/contacts/ada/history"] {
+        for (token, sees_node) in [(&desk, true), (&limited, false)] {
+            let text = call(&world, token, "GET", path, None).await.to_string();
+            assert_eq!(text.contains(world.nodes[0].name()), sees_node, "{text}");
+        }
+    }
     let card =
         "BEGIN:VCARD\r\nVERSION:4.0\r\nX-GRAPEVINE-ID:ada\r\nFN:Ada\r\nNICKNAME:A\r\nEND:VCARD\r\n";
     let import = world.request(0, &nameless, "POST", "/v1/contacts/import");

@@ -188,6 +188,10 @@ async fn a_full_prefix_refuses_each_addition_and_accepts_each_deletion() {
         }
         site.set_quota("x-", 0).await;
     }
+    assert_eq!(
+        send(site.request("GET", "/v1/kv/x-old")).await.status(),
+        200
+    );
     for patch in [json!({"a": {"b": null}}), json!({"d": null})] {
         assert!(fits(site.request("PATCH", "/v1/maps/x-old").json(&patch)).await);
     }

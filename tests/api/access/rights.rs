@@ -234,6 +234,17 @@ async fn every_operation_checks_the_rights_of_its_token() {
             }
         }
     }
+    let token = world.limited(&admin, "write", "contacts", "a").await;
+    for path in ["/v1/contacts", "/v1/contacts/import", "/v1/groups/rename"] {
+        let operation = operations
+            .iter()
+            .find(|operation| operation.method == "post" && operation.path == path);
+        expect(
+            send(operation.expect(path).request(&world, &token)).await,
+            403,
+        )
+        .await;
+    }
     let roles = ["metrics", "read", "add", "write", "admin"];
     for (index, role) in roles.into_iter().enumerate() {
         let token = token_of(&world.token(&admin, json!({"role": role})).await);

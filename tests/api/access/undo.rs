@@ -56,6 +56,12 @@ async fn an_admin_releases_a_lease_and_unbinds_its_keys_for_every_protocol() {
             .header("grapevine-lease", "job");
         request.header("grapevine-fencing-token", lease["token"].to_string())
     };
+    expect(send(fenced("PUT", "/v1/kv/eve/a").body("7")).await, 204).await;
+    let purge = json!({"prefix": "eve/"});
+    world
+        .call(&admin, "POST /v1/admin/users/purge", purge, 200)
+        .await;
+    assert_eq!(world.status(&admin, "GET", "/v1/kv/eve/a").await, 404);
     // More keys than a page of a list has.
     let put = |number: u32| json!({"collection": "kv", "op": "put", "key": number.to_string(), "text": "7"});
     let puts: Vec<_> = (0..1_000).map(put).collect();

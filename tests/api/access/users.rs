@@ -59,13 +59,15 @@ async fn a_block_replicates_outlives_revoke_all_and_can_be_lifted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_closes_an_idle_redis_connection() {
+async fn a_block_closes_a_stream_and_an_idle_redis_connection() {
     let world = World::set(|config| config.redis = "127.0.0.1:0".parse().ok()).await;
     let admin = world.first().await;
     let eve = world
         .token(&admin, json!({"role": "read", "collection": "kv"}))
         .await;
     let mut redis = world.redis(&token_of(&eve)).await;
+    let stream = send(world.request(0, &token_of(&eve), "GET", "/v1/watch")).await;
+    assert_eq!(stream.status(), 200);
     call(
         &world,
         &admin,
@@ -73,6 +75,8 @@ async fn a_block_closes_an_idle_redis_connection() {
         json!({"user": eve["id"], "blocked": true}),
     )
     .await;
+    call(&world, &admin, "PUT kv/later", json!(1)).await;
+    assert!(!stream.text().await.expect("it ends").contains("later"));
     assert_eq!(redis.closed().await, "");
     world.close().await;
 }

@@ -159,13 +159,8 @@ async fn secrets_are_in_no_log_and_no_response_even_at_the_level_trace() {
         log.contains("\"level\":\"DEBUG\""),
         "the log has every level"
     );
-    let audited = audited(&log);
-    assert!(!audited.is_empty());
-    assert!(
-        !audited
-            .iter()
-            .any(|event| event.to_string().contains(VALUE))
-    );
+    assert!(!audited(&log).is_empty());
+    assert!(!log.contains(VALUE), "{log}");
 }
 
 #[tokio::test]

@@ -54,6 +54,9 @@ async fn a_foreign_or_unsealed_file_is_refused_and_a_flag_takes_only_its_data() 
         assert!(!operator.is_accepted(&home, &format!("{name}.token")).await);
         assert_eq!(operator.members(&home, "home.token").len(), 1, "{name}");
     }
+    stdout_of(&run("kv put unsealed ours"));
+    stdout_of(&run("bundle import unsealed.bundle --foreign"));
+    assert_eq!(stdout_of(&run("kv get unsealed")).trim(), "ours");
     let restore = "restore unsealed.bundle --data later";
     assert_refused(&operator.run(restore), "tokens but no seal");
     assert!(!operator.path("later").exists());

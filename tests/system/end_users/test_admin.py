@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from support.nodes import ENVIRONMENT, Cluster, Connection
+from support.nodes import ENVIRONMENT, Cluster, Connection, converge, eventually, retry
+from support.tools import run
 
 KEYS = [f"/v1/kv/users/eve/{number}" for number in range(10)]
 INBOX = "/v1/topics/inbox-eve/messages"
@@ -68,3 +69,71 @@ def test_an_admin_limits_blocks_and_erases_a_user(program, cluster, issuer):
     assert send(eve, "GET", KEYS[0]).status == 404
     assert "users block" in other.log.read_text()
     assert "users purge" in node.log.read_text()
+
+
+def test_a_command_has_its_effect_or_says_that_it_had_none(hub, start_shop):
+    phones = [hub.with_token(hub.user("bob", "team/")) for _ in range(2)]
+    token_id = phones[0].call("GET", "/v1/tokens/self").json()["id"]
+    for command, status in [("block", 401), ("unblock", 204)]:
+        assert token_id in hub.run("users", command, "bob")
+        assert [phone.send("PUT", "/v1/kv/team/a", "1").status for phone in phones] == [status] * 2
+    hub.call("POST", "/v1/tokens", {"name": "office", "role": "write"})
+    for words, code, text in [
+        ("block bop", 0, "knows no user"),
+        ("block office", 0, "still works"),
+        ("unblock bob", 0, "nothing has changed"),
+        ("quota team/ 1GB", 0, "has a quota"),
+        ("quota taem/ 1GB", 0, "no user"),
+        ("purge taem/ --yes", 0, "nothing was deleted"),
+        ("purge --user bob --yes", 1, "team/"),
+        (f"purge --user {token_id} --yes", 1, "team/"),
+    ]:
+        assert text in hub.run("users", *words.split(), code=code)
+    assert "taem" not in hub.run("dump")
+    assert "cluster forget shop --revoke" in start_shop(hub).run("cluster", "leave")
+    assert "revoked 1 key" in hub.run("cluster", "forget", "shop", "--revoke", "--yes")
+
+
+def test_no_purged_value_is_in_a_backup_a_new_hub_or_a_compacted_log(
+    program, hub, start_node, start_shop, secret, tmp_path
+):
+    shop = start_shop(hub)
+    for name, value in [("eve-a", "PRIVATE"), ("eve-deleted", "PRIVATE"), ("ann", "PUBLIC")]:
+        hub.call("PUT", f"/v1/kv/{name}", value)
+        hub.call("PUT", f"/v1/maps/{name}", {"text": value, "nested": {"text": value}})
+        for title in [value, "later"]:
+            hub.call("PUT", f"/v1/contacts/{name}", {"name": value, "title": title})
+        message = {"author": value, "body": value}
+        hub.call("POST", f"/v1/topics/{name}/messages", message, {"Idempotency-Key": name})
+    converge(hub, shop)
+    shop.stop()
+    hub.call("PUT", "/v1/kv/eve-expired?ttl=1", "PRIVATE")
+    eventually(lambda: hub.send("GET", "/v1/kv/eve-expired").status, 404)
+    for collection in ["kv", "maps", "contacts", "topics"]:
+        hub.call("DELETE", f"/v1/{collection}/eve-deleted")
+    hub.run("users", "purge", "eve-*", "--yes")
+    for path in ["/v1/trash", "/v1/contacts/eve-a/history"]:
+        assert b"PRIVATE" not in hub.send("GET", path).body
+
+    new = start_node("new", seed=hub.peer, cluster_secret_file=secret)
+    hub.run("cluster", "wait", "--live")
+    new.stop()
+    hub.run("backup", "--output", tmp_path / "backup")
+    restored = tmp_path / "restored"
+    run(program, "restore", tmp_path / "backup", "--data", restored, "--secret-file", secret)
+    for data in [new.data, restored]:
+        stored = (data / "data.redb").read_bytes() + (data / "wal.log").read_bytes()
+        assert (stored.count(b"PRIVATE"), b"PUBLIC" in stored) == (0, True), data
+    hub.kill()
+    run(program, "compact", "--data", hub.data)
+    assert (hub.data / "wal.log").read_bytes().count(b"PRIVATE") == 0
+
+    shop.start(env=ENVIRONMENT).call("PATCH", "/v1/contacts/eve-a", {"note": "late"})
+    hub.start(env=ENVIRONMENT)
+    retry("the sync", lambda: hub.call("GET", "/v1/contacts/eve-a"), 60)
+    hub.run("cluster", "wait", "--live")
+    for node in [hub, shop]:
+        dump = node.run("dump")
+        assert "PUBLIC" in dump and "PRIVATE" not in dump
+    hub.run("dump", "--output", tmp_path / "dump")
+    start_node("empty").run("load", tmp_path / "dump")

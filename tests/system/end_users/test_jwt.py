@@ -3,16 +3,19 @@
 import contextlib
 import functools
 import http.server
+import select
+import socket
 import ssl
 import subprocess
 import threading
 import time
 import uuid
 
+import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from support.nodes import ENVIRONMENT, Connection, Node, eventually
+from support.nodes import ENVIRONMENT, Connection, Node, eventually, host_and_port
 
 
 def status(node, token, path="/v1/tokens/self"):
@@ -34,6 +37,9 @@ def test_each_algorithm_works_after_a_rotation_and_the_old_key_does_not(node, is
         assert status(node, old) == 401
         signed, _ = issuer.token("bob").rsplit(".", 1)
         assert status(node, f"{signed}.{issuer.token().split('.')[2]}") == 401
+    issuer.rotate("plain", "RS256", rsa.generate_private_key(65537, 2048), alg=None)
+    eventually(lambda: status(node, issuer.token()), 200)
+    assert status(node, issuer.token(header={"alg": "PS256"})) == 401
 
 
 def test_forged_and_foreign_tokens_are_refused(node, issuer):
@@ -64,6 +70,14 @@ def test_forged_and_foreign_tokens_are_refused(node, issuer):
         assert status(node, issuer.token(aud=audience)) == 200
     for path in ["/v1/tokens", "/v1/backup", "/v1/contacts", "/metrics"]:
         assert status(node, issuer.token(role="admin", roles=["_admin"]), path) == 403, path
+
+
+def test_a_token_with_its_own_key_or_an_odd_subject_is_refused(node, issuer):
+    thief = ec.generate_private_key(ec.SECP256R1())
+    jwk = jwt.get_algorithm_by_name("ES256").to_jwk(thief.public_key(), as_dict=True)
+    assert status(node, issuer.token(key=thief, header={"jwk": jwk})) == 401
+    for subject in ["a" * 256, "a\nb"]:
+        assert status(node, issuer.token(subject)) == 401
 
 
 @pytest.mark.filterwarnings("ignore:.*RSA key")
@@ -139,7 +153,10 @@ def serve_https(program, directory):
 def test_keys_from_a_url_work_after_a_start_without_network(program, start_node, settings, issuer):
     directory = issuer.jwks.parent
     with serve_https(program, directory) as url:
-        node = start_node("one", **settings | {"jwt_keys": f"{url}/keys.json"})
+        node = start_node("one", **settings)
+        node.kill()
+        node.settings["jwt_keys"] = f"{url}/keys.json"
+        node.start(env=ENVIRONMENT)
         assert status(node, issuer.token()) == 503, "the node does not trust this certificate"
         node.kill()
         node.start(env=ENVIRONMENT | {"SSL_CERT_FILE": directory / "cert.pem"})
@@ -148,6 +165,45 @@ def test_keys_from_a_url_work_after_a_start_without_network(program, start_node,
         eventually(lambda: status(node, issuer.token()), 200)
     node.kill()
     node.start(env=ENVIRONMENT)
+    assert status(node, issuer.token()) == 200
+
+
+class Proxy(http.server.BaseHTTPRequestHandler):
+    """Leads each tunnel to `server.target`, once that is set."""
+
+    def do_CONNECT(self):
+        self.server.attempts += 1
+        if not self.server.target:
+            self.send_error(502)
+            return
+        with socket.create_connection(self.server.target) as target:
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            other = {self.connection: target, target: self.connection}
+            while data := (source := select.select(other, [], [])[0][0]).recv(65_536):
+                other[source].sendall(data)
+
+
+def test_a_node_is_ready_when_it_has_its_keys_through_a_proxy(program, node, issuer):
+    directory = issuer.jwks.parent
+    # The server redirects `moved` to `moved/`.
+    (directory / "moved").mkdir()
+    (directory / "moved/index.html").write_bytes(issuer.jwks.read_bytes())
+    proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
+    with serve_https(program, directory) as url, proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        target = host_and_port(url.removeprefix("https://"))
+        env = {"SSL_CERT_FILE": directory / "cert.pem"}
+        env["HTTPS_PROXY"] = f"http://127.0.0.1:{proxy.server_port}"
+        for path, proxy.target in [("moved", target), ("moved/", None)]:
+            node.kill()
+            proxy.attempts = 0
+            node.settings["jwt_keys"] = f"https://localhost:1/{path}"
+            node.start(env=env)
+            eventually(lambda: proxy.attempts >= 2, True)
+            assert status(node, None, "/readyz") == 503
+        proxy.target = target
+        node.wait_until_ready()
+        proxy.shutdown()
     assert status(node, issuer.token()) == 200
 
 

@@ -1,6 +1,7 @@
 """Nodes as processes, and their clients, for the system tests and the benchmarks."""
 
 import contextlib
+import copy
 import http.client
 import json
 import os
@@ -180,6 +181,14 @@ class Node:
         with contextlib.closing(self.connect()) as connection:
             return connection.call(*request)
 
+    def run(self, *words, code=0):
+        """Runs a command against this node. Returns its output, and then its errors."""
+        command = [self.program, *words, "--node", f"http://{self.http}"]
+        env = ENVIRONMENT | ({"GRAPEVINE_TOKEN": self.token} if self.token else {})
+        result = subprocess.run(command, env=env, text=True, capture_output=True, check=False)
+        assert result.returncode == code, result.stderr
+        return result.stdout + result.stderr
+
     def status(self):
         return self.call("GET", "/v1/cluster").json()
 
@@ -187,6 +196,17 @@ class Node:
         """Returns the value of the setting `join` for leaves, which choose their own names."""
         draft = {"kind": "leaf", "uses": uses}
         return self.call("POST", "/v1/cluster/invitations", draft).json()["invitation"]
+
+    def user(self, name, prefix):
+        """Returns a new access token that can write `prefix`."""
+        draft = {"name": name, "rights": [{"role": "write", "prefix": prefix}]}
+        return self.call("POST", "/v1/tokens", draft).json()["token"]
+
+    def with_token(self, token):
+        """Returns this run of the node, for a client with another token."""
+        client = copy.copy(self)
+        client.token = token
+        return client
 
     def alive(self):
         return {member["name"] for member in self.status()["members"] if member["alive"]}

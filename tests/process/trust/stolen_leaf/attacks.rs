@@ -9,7 +9,9 @@ use grapevine_store::Listing;
 use grapevine_sync::{HubFitness, Message, PeerInfo, Report, ReportKind, VersionRange};
 use uuid::Uuid;
 
-use super::thief::{CAPACITY, CLAIM, DEPOSIT, Fields, LEASE, Thief, entity_id, push, value_cell};
+use super::thief::{
+    CAPACITY, CLAIM, DEPOSIT, Fields, LEASE, ROTATION, Thief, entity_id, push, value_cell,
+};
 use crate::support::{
     nodes::{TestNode, cluster_of},
     responses::send,
@@ -160,6 +162,12 @@ pub(super) async fn check_calls(thief: &Thief<'_>, victim: ReplicaId) {
     )
     .await;
     check::<CAPACITY>(thief, "a call between replicas", (Timestamp::ZERO, empty())).await;
+    check::<ROTATION>(
+        thief,
+        "a change of the secret",
+        (Timestamp::ZERO, empty(), 0_u8),
+    )
+    .await;
     let own = thief.new_replica();
     assert!(thief.may_call::<CLAIM>((own, 0_u128)).await);
     check::<CLAIM>(thief, "the id of another leaf", (victim, 0_u128)).await;

@@ -29,11 +29,13 @@ pub(super) const CAPACITY: usize = 0;
 pub(super) const LEASE: usize = 1;
 pub(super) const DEPOSIT: usize = 2;
 pub(super) const CLAIM: usize = 3;
-const CALLS: [(EndpointId, &str); 4] = [
+pub(super) const ROTATION: usize = 4;
+const CALLS: [(EndpointId, &str); 5] = [
     (EndpointId::Replicas, "capacity"),
     (EndpointId::Leases, "lease"),
     (EndpointId::ReplicaIds, "deposit"),
     (EndpointId::ReplicaIds, "claim"),
+    (EndpointId::Replicas, "secret rotation"),
 ];
 
 /// The types of calls are private. A tuple of their fields has the same encoding.

@@ -1,0 +1,132 @@
+"""A shop goes on selling with a wrong clock, and after its disk was full."""
+
+import itertools
+import os
+import time
+import uuid
+from datetime import datetime
+
+import pytest
+
+from support.nodes import ENVIRONMENT, converge, eventually, retry
+from support.tools import require, run
+
+MIB = 1024 * 1024
+DISK_MIB = 64
+
+
+def restart_with_clock(node, offset_s):
+    """Restarts a node with a wrong time of day. Returns a function that sets another offset."""
+    library = run(require("faketime", "faketime"), "-m", "-f", "+0", "printenv", "LD_PRELOAD")
+    file = node.log.with_suffix(".clock")
+
+    def move(offset_s):
+        file.with_suffix(".new").write_text(f"{offset_s:+}")
+        file.with_suffix(".new").replace(file)
+
+    move(offset_s)
+    node.kill()
+    faketime = {"FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    faketime |= {"LD_PRELOAD": library.stdout.strip(), "FAKETIME_TIMESTAMP_FILE": file}
+    node.start(env=ENVIRONMENT | faketime)
+    return move
+
+
+def sell(shop, key):
+    """Stores a sale. Returns how many seconds its time is ahead."""
+    shop.call("PUT", f"/v1/kv/{key}", "1")
+    [sale] = shop.call("GET", f"/v1/kv?prefix={key}").json()["items"]
+    return datetime.fromisoformat(sale["updated_at"]).timestamp() - time.time()
+
+
+def has_clock_warning(shop):
+    return "uses the time of its hub" in str(shop.status()["warnings"])
+
+
+def test_a_shop_with_a_wrong_clock_sells_and_syncs(cluster, start_shop):
+    hub = cluster.nodes[0]
+    shop = start_shop(hub)
+    move_clock = restart_with_clock(shop, -90)
+    for offset_s, side in [(-90, "behind"), (86_400, "ahead"), (-86_400, "behind")]:
+        move_clock(offset_s)
+        eventually(lambda side=side: side in str(shop.status()["warnings"]), True, 60)
+        assert abs(sell(shop, f"sale{offset_s}")) < 45
+        converge(*cluster.nodes, shop)
+        hub.call("GET", f"/v1/kv/sale{offset_s}")
+    for node in cluster.nodes:
+        node.kill()
+    move_clock(0)
+    assert abs(sell(shop, "corrected")) < 45
+    assert not has_clock_warning(shop)
+
+
+def test_sales_from_the_near_future_arrive_when_their_time_has_come(hub, start_shop):
+    shop = start_shop(hub)
+    hub.stop()
+    restart_with_clock(shop, 310)
+    assert sell(shop, "early") > 250
+    hub.start(env=ENVIRONMENT)
+    retry("the sync", lambda: sell(shop, "later") and hub.call("GET", "/v1/kv/early"), 90)
+
+
+def test_a_shop_takes_no_time_from_a_minority_of_the_hubs(cluster, start_shop):
+    *wrong, right = cluster.nodes
+    shop = start_shop(wrong[0])
+    converge(*cluster.nodes, shop)
+    right.kill()
+    for hub, offset_s in zip(wrong, [3_600, 7_200], strict=True):
+        restart_with_clock(hub, offset_s)
+    eventually(lambda: {peer["name"] for peer in shop.status()["refused"]}, {"one", "two"}, 90)
+    assert abs(sell(shop, "sale")) < 45
+    assert not has_clock_warning(shop)
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    run("mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", disk)
+    yield disk
+    run("umount", "--lazy", disk)
+
+
+@pytest.mark.needs_root
+def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_shop, small_disk):
+    shop = start_shop(hub, data=small_disk / "data")
+    numbers = itertools.count()
+
+    def write(count, size):
+        keys = [f"others/{next(numbers)}" for _ in range(count)]
+        send([{"collection": "maps", "key": key} for key in keys], "put", fields={"a": "a" * size})
+        return keys
+
+    def send(targets, op, **value):
+        hub.call(
+            "POST", "/v1/batch", {"writes": [target | {"op": op} | value for target in targets]}
+        )
+
+    def can_sell():
+        return shop.send("PUT", f"/v1/kv/sales/{next(numbers)}", "1").status == 204
+
+    # Each round writes about a megabyte, so the shop never gets the last ones.
+    batches = []
+    for _ in range(DISK_MIB):
+        batches.append([{"collection": "maps", "key": key} for key in write(4, 50_000)])
+        file = f"others/~files/{uuid.uuid4()}"
+        batches.append([{"collection": "kv", "key": f"{file}/{part:06}"} for part in range(4)])
+        send(batches[-1], "put", text="a" * 200_000)
+    eventually(
+        lambda: os.statvfs(small_disk).f_bavail * 4096 < 16 * MIB and not can_sell(), True, 90
+    )
+    staying = write(500, 10)
+    for targets in batches:
+        send(targets, "delete")
+
+    def has_recovered():
+        if len(staying) < 900:
+            staying.extend(write(1, 10))
+        return can_sell() and shop.call("GET", "/v1/cluster/convergence?wait=1s")
+
+    retry("the recovery", has_recovered, 180)
+    stored = shop.call("GET", "/v1/maps?limit=1000").json()["items"]
+    assert {item["key"] for item in stored} == set(staying)
