@@ -80,8 +80,9 @@ test("a record shows its photos, and never runs a file", async () => {
   await show("maps/id/pump");
   const widthOf = (/** @type {HTMLImageElement} */ image) => image.naturalWidth;
   await until(() => page.getByAltText("front.png").evaluate(widthOf), "the photo is decoded");
+  assert.match(String(await page.getByAltText("plan.svg").getAttribute("src")), /^data:/);
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "plan.svg" }).click()]);
-  assert.deepEqual([download.suggestedFilename(), await page.locator(".files img").count()], ["plan.svg", 1]);
+  assert.deepEqual([download.suggestedFilename(), await page.locator(".files img").count()], ["plan.svg", 2]);
   assert.doesNotMatch(await page.locator("main").innerText(), /sha256/);
   assert.deepEqual([await barriers(page), errors], [[], []]);
 });
