@@ -316,7 +316,7 @@ impl<'a> JudgedWrite<'a> {
         errors.collect()
     }
 
-    /// Returns true if the write gives the field `name` its default, as a new record or a form does.
+    /// Returns true if the write gives the field `name` its default, as a new record does.
     fn is_default(&self, name: &str, cells: &[FieldCell]) -> bool {
         // A creation can be repeated after the field has got a value.
         let creates_record = cells

@@ -8,6 +8,7 @@
 //! counts as one that agrees. A hub counts if it is connected, or was heard within
 //! [`HEARD_WITHIN_MS`]. So when only two nodes disagree, both stay writable, because neither can
 //! know which one is right. Leaves and ephemeral nodes have no vote at other nodes (invariant 37).
+//! Only a hub refuses writes by this rule, because the clients of a leaf have no other node.
 //!
 //! Peers are identified by their name and address. A node that restarts often has many
 //! incarnations but one clock, and two nodes behind NAT may have the same private address.
