@@ -49,6 +49,17 @@ def test_a_receipt_can_be_repeated_but_not_changed(hub, till):
     hub.call("PATCH", RECEIPT, {"total": 4})
 
 
+def test_a_repeat_keeps_what_the_office_has_added(hub, till):
+    receipt = {"total": 5, "tax": 1}
+    till.call("PUT", RECEIPT, receipt)
+    booked = hub.call("PATCH", RECEIPT, {"account": 8400}).json()
+    assert till.call("PUT", RECEIPT, receipt).json() == booked
+    for changed in [{"total": 5}, receipt | {"account": 1}, receipt | {"tip": 1}]:
+        assert till.send("PUT", RECEIPT, changed).status == 422
+    assert till.send("PATCH", RECEIPT, receipt | {"account": None}).status == 422
+    assert hub.call("GET", RECEIPT).json() == booked
+
+
 def test_another_total_on_a_node_that_lacks_the_receipt_is_a_conflict(hub, till, start_shop):
     shop = start_shop(hub)
     shop.stop()

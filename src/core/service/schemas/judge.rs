@@ -175,8 +175,9 @@ impl<'a> RecordJudge<'a> {
         write.check_protection(&cells)?;
         let mut errors = write.reserved_errors(&cells);
         if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
+            let is_repeat = write.is_repeat(&cells);
             cells.retain(|cell| cell.field.is_trace());
-            return write.is_repeat().then_some(cells).ok_or_else(immutable);
+            return is_repeat.then_some(cells).ok_or_else(immutable);
         }
         if !rules.reserved.is_empty() {
             OrMapWrite::omit_fields(&mut cells, |name| rules.is_reserved(name));
@@ -276,11 +277,28 @@ impl<'a> JudgedWrite<'a> {
         is_new && self.remains && cells.iter().all(only_adds)
     }
 
-    /// Returns true if the write names only values that the record has, and removes none.
-    fn is_repeat(&self) -> bool {
+    /// Returns true if the write names only values that the record has, and removes none. A
+    /// repeated creation may lack the fields that others have added since.
+    fn is_repeat(&self, cells: &[FieldCell]) -> bool {
+        let map = OrMapView::new(self.edit.entity);
+        let now_ms = self.rules.now_ms;
+        let written = self.proposed.fields.iter();
+        let original_rank = written
+            .filter(|name| !self.rules.is_reserved(name))
+            .flat_map(|name| map.writes(name, now_ms))
+            .map(|entry| entry.cell.rank)
+            .max();
+        let is_creation = creates_record(cells);
+        let is_added_later = |name: &str| {
+            is_creation
+                && !self.proposed.fields.contains(name)
+                && original_rank.is_some_and(|rank| {
+                    map.writes(name, now_ms).all(|entry| entry.cell.rank > rank)
+                })
+        };
         let user_fields = |mut record: Value| {
             if let Some(fields) = record.as_object_mut() {
-                fields.retain(|name, _| !self.rules.is_reserved(name));
+                fields.retain(|name, _| !self.rules.is_reserved(name) && !is_added_later(name));
             }
             record
         };
@@ -318,16 +336,13 @@ impl<'a> JudgedWrite<'a> {
 
     /// Returns true if the write gives the field `name` its default, as a new record does.
     fn is_default(&self, name: &str, cells: &[FieldCell]) -> bool {
-        // A creation can be repeated after the field has got a value.
-        let creates_record = cells
-            .iter()
-            .any(|cell| cell.field.is_creation() && cell.field.map_field().is_none());
         let is_absent = self
             .before
             .as_ref()
             .is_none_or(|map| map.get(name).is_none());
         let mut defaults = self.rules.defaults.iter();
-        (creates_record || is_absent)
+        // A creation can be repeated after the field has got a value.
+        (creates_record(cells) || is_absent)
             && defaults.any(|(field, default)| {
                 field == name && is_same(default, &self.proposed.json[name])
             })
@@ -445,6 +460,12 @@ impl<'a> JudgedWrite<'a> {
         }
         Ok(added)
     }
+}
+
+fn creates_record(cells: &[FieldCell]) -> bool {
+    cells
+        .iter()
+        .any(|cell| cell.field.is_creation() && cell.field.map_field().is_none())
 }
 
 /// Returns true if `copy` is `stored` as a client sends it back. JavaScript turns `1.0` into `1`,
