@@ -87,6 +87,27 @@ impl<'a> LwwMapView<'a> {
         vec![FieldCell::from_dots(field, dot, self.entity.removal())]
     }
 
+    /// Like [`Self::remove`], and replaces the values by tombstones. A removal alone only hides
+    /// them, so they take space until garbage collection.
+    #[must_use]
+    pub fn erase(self, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
+        let mut cells = self.remove(dot);
+        for (key, field) in self.entity.fields() {
+            if field.cells().any(|cell| cell.bytes().is_some()) {
+                let seen = key.attribute().map(|_| field.seen()).unwrap_or_default();
+                let rank = Rank::at(time);
+                cells.push(FieldCell::new(
+                    key.clone(),
+                    rank,
+                    dot,
+                    seen,
+                    Value::Tombstone,
+                ));
+            }
+        }
+        cells
+    }
+
     /// Returns the cells that prevent everything that `collected` covers from coming back. They
     /// belong to the write `dot`, with its other cells. Returns none if nothing was collected, or
     /// if the map is visible, because then its edits say what they have seen.

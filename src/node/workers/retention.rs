@@ -274,7 +274,8 @@ async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
         for id in ids {
             removals.push(write(store, id.clone(), |edit| {
                 let is_visible = edit.entity.is_visible();
-                let cells = is_visible.then(|| LwwMapView::new(edit.entity).remove(edit.dot));
+                let cells =
+                    is_visible.then(|| LwwMapView::new(edit.entity).erase(edit.dot, edit.time));
                 cells.unwrap_or_default()
             }));
         }

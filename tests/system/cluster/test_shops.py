@@ -90,6 +90,14 @@ def small_disk(tmp_path):
     run("umount", "--lazy", disk)
 
 
+def can_sell(shop):
+    return shop.send("PUT", f"/v1/kv/sales/{uuid.uuid4()}", "1").status == 204
+
+
+def wait_until_full(shop, disk):
+    eventually(lambda: os.statvfs(disk).f_bavail * 4096 < 16 * MIB and not can_sell(shop), True, 90)
+
+
 @pytest.mark.needs_root
 def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_shop, small_disk):
     shop = start_shop(hub, data=small_disk / "data")
@@ -105,9 +113,6 @@ def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_sh
             "POST", "/v1/batch", {"writes": [target | {"op": op} | value for target in targets]}
         )
 
-    def can_sell():
-        return shop.send("PUT", f"/v1/kv/sales/{next(numbers)}", "1").status == 204
-
     # Each round writes about a megabyte, so the shop never gets the last ones.
     batches = []
     for _ in range(DISK_MIB):
@@ -115,9 +120,7 @@ def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_sh
         file = f"others/~files/{uuid.uuid4()}"
         batches.append([{"collection": "kv", "key": f"{file}/{part:06}"} for part in range(4)])
         send(batches[-1], "put", text="a" * 200_000)
-    eventually(
-        lambda: os.statvfs(small_disk).f_bavail * 4096 < 16 * MIB and not can_sell(), True, 90
-    )
+    wait_until_full(shop, small_disk)
     staying = write(500, 10)
     for targets in batches:
         send(targets, "delete")
@@ -125,8 +128,26 @@ def test_a_full_shop_recovers_through_deletions_while_others_write(hub, start_sh
     def has_recovered():
         if len(staying) < 900:
             staying.extend(write(1, 10))
-        return can_sell() and shop.call("GET", "/v1/cluster/convergence?wait=1s")
+        return can_sell(shop) and shop.call("GET", "/v1/cluster/convergence?wait=1s")
 
     retry("the recovery", has_recovered, 180)
     stored = shop.call("GET", "/v1/maps?limit=1000").json()["items"]
     assert {item["key"] for item in stored} == set(staying)
+
+
+@pytest.mark.needs_root
+def test_a_shop_that_is_full_of_messages_recovers_too(hub, start_shop, small_disk):
+    shop = start_shop(hub, data=small_disk / "data")
+    topics = [f"/v1/topics/news-{number}" for number in range(DISK_MIB)]
+    for topic in topics * 5:
+        hub.call("POST", f"{topic}/messages", {"author": "ann", "body": "a" * 200_000})
+    wait_until_full(shop, small_disk)
+    for topic in topics:
+        hub.call("DELETE", topic)
+
+    def has_recovered():
+        hub.call("POST", f"{topics[0]}/messages", {"author": "ann", "body": "new"})
+        return can_sell(shop) and shop.call("GET", "/v1/cluster/convergence?wait=1s")
+
+    retry("the recovery", has_recovered, 180)
+    assert len(shop.call("GET", "/v1/topics").json()["items"]) == 1

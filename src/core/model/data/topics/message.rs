@@ -113,7 +113,7 @@ impl MessageDraft {
     #[must_use]
     pub fn transient_since_ms(entity: &Entity) -> Option<u64> {
         let mark = entity.field(&TRANSIENT.key())?.winner();
-        entity.is_visible().then(|| mark.rank.time().unix_ms())
+        (entity.is_visible() && mark.bytes().is_some()).then(|| mark.rank.time().unix_ms())
     }
 
     /// Replaces the author by a name without control characters. A long name is cut off.

@@ -1,11 +1,10 @@
 //! Purges one entity.
 
-use grapevine_crdt::raw::{Entity, FieldCell, LwwMapView, OrMapView, PnCounterView, Rank, Value};
+use grapevine_crdt::raw::{Entity, LwwMapView, OrMapView, PnCounterView};
 use grapevine_model::{
     Collection, EntityId, Retention, TopicEntity, kv, offline_edit::MAX_TRACE_BYTES,
     read_topic_key, set::SetKey,
 };
-use grapevine_store::Edit;
 
 use crate::{CommandWriter, CounterCommand, Preconditions, Reply, ServiceError, set_commands};
 
@@ -58,9 +57,9 @@ pub(crate) fn purge_entity(
                 Some((_, TopicEntity::Settings)) => {
                     Retention::remove(edit.entity, edit.dot, edit.time)
                 }
-                _ => erase(edit),
+                _ => LwwMapView::new(edit.entity).erase(edit.dot, edit.time),
             },
-            Collection::Contacts => erase(edit),
+            Collection::Contacts => LwwMapView::new(edit.entity).erase(edit.dot, edit.time),
             _ => OrMapView::new(edit.entity)
                 .write(edit.dot, edit.time, now_ms)
                 .clear()
@@ -68,23 +67,4 @@ pub(crate) fn purge_entity(
         };
         Ok((cells, Reply::Deleted))
     })
-}
-
-/// Removes an entity, and replaces its values by tombstones. A removal alone only hides them until
-/// garbage collection, which waits for absent members.
-fn erase(edit: &Edit<'_>) -> Vec<FieldCell> {
-    let mut cells = LwwMapView::new(edit.entity).remove(edit.dot);
-    for (key, field) in edit.entity.fields() {
-        if field.cells().any(|cell| cell.bytes().is_some()) {
-            let seen = key.attribute().map(|_| field.seen()).unwrap_or_default();
-            cells.push(FieldCell::new(
-                key.clone(),
-                Rank::at(edit.time),
-                edit.dot,
-                seen,
-                Value::Tombstone,
-            ));
-        }
-    }
-    cells
 }

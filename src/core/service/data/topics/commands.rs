@@ -210,12 +210,15 @@ fn delete(
         let Some(draft) = draft else {
             return Ok((Vec::new(), None));
         };
-        Ok((LwwMapView::new(edit.entity).remove(edit.dot), draft.request))
+        Ok((
+            LwwMapView::new(edit.entity).erase(edit.dot, edit.time),
+            draft.request,
+        ))
     })?;
     if let Some(request) = request {
         writer.write(&topic.request_id(&request), |edit| {
             let is_there = edit.entity.is_visible();
-            let cells = is_there.then(|| LwwMapView::new(edit.entity).remove(edit.dot));
+            let cells = is_there.then(|| LwwMapView::new(edit.entity).erase(edit.dot, edit.time));
             Ok((cells.unwrap_or_default(), ()))
         })?;
     }
