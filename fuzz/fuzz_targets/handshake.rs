@@ -1,6 +1,6 @@
 #![no_main]
 
-#[path = "../targets/mod.rs"]
+#[path = "../targets/lib.rs"]
 mod targets;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| targets::run("handshake", bytes));

@@ -1,7 +1,7 @@
 //! No input makes a node panic. Every fuzz target reads every seed of every target, and each of its
 //! own seeds cut short, with one changed bit, and twice in a row.
 
-#[path = "../../fuzz/targets/mod.rs"]
+#[path = "../../fuzz/targets/lib.rs"]
 mod targets;
 
 use std::{fs, net::SocketAddr, path::PathBuf};
