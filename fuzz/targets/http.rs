@@ -13,13 +13,11 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri},
 };
 use grapevine_carddav::CardDav;
-use grapevine_cluster::{ClusterView, ForgetError, Health, MemberStatus, NodeStatus};
 use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
-use grapevine_crdt::raw::ReplicaId;
 use grapevine_http::{HttpLimits, HttpState, InProcessApi};
-use grapevine_model::Root;
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
+use grapevine_test_support::nodes::FakeCluster;
 use grapevine_util::clock::SystemClock;
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
@@ -32,41 +30,6 @@ struct Server {
     runtime: tokio::runtime::Runtime,
     api: InProcessApi,
     _directory: tempfile::TempDir,
-}
-
-struct SingleNodeCluster;
-
-#[async_trait::async_trait]
-impl ClusterView for SingleNodeCluster {
-    fn node(&self) -> NodeStatus {
-        NodeStatus {
-            name: "fuzz".to_owned(),
-            cluster: "grapevine".to_owned(),
-            replica: None,
-            http: String::new(),
-            peer: String::new(),
-            root: Root::default(),
-            uptime: Duration::ZERO,
-        }
-    }
-
-    async fn health(&self) -> Health {
-        Health::default()
-    }
-
-    async fn forget(&self, _replica: ReplicaId) -> Result<(), ForgetError> {
-        Err(ForgetError::Unknown)
-    }
-
-    fn probe_peers(&self) {}
-
-    async fn members(&self) -> Vec<MemberStatus> {
-        Vec::new()
-    }
-
-    async fn converged(&self, _wait: Duration) -> Result<(), Vec<MemberStatus>> {
-        Ok(())
-    }
 }
 
 fn server() -> &'static Server {
@@ -85,7 +48,7 @@ fn server() -> &'static Server {
             token_wait: Duration::ZERO,
             ..ServiceOptions::default()
         };
-        let service = Service::new(store, Arc::new(SingleNodeCluster), options);
+        let service = Service::new(store, Arc::new(FakeCluster::default()), options);
         let mut state = HttpState::new(Arc::new(service), limits);
         state.spool = directory.path().into();
         let contacts = Contacts::new(

@@ -54,5 +54,6 @@ pub use member_list::{
 pub use names::name_list;
 pub use shard_map::{METERED_WITH_LAYOUT, ShardMap, ShardNode};
 pub use view::{
-    ClusterView, ForgetError, LeaveError, MemberStatus, NodeStatus, Route, TransferStatus,
+    ClusterControl, ClusterView, ForgetError, LeaveError, MemberStatus, MemberView, NodeStatus,
+    Route, TransferStatus,
 };

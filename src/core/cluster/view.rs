@@ -159,12 +159,9 @@ pub enum LeaveError {
     MemberList(String),
 }
 
-/// The state of the cluster as this node sees it.
+/// Says which members are alive. The background workers need it to divide their work.
 #[async_trait::async_trait]
-pub trait ClusterView: Send + Sync + 'static {
-    /// Returns the status of this node.
-    fn node(&self) -> NodeStatus;
-
+pub trait MemberView: Send + Sync + 'static {
     /// Returns the status of all members, this node included, ordered by name. A leaf asks its hub,
     /// which costs a round trip and bytes for each member.
     async fn members(&self) -> Vec<MemberStatus>;
@@ -182,6 +179,41 @@ pub trait ClusterView: Send + Sync + 'static {
         members
     }
 
+    /// Returns the driver of sync, if the node has one.
+    fn driver(&self) -> Option<&Driver>;
+}
+
+/// Also says whether this node can serve a request now. Reads and writes need it.
+#[async_trait::async_trait]
+pub trait ClusterView: MemberView {
+    /// Returns the status of this node.
+    fn node(&self) -> NodeStatus;
+
+    /// Returns true if this node is leaving or has left. It then refuses writes.
+    fn is_leaving(&self) -> bool;
+
+    /// Returns why this node should accept no writes now, if it knows that its own clock is wrong.
+    fn clock_fault(&self) -> Option<String>;
+
+    /// Returns why this node has not met its cluster (invariant 31), and what the operator can do.
+    /// Returns `None` from the moment when it has, also after a restart.
+    fn unmet(&self) -> Option<String>;
+
+    /// Returns a seed that leads to another node or to none, if this node is the only member.
+    async fn unjoined_seed(&self) -> Option<String>;
+
+    /// Returns why this node has not caught up with its peers since its start. Returns `None` from
+    /// the moment when it has.
+    fn catching_up(&self) -> Option<String>;
+
+    /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for
+    /// the result.
+    fn probe_peers(&self);
+}
+
+/// Also has the diagnostics and the commands for an operator.
+#[async_trait::async_trait]
+pub trait ClusterControl: ClusterView {
     /// Returns the state of the partitions.
     async fn health(&self) -> Health;
 
@@ -192,82 +224,33 @@ pub trait ClusterView: Send + Sync + 'static {
     /// Removes this node from the cluster for good. The node refuses writes from now on, waits up
     /// to `wait` until the live members have its data, and removes its entry from the member list.
     /// It still answers reads. If it is started again, it rejoins.
-    async fn leave(&self, wait: Duration) -> Result<(), LeaveError> {
-        let _not_here = wait;
-        Err(LeaveError::Alone)
-    }
-
-    /// Returns the driver of sync, if the node has one.
-    fn driver(&self) -> Option<&Driver> {
-        None
-    }
-
-    /// Returns true if this node is leaving or has left. It then refuses writes.
-    fn is_leaving(&self) -> bool {
-        false
-    }
+    async fn leave(&self, wait: Duration) -> Result<(), LeaveError>;
 
     /// Returns the peers that this node refused in the last minutes. Their number is bounded.
-    fn refused(&self) -> Vec<RefusedStatus> {
-        Vec::new()
-    }
+    fn refused(&self) -> Vec<RefusedStatus>;
 
     /// Returns the names that more than one node uses, with the members that use them.
-    async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
-        BTreeMap::new()
-    }
+    async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>>;
 
     /// Returns the problems with members that need an operator, each with what to do.
-    fn membership_warnings(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Returns why this node should accept no writes now, if it knows that its own clock is wrong.
-    fn clock_fault(&self) -> Option<String> {
-        None
-    }
+    fn membership_warnings(&self) -> Vec<String>;
 
     /// Returns why peers refuse this node although its clock is right: its data has timestamps in
     /// the future, and no peer is connected.
-    fn future_timestamps_error(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns why this node has not met its cluster (invariant 31), and what the operator can do.
-    /// Returns `None` from the moment when it has, also after a restart.
-    fn unmet(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns a seed that leads to another node or to none, if this node is the only member.
-    async fn unjoined_seed(&self) -> Option<String> {
-        None
-    }
-
-    /// Returns why this node has not caught up with its peers since its start. Returns `None` from
-    /// the moment when it has.
-    fn catching_up(&self) -> Option<String> {
-        None
-    }
+    fn future_timestamps_error(&self) -> Option<String>;
 
     /// Returns true if this node is connected, and has nothing left to fetch from its peers.
-    async fn has_downloaded(&self) -> bool {
-        false
-    }
+    async fn has_downloaded(&self) -> bool;
 
     /// Returns why this node does not have its partitions yet, after its start or after it became
     /// an owner.
-    fn missing_partitions(&self) -> Option<String> {
-        None
-    }
+    fn missing_partitions(&self) -> Option<String>;
 
     /// Returns the bytes of the rows of each partition, by the last census; empty before the first.
-    fn partition_bytes(&self) -> Vec<u64> {
-        Vec::new()
-    }
+    fn partition_bytes(&self) -> Vec<u64>;
 
     /// Adds the metrics of the store, sync, gossip and the members.
-    async fn measure(&self, _out: &mut Exposition) {}
+    async fn measure(&self, out: &mut Exposition);
 
     /// Waits at most `wait` until every live member has the writes that any of them had when it
     /// heard of this call. Returns those that do not. Without later writes, all then have the same
@@ -275,10 +258,6 @@ pub trait ClusterView: Send + Sync + 'static {
     /// this node lacks.
     ///
     /// After a start, it also waits for the first links. It never succeeds while the cluster is
-    /// [unmet](Self::unmet); the error may then name no member.
+    /// [unmet](ClusterView::unmet); the error may then name no member.
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>>;
-
-    /// Starts a comparison with every peer, which fetches what is missing here. Does not wait for
-    /// the result.
-    fn probe_peers(&self);
 }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::{ClusterView, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
+use grapevine_cluster::{ClusterControl, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
 use grapevine_config::{AuditLog, NodeConfig};
 use grapevine_crdt::raw::{Fence, HybridClock};
 use grapevine_model::{PartitionSet, Retention, WriteConcern};
@@ -176,7 +176,7 @@ pub struct Service {
     pub(crate) store: Store,
     pub(crate) shared_commits: SharedCommits,
     pub(crate) features: Features,
-    pub(crate) cluster: Arc<dyn ClusterView>,
+    pub(crate) cluster: Arc<dyn ClusterControl>,
     pub(crate) clock: Arc<dyn WallClock>,
     /// The checkpoints, to which the positions of clients refer.
     pub(crate) checkpoints: Arc<Checkpoints>,
@@ -221,7 +221,7 @@ pub struct Service {
 impl Service {
     /// The service of a node that holds `store`.
     #[must_use]
-    pub fn new(store: Store, cluster: Arc<dyn ClusterView>, options: ServiceOptions) -> Self {
+    pub fn new(store: Store, cluster: Arc<dyn ClusterControl>, options: ServiceOptions) -> Self {
         let clock = options.clock;
         let checkpoints = options.checkpoints.unwrap_or_else(|| {
             let retention = TombstoneRetention::default();
@@ -290,7 +290,7 @@ impl Service {
 
     /// Returns the state of the cluster. It checks no access rights.
     #[must_use]
-    pub fn cluster(&self) -> &dyn ClusterView {
+    pub fn cluster(&self) -> &dyn ClusterControl {
         &*self.cluster
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster,
+    ClusterControl, GossipTotals, cluster_of_copy, driver::DriverTotals, expect_cluster,
     found_cluster, start_without_seeds,
 };
 use grapevine_config::{NodeConfig, SettingValues};
@@ -64,7 +64,7 @@ pub struct NodeCore {
     /// The API behind the handles.
     pub(crate) api: OnceLock<Arc<InProcessApi>>,
     peer_addr: SocketAddr,
-    cluster: Arc<dyn ClusterView>,
+    cluster: Arc<dyn ClusterControl>,
     pub(crate) features: RunningFeatures,
     pub(crate) service: Arc<Service>,
     handover: IdHandover,
@@ -154,7 +154,7 @@ impl NodeCore {
 
     /// The state of the cluster, as this node knows it.
     #[must_use]
-    pub fn cluster(&self) -> &dyn ClusterView {
+    pub fn cluster(&self) -> &dyn ClusterControl {
         &*self.cluster
     }
 
@@ -248,7 +248,7 @@ impl NodeCore {
         };
         let metrics = WorkerMetrics::default();
         let takeover = Takeover::new(node.config.weight, is_new && !node.config.new_cluster);
-        let cluster: Arc<dyn ClusterView> = Arc::new(NodeView {
+        let cluster: Arc<dyn ClusterControl> = Arc::new(NodeView {
             node: Arc::clone(&node),
             takeover: Arc::clone(&takeover),
             started: Instant::now(),
@@ -331,7 +331,11 @@ pub(crate) async fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
 }
 
 /// Starts the workers that need no service.
-fn start_workers(node: &Arc<NodeContext>, cluster: &Arc<dyn ClusterView>, metrics: WorkerMetrics) {
+fn start_workers(
+    node: &Arc<NodeContext>,
+    cluster: &Arc<dyn ClusterControl>,
+    metrics: WorkerMetrics,
+) {
     node.spawn_worker(TrimWorker {
         store: node.store.clone(),
         cluster: cluster.clone(),

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_cluster::{ClusterView, Health, MemberStatus, Route, transport::TrafficTotals};
+use grapevine_cluster::{ClusterControl, Health, MemberStatus, Route, transport::TrafficTotals};
 use grapevine_telemetry::metrics::{Exposition, Labels, to_f64};
 use grapevine_util::clock::WallClock as _;
 
@@ -28,7 +28,7 @@ pub(crate) struct WorkerMetrics {
 pub(crate) async fn export(
     node: &NodeContext,
     workers: &WorkerMetrics,
-    view: &dyn ClusterView,
+    view: &dyn ClusterControl,
     out: &mut Exposition,
 ) {
     node.store.measure(out);

@@ -7,8 +7,8 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus, NodeStatus,
-    RefusedStatus, Route, TransferStatus,
+    ClusterControl, ClusterView, ForgetError, Health, LeaveError, MemberListError, MemberStatus,
+    MemberView, NodeStatus, RefusedStatus, Route, TransferStatus,
     driver::{Driver, PeerReport},
 };
 use grapevine_crdt::raw::ReplicaId;
@@ -46,19 +46,7 @@ pub(crate) struct NodeView {
 }
 
 #[async_trait::async_trait]
-impl ClusterView for NodeView {
-    fn node(&self) -> NodeStatus {
-        NodeStatus {
-            name: self.node.config.name.clone(),
-            cluster: self.node.config.cluster.clone(),
-            replica: self.node.store.replica(),
-            http: self.node.driver.local().http.clone(),
-            peer: self.node.driver.local().peer.clone(),
-            root: self.node.store.snapshot().state().root(),
-            uptime: self.started.elapsed(),
-        }
-    }
-
+impl MemberView for NodeView {
     async fn members(&self) -> Vec<MemberStatus> {
         let mut members = self.known_members().await;
         self.complete_from_hub(&mut members).await;
@@ -91,6 +79,61 @@ impl ClusterView for NodeView {
         members
     }
 
+    fn driver(&self) -> Option<&Driver> {
+        Some(&self.node.driver)
+    }
+}
+
+#[async_trait::async_trait]
+impl ClusterView for NodeView {
+    fn node(&self) -> NodeStatus {
+        NodeStatus {
+            name: self.node.config.name.clone(),
+            cluster: self.node.config.cluster.clone(),
+            replica: self.node.store.replica(),
+            http: self.node.driver.local().http.clone(),
+            peer: self.node.driver.local().peer.clone(),
+            root: self.node.store.snapshot().state().root(),
+            uptime: self.started.elapsed(),
+        }
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.node.is_leaving()
+    }
+
+    fn clock_fault(&self) -> Option<String> {
+        self.node.driver.clock_fault()
+    }
+
+    fn unmet(&self) -> Option<String> {
+        self.seeds.unmet()
+    }
+
+    async fn unjoined_seed(&self) -> Option<String> {
+        let list = read_member_list(&self.node.member_list).await;
+        if self.node.config.new_cluster || list.is_ok_and(|list| list.into_stores().len() > 1) {
+            return None;
+        }
+        for seed in &self.node.config.seeds {
+            if self.node.driver.identify(seed).await != Ok(None) {
+                return Some(seed.clone());
+            }
+        }
+        None
+    }
+
+    fn catching_up(&self) -> Option<String> {
+        self.catching_up.borrow().clone()
+    }
+
+    fn probe_peers(&self) {
+        self.node.driver.probe_all();
+    }
+}
+
+#[async_trait::async_trait]
+impl ClusterControl for NodeView {
     async fn health(&self) -> Health {
         self.node.driver.health().await
     }
@@ -118,14 +161,6 @@ impl ClusterView for NodeView {
         self.node.leave(self, wait).await
     }
 
-    fn driver(&self) -> Option<&Driver> {
-        Some(&self.node.driver)
-    }
-
-    fn is_leaving(&self) -> bool {
-        self.node.is_leaving()
-    }
-
     async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
         match read_member_list(&self.node.member_list).await {
             Ok(listed) => listed.namesakes(),
@@ -149,33 +184,8 @@ impl ClusterView for NodeView {
         warnings
     }
 
-    fn clock_fault(&self) -> Option<String> {
-        self.node.driver.clock_fault()
-    }
-
     fn future_timestamps_error(&self) -> Option<String> {
         self.node.driver.future_timestamps_error()
-    }
-
-    fn unmet(&self) -> Option<String> {
-        self.seeds.unmet()
-    }
-
-    async fn unjoined_seed(&self) -> Option<String> {
-        let list = read_member_list(&self.node.member_list).await;
-        if self.node.config.new_cluster || list.is_ok_and(|list| list.into_stores().len() > 1) {
-            return None;
-        }
-        for seed in &self.node.config.seeds {
-            if self.node.driver.identify(seed).await != Ok(None) {
-                return Some(seed.clone());
-            }
-        }
-        None
-    }
-
-    fn catching_up(&self) -> Option<String> {
-        self.catching_up.borrow().clone()
     }
 
     async fn has_downloaded(&self) -> bool {
@@ -202,10 +212,6 @@ impl ClusterView for NodeView {
 
     async fn converged(&self, wait: Duration) -> Result<(), Vec<MemberStatus>> {
         barrier::wait(&self.node, self, BarrierKind::Convergence, wait).await
-    }
-
-    fn probe_peers(&self) {
-        self.node.driver.probe_all();
     }
 }
 

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_cluster::ClusterView;
+use grapevine_cluster::MemberView;
 use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, PnCounterView, VersionVector};
 use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
 use grapevine_service::SetCleanUp;
@@ -50,7 +50,7 @@ const STEP_PERIOD: Duration = Duration::from_millis(10);
 /// The loop that cleans up expired data.
 pub(crate) struct Expiry {
     store: Store,
-    cluster: Arc<dyn ClusterView>,
+    cluster: Arc<dyn MemberView>,
     clock: Arc<dyn WallClock>,
     stable: watch::Receiver<BTreeMap<PartitionId, VersionVector>>,
     max_clock_skew_ms: u64,
@@ -131,7 +131,7 @@ type IsOurs<'a> = &'a (dyn Fn(&ExpiryRow) -> bool + Sync);
 impl Expiry {
     pub(crate) fn new(
         node: &NodeContext,
-        cluster: Arc<dyn ClusterView>,
+        cluster: Arc<dyn MemberView>,
         metrics: Arc<ExpiryMetrics>,
     ) -> Self {
         let config = &node.config;

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
-use grapevine_cluster::ClusterView;
+use grapevine_cluster::MemberView;
 use grapevine_crdt::raw::{LwwMapView, Timestamp};
 use grapevine_model::{
     Collection, EntityId, ExpiryRow, MessageDraft, MessageId, PartitionId, PostRecord, Retention,
@@ -50,7 +50,7 @@ const REQUESTS: [&str; 2] = ["~", "\u{7f}"];
 /// The loop that keeps topics within their limits.
 pub(crate) struct TopicRetention {
     pub(crate) store: Store,
-    pub(crate) cluster: Arc<dyn ClusterView>,
+    pub(crate) cluster: Arc<dyn MemberView>,
     pub(crate) clock: Arc<dyn WallClock>,
     /// The limits for all topics.
     pub(crate) max_retention: Retention,

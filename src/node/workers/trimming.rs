@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
-use grapevine_cluster::ClusterView;
+use grapevine_cluster::MemberView;
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, SINGLE_VALUE_PREFIX, Seq, Timestamp};
 use grapevine_model::{
     Collection, EntityId, MAX_CONFLICT_AGE_MS, generations,
@@ -32,7 +32,7 @@ const STEP_PERIOD: Duration = Duration::from_millis(100);
 /// The loop that trims conflicts.
 pub(crate) struct TrimWorker {
     pub(crate) store: Store,
-    pub(crate) cluster: Arc<dyn ClusterView>,
+    pub(crate) cluster: Arc<dyn MemberView>,
     pub(crate) clock: Arc<dyn WallClock>,
     pub(crate) last_scans: Mutex<BTreeMap<Collection, Scan>>,
 }

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use grapevine_cluster::{ClusterView, MemberStatus, ShardMap};
+use grapevine_cluster::{MemberStatus, MemberView, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError};
@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub(crate) use grapevine_service::worker::{Worker, blocking};
 
 /// Returns the live members that share the background work.
-pub(crate) async fn alive(cluster: &dyn ClusterView) -> Vec<ReplicaId> {
+pub(crate) async fn alive(cluster: &dyn MemberView) -> Vec<ReplicaId> {
     workers(cluster.known_members().await)
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct WorkShare {
 
 impl WorkShare {
     /// Returns the share of this node now; `None` before its first write.
-    pub(crate) async fn new(store: &Store, cluster: &dyn ClusterView) -> Option<Self> {
+    pub(crate) async fn new(store: &Store, cluster: &dyn MemberView) -> Option<Self> {
         let shards = cluster
             .driver()
             .and_then(|driver| driver.shards().borrow().clone());
@@ -63,7 +63,7 @@ impl WorkShare {
     /// feature are chosen, so the result is `None` on a node without it.
     pub(crate) async fn with_feature(
         store: &Store,
-        cluster: &dyn ClusterView,
+        cluster: &dyn MemberView,
         feature: FeatureName,
     ) -> Option<Self> {
         let mut share = Self::new(store, cluster).await?;
@@ -111,11 +111,11 @@ pub(crate) fn is_chosen(ours: ReplicaId, alive: &[ReplicaId], key: &str) -> bool
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::{collections::BTreeSet, sync::Mutex, time::Duration};
+    use std::{collections::BTreeSet, sync::Mutex};
 
-    use grapevine_cluster::{ForgetError, Health, NodeStatus, ShardNode};
+    use grapevine_cluster::{ShardNode, driver::Driver};
     use grapevine_crdt::raw::{Dot, Seq, Timestamp};
-    use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet, Root};
+    use grapevine_model::{FeatureSet, Layout, LayoutId, LayoutMember, PartitionSet};
 
     use super::*;
 
@@ -221,27 +221,9 @@ pub(crate) mod tests {
     }
 
     #[async_trait::async_trait]
-    impl ClusterView for Alive {
-        fn node(&self) -> NodeStatus {
-            NodeStatus {
-                name: String::new(),
-                cluster: String::new(),
-                replica: None,
-                http: String::new(),
-                peer: String::new(),
-                root: Root(0),
-                uptime: Duration::ZERO,
-            }
-        }
-
-        fn probe_peers(&self) {}
-
-        async fn health(&self) -> Health {
-            Health::default()
-        }
-
-        async fn forget(&self, _replica: ReplicaId) -> Result<(), ForgetError> {
-            Err(ForgetError::Unknown)
+    impl MemberView for Alive {
+        fn driver(&self) -> Option<&Driver> {
+            None
         }
 
         async fn members(&self) -> Vec<MemberStatus> {
@@ -266,10 +248,6 @@ pub(crate) mod tests {
                 transfer: grapevine_cluster::TransferStatus::default(),
             };
             alive.into_iter().map(member).collect()
-        }
-
-        async fn converged(&self, _wait: Duration) -> Result<(), Vec<MemberStatus>> {
-            Ok(())
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A clock, a cluster and servers whose behaviour the test sets.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Mutex,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
@@ -9,10 +10,12 @@ use std::{
 };
 
 use grapevine_cluster::{
-    ClusterView, ForgetError, Health, Member, MemberStatus, NodeStatus, driver::Driver,
+    ClusterControl, ClusterView, ForgetError, Health, LeaveError, Member, MemberStatus, MemberView,
+    NodeStatus, RefusedStatus, driver::Driver,
 };
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{FeatureSet, Root};
+use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::clock::{SystemClock, WallClock};
 use tokio::{io::AsyncReadExt as _, task::JoinHandle};
 
@@ -75,6 +78,20 @@ impl FakeCluster {
 }
 
 #[async_trait::async_trait]
+impl MemberView for FakeCluster {
+    async fn members(&self) -> Vec<MemberStatus> {
+        self.members
+            .lock()
+            .expect("no holder of the lock panics")
+            .clone()
+    }
+
+    fn driver(&self) -> Option<&Driver> {
+        None
+    }
+}
+
+#[async_trait::async_trait]
 impl ClusterView for FakeCluster {
     fn node(&self) -> NodeStatus {
         NodeStatus {
@@ -95,13 +112,29 @@ impl ClusterView for FakeCluster {
         }
     }
 
-    async fn members(&self) -> Vec<MemberStatus> {
-        self.members
-            .lock()
-            .expect("no holder of the lock panics")
-            .clone()
+    fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Ordering::SeqCst)
     }
 
+    fn clock_fault(&self) -> Option<String> {
+        None
+    }
+
+    fn unmet(&self) -> Option<String> {
+        None
+    }
+
+    async fn unjoined_seed(&self) -> Option<String> {
+        None
+    }
+
+    fn catching_up(&self) -> Option<String> {
+        None
+    }
+}
+
+#[async_trait::async_trait]
+impl ClusterControl for FakeCluster {
     async fn health(&self) -> Health {
         self.health
             .lock()
@@ -120,10 +153,6 @@ impl ClusterView for FakeCluster {
         Ok(())
     }
 
-    fn is_leaving(&self) -> bool {
-        self.is_leaving.load(Ordering::SeqCst)
-    }
-
     async fn converged(&self, _wait: Duration) -> Result<(), Vec<MemberStatus>> {
         let members = self.members().await;
         let disagreeing: Vec<MemberStatus> = members
@@ -136,6 +165,40 @@ impl ClusterView for FakeCluster {
             Err(disagreeing)
         }
     }
+
+    async fn leave(&self, _wait: Duration) -> Result<(), LeaveError> {
+        Err(LeaveError::Alone)
+    }
+
+    fn refused(&self) -> Vec<RefusedStatus> {
+        Vec::new()
+    }
+
+    async fn namesakes(&self) -> BTreeMap<String, BTreeSet<ReplicaId>> {
+        BTreeMap::new()
+    }
+
+    fn membership_warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn future_timestamps_error(&self) -> Option<String> {
+        None
+    }
+
+    async fn has_downloaded(&self) -> bool {
+        false
+    }
+
+    fn missing_partitions(&self) -> Option<String> {
+        None
+    }
+
+    fn partition_bytes(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    async fn measure(&self, _out: &mut Exposition) {}
 }
 
 /// Returns a URL at which no server listens.
