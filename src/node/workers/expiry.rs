@@ -1,17 +1,23 @@
 //! Cleans up expired key-values, maps, sets and counters, so that they can be garbage-collected.
 //!
-//! A renewal does not carry the value. So expired data stays until no renewal can arrive any more.
-//! To learn that, the node writes a *barrier* into the partition, once the deadline has passed on
-//! every clock. When the barrier is causally stable, this node has all that was renewed in time.
+//! Reads hide an expired value at once, but the store must keep it for a while. For example, a key
+//! expires at 12:00, and a node without a network has renewed it at 11:59. That renewal does not
+//! carry the value, so we still need the value when the renewal arrives.
 //!
-//! An absent member blocks the barriers, and an evicted one delays the keys that it knew. If the
-//! expired values then take more space than the limit, the oldest are removed early. One live
-//! replica is chosen for each key.
+//! 1. When 12:00 has passed on every clock, this node writes a *sentinel* into the key's partition:
+//!    a write that changes no data.
+//! 2. Later, the sentinel is *causally stable*: every member has it, and we have all that they wrote
+//!    before. So no renewal is on its way, and this node removes what had expired by then.
+//!
+//! An absent member stops step 2, and an evicted one delays it for the keys that it knew. If the
+//! expired values then exceed `retain_expired_mib`, the oldest are removed without waiting.
+//!
+//! The live replicas divide the keys among themselves: see [`WorkShare`].
 
 mod evicted;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     convert::Infallible,
     ops::{ControlFlow, Range},
     sync::{
@@ -34,7 +40,7 @@ use self::evicted::EvictedMembers;
 use super::worker::{WorkShare, Worker, blocking};
 use crate::context::NodeContext;
 
-/// The pause between two rounds. Data needs two of them: for its barrier, and for its removal.
+/// The pause between two rounds. Data needs two of them: for its sentinel, and for its removal.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(30);
 /// Maximum number of index rows in one step.
 const ROWS_PER_STEP: usize = 500;
@@ -42,8 +48,8 @@ const ROWS_PER_STEP: usize = 500;
 const BYTES_PER_COMMIT: usize = 4 * 1_024 * 1_024;
 /// A commit ends after it has read so many members of sets.
 const MEMBERS_PER_COMMIT: usize = 2_000;
-/// An older barrier is written again, because a new holder of a lease can erase it.
-const MAX_BARRIER_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
+/// An older sentinel is written again, because a new holder of a lease can erase it.
+const MAX_SENTINEL_AGE_MS: u64 = 6 * 60 * 60 * 1_000;
 /// The pause between two steps.
 const STEP_PERIOD: Duration = Duration::from_millis(10);
 
@@ -68,10 +74,16 @@ pub(crate) struct ExpiryMetrics {
 
 #[derive(Default)]
 struct ExpiryState {
-    /// For each partition, its barrier and a time that all clocks had passed when it was written.
-    barriers: BTreeMap<PartitionId, (Dot, u64)>,
+    /// The sentinels that are not stable yet.
+    sentinels: BTreeMap<PartitionId, Sentinel>,
     evicted: Option<Arc<EvictedMembers>>,
     last_round: Option<RoundInput>,
+}
+
+struct Sentinel {
+    dot: Dot,
+    /// Every clock had passed this time when the sentinel was written.
+    cutoff_ms: u64,
 }
 
 /// The inputs that decide the result of a round.
@@ -79,7 +91,7 @@ struct RoundInput {
     commit: u64,
     stable: BTreeMap<PartitionId, VersionVector>,
     share: WorkShare,
-    before_ms: u64,
+    cutoff_ms: u64,
 }
 
 impl Worker for Expiry {
@@ -95,14 +107,14 @@ impl Worker for Expiry {
         let Some(share) = WorkShare::new(&self.store, &*self.cluster).await else {
             return Ok(());
         };
-        let is_ours = |row: &ExpiryRow| share.includes(row.id.partition(), row.id.key());
-        let before_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
+        // Even the slowest clock of a member has passed this time.
+        let cutoff_ms = self.clock.unix_ms().saturating_sub(self.max_clock_skew_ms);
         let mut state = self.state.lock().await;
         let input = RoundInput {
             commit: self.store.snapshot().commit_number(),
             stable: self.stable.borrow().clone(),
             share: share.clone(),
-            before_ms,
+            cutoff_ms,
         };
         if let Some(last) = &state.last_round
             && self.is_repetition(last, &input).await?
@@ -110,23 +122,24 @@ impl Worker for Expiry {
             return Ok(());
         }
         self.read_evictions(&mut state).await?;
-        self.clean_up(&mut state, &is_ours).await?;
+        self.clean_up(&mut state, &share).await?;
         state
-            .barriers
-            .retain(|_, (_, at_ms)| at_ms.abs_diff(before_ms) < MAX_BARRIER_AGE_MS);
-        let retained = self.write_barriers(&mut state, before_ms, &is_ours).await?;
+            .sentinels
+            .retain(|_, sentinel| sentinel.cutoff_ms.abs_diff(cutoff_ms) < MAX_SENTINEL_AGE_MS);
+        let retained = self.write_sentinels(&mut state, cutoff_ms, &share).await?;
         self.metrics
             .retained_bytes
             .store(retained, Ordering::Relaxed);
         let excess = retained.saturating_sub(self.max_retained_bytes);
-        self.remove_early(excess, before_ms, &is_ours).await?;
+        self.remove_early(excess, cutoff_ms, &share).await?;
         state.last_round = Some(input);
         Ok(())
     }
 }
 
-/// Says whether this node is chosen for a key.
-type IsOurs<'a> = &'a (dyn Fn(&ExpiryRow) -> bool + Sync);
+fn is_ours(share: &WorkShare, row: &ExpiryRow) -> bool {
+    share.includes(row.id.partition(), row.id.key())
+}
 
 impl Expiry {
     pub(crate) fn new(
@@ -148,17 +161,18 @@ impl Expiry {
         }
     }
 
-    /// Returns true if a round would only read the rows again that wait for an absent member.
+    /// Returns true if the last round had the same inputs, and nothing has expired since. While a
+    /// member is absent, each round would otherwise read all waiting rows again.
     async fn is_repetition(&self, last: &RoundInput, now: &RoundInput) -> Result<bool, StoreError> {
         let recent =
-            last.before_ms..last.before_ms + MAX_BARRIER_AGE_MS.min(self.remember_deletions_ms);
+            last.cutoff_ms..last.cutoff_ms + MAX_SENTINEL_AGE_MS.min(self.remember_deletions_ms);
         if (last.commit, &last.stable) != (now.commit, &now.stable)
             || !last.share.is_same(&now.share)
-            || !recent.contains(&now.before_ms)
+            || !recent.contains(&now.cutoff_ms)
         {
             return Ok(false);
         }
-        let ranges = std::iter::zip(self.scan(last.before_ms).0, self.scan(now.before_ms).0);
+        let ranges = std::iter::zip(self.scan(last.cutoff_ms).0, self.scan(now.cutoff_ms).0);
         let ranges = ranges.map(|(last, now)| last.end..now.end);
         let mut newly_due = DueRowScan(ranges.filter(|range| !range.is_empty()).collect());
         while let Some(rows) = newly_due.next(&self.store).await? {
@@ -169,9 +183,10 @@ impl Expiry {
         Ok(true)
     }
 
-    fn scan(&self, before_ms: u64) -> DueRowScan {
-        let forgotten_ms = before_ms.saturating_sub(self.remember_deletions_ms);
-        DueRowScan(ExpiryRow::due(before_ms, forgotten_ms).into())
+    /// Returns a scan of all that is due at `cutoff_ms`.
+    fn scan(&self, cutoff_ms: u64) -> DueRowScan {
+        let forgotten_ms = cutoff_ms.saturating_sub(self.remember_deletions_ms);
+        DueRowScan(ExpiryRow::due(cutoff_ms, forgotten_ms).into())
     }
 
     async fn read_evictions(&self, state: &mut ExpiryState) -> Result<(), StoreError> {
@@ -179,7 +194,7 @@ impl Expiry {
         let evicted = blocking(move || EvictedMembers::read(&store)).await?;
         if evicted.as_ref() != state.evicted.as_deref() {
             // They may have become stable without a member that has returned since.
-            state.barriers.clear();
+            state.sentinels.clear();
             state.evicted = evicted.map(Arc::new);
         }
         Ok(())
@@ -206,43 +221,42 @@ impl Expiry {
         .await
     }
 
-    /// Cleans up the partitions whose barriers are stable, and forgets these barriers.
-    async fn clean_up(
-        &self,
-        state: &mut ExpiryState,
-        is_ours: IsOurs<'_>,
-    ) -> Result<(), StoreError> {
+    /// Cleans up the partitions whose sentinels are stable, and forgets these sentinels.
+    async fn clean_up(&self, state: &mut ExpiryState, share: &WorkShare) -> Result<(), StoreError> {
         let stable = self.stable.borrow().clone();
-        let mut passed = BTreeMap::new();
-        state.barriers.retain(|partition, (dot, before_ms)| {
-            let stable = stable.get(partition).filter(|stable| stable.covers(*dot));
-            passed.extend(stable.map(|stable| (*partition, (stable.clone(), *before_ms))));
-            stable.is_none()
-        });
-        let Some(latest_ms) = passed.values().map(|(_, before_ms)| *before_ms).max() else {
+        // For each of these partitions, its stable vector and the cutoff of its sentinel.
+        let mut ready = BTreeMap::new();
+        for (partition, stable) in stable {
+            if let Entry::Occupied(sentinel) = state.sentinels.entry(partition)
+                && stable.covers(sentinel.get().dot)
+            {
+                ready.insert(partition, (stable, sentinel.remove().cutoff_ms));
+            }
+        }
+        let Some(latest_ms) = ready.values().map(|(_, cutoff_ms)| *cutoff_ms).max() else {
             return Ok(());
         };
-        let passed = Arc::new(passed);
+        let ready = Arc::new(ready);
         let mut scan = self.scan(latest_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
-            rows.retain(|row| passed.contains_key(&row.id.partition()) && is_ours(row));
+            rows.retain(|row| ready.contains_key(&row.id.partition()) && is_ours(share, row));
             let mut rows = self.without_delayed(state, rows).await?;
-            let mut sets = BTreeSet::new();
-            rows.retain(|row| {
-                SetKey::from_id(&row.id)
-                    .map(|set| sets.insert(set))
-                    .is_none()
-            });
+            // A set has many rows, and is cleaned up as a whole.
+            let sets: BTreeSet<_> = rows
+                .iter()
+                .filter_map(|row| SetKey::from_id(&row.id))
+                .collect();
+            rows.retain(|row| SetKey::from_id(&row.id).is_none());
             let sets = sets.into_iter().map(|set| {
-                let (stable, before_ms) = &passed[&set.id().partition()];
-                SetCleanUp::new(set, stable.clone(), *before_ms)
+                let (stable, cutoff_ms) = &ready[&set.id().partition()];
+                SetCleanUp::new(set, stable.clone(), *cutoff_ms)
             });
             self.clean_up_sets(sets.collect()).await?;
-            let passed = Arc::clone(&passed);
+            let ready = Arc::clone(&ready);
             let remember_ms = self.remember_deletions_ms;
             let removed = self.write(rows, move |row, edit| {
-                let (stable, before_ms) = &passed[&row.id.partition()];
-                clean_up_entity(row, edit, stable, *before_ms, remember_ms)
+                let (stable, cutoff_ms) = &ready[&row.id.partition()];
+                clean_up_entity(row, edit, stable, *cutoff_ms, remember_ms)
             });
             removed.await?;
         }
@@ -270,40 +284,45 @@ impl Expiry {
         Ok(())
     }
 
-    /// Writes a barrier into each partition that needs one. Returns the size of the expired values.
-    async fn write_barriers(
+    /// Writes a sentinel into each partition that needs one. Returns the size of the expired values.
+    async fn write_sentinels(
         &self,
         state: &mut ExpiryState,
-        before_ms: u64,
-        is_ours: IsOurs<'_>,
+        cutoff_ms: u64,
+        share: &WorkShare,
     ) -> Result<u64, StoreError> {
         let mut retained = 0;
-        let mut scan = self.scan(before_ms);
+        let mut scan = self.scan(cutoff_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
-            rows.retain(|row| !state.barriers.contains_key(&row.id.partition()) && is_ours(row));
+            rows.retain(|row| {
+                !state.sentinels.contains_key(&row.id.partition()) && is_ours(share, row)
+            });
             let rows = self.without_delayed(state, rows).await?;
-            let mut done = BTreeSet::new();
+            let mut partitions = BTreeSet::new();
             let remember_ms = self.remember_deletions_ms;
             let written = self.write(rows, move |row, edit| {
                 let map = OrMapView::new(edit.entity);
+                // Without this check, data that no clean-up changes would get sentinels for ever.
                 let is_useless = || match SetKey::from_id(&row.id) {
                     Some(set) => {
-                        let clean_up = SetCleanUp::new(set, edit.vector.clone(), before_ms);
+                        let clean_up = SetCleanUp::new(set, edit.vector.clone(), cutoff_ms);
                         !clean_up.has_work(edit).unwrap_or(false)
                     }
                     None => {
-                        clean_up_entity(row, edit, edit.vector, before_ms, remember_ms).is_empty()
+                        clean_up_entity(row, edit, edit.vector, cutoff_ms, remember_ms).is_empty()
                     }
                 };
-                if done.contains(&row.id.partition()) || is_useless() {
+                if partitions.contains(&row.id.partition()) || is_useless() {
                     return Vec::new();
                 }
-                done.insert(row.id.partition());
-                map.write(edit.dot, edit.time, before_ms).touch().finish()
+                partitions.insert(row.id.partition());
+                map.write(edit.dot, edit.time, cutoff_ms).touch().finish()
             });
             for (row, dot) in written.await? {
-                state.barriers.insert(row.id.partition(), (dot, before_ms));
+                state
+                    .sentinels
+                    .insert(row.id.partition(), Sentinel { dot, cutoff_ms });
             }
         }
         Ok(retained)
@@ -313,18 +332,18 @@ impl Expiry {
     async fn remove_early(
         &self,
         mut excess: u64,
-        before_ms: u64,
-        is_ours: IsOurs<'_>,
+        cutoff_ms: u64,
+        share: &WorkShare,
     ) -> Result<(), StoreError> {
         let mut keys = 0;
-        let mut scan = self.scan(before_ms);
+        let mut scan = self.scan(cutoff_ms);
         while excess > 0
             && let Some(mut rows) = scan.next(&self.store).await?
         {
             rows.retain(|row| {
                 let is_excess = excess > 0 && row.bytes > 0;
                 excess = excess.saturating_sub(row.bytes);
-                is_excess && is_ours(row)
+                is_excess && is_ours(share, row)
             });
             let removed = self.write(rows, |row, edit| {
                 OrMapView::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)
@@ -388,19 +407,19 @@ fn clean_up_entity(
     row: &ExpiryRow,
     edit: &Edit<'_>,
     stable: &VersionVector,
-    before_ms: u64,
+    cutoff_ms: u64,
     remember_ms: u64,
 ) -> Vec<FieldCell> {
     if row.id.collection() == Collection::Counters {
-        let forgotten_ms = before_ms.saturating_sub(remember_ms);
-        PnCounterView::new(edit.entity, before_ms).clean_up(
+        let forgotten_ms = cutoff_ms.saturating_sub(remember_ms);
+        PnCounterView::new(edit.entity, cutoff_ms).clean_up(
             stable,
             forgotten_ms,
             edit.dot,
             edit.time,
         )
     } else {
-        OrMapView::new(edit.entity).clean_up(stable, before_ms, edit.dot, edit.time)
+        OrMapView::new(edit.entity).clean_up(stable, cutoff_ms, edit.dot, edit.time)
     }
 }
 

@@ -5,8 +5,11 @@
 //! write: it covers only what this node holds, and the deleted messages are garbage-collected
 //! later.
 //!
-//! A round reads only the topics that have changed, or whose oldest message has become too old. An
-//! index finds the transient messages.
+//! A round reads only the topics that have changed, or that the [`Schedule`] names because their
+//! oldest message has become too old. So an idle node reads none.
+//!
+//! A *transient* message, such as one of the Redis command `PUBLISH`, has a short lifetime of its
+//! own. The expiry index finds these.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,9 +45,9 @@ const TRANSIENT_CHECK_MS: u64 = 10 * 60 * 1_000;
 /// How many deletions run at once.
 const REMOVALS_AT_ONCE: usize = 64;
 
-/// The bounds of the keys of messages, within a topic.
+/// The bounds of the keys of messages within a topic. They begin with a hexadecimal digit.
 const MESSAGES: [&str; 2] = ["0", "g"];
-/// The bounds of the keys of idempotency records, within a topic.
+/// The bounds of the keys of idempotency records within a topic. They begin with `~`.
 const REQUESTS: [&str; 2] = ["~", "\u{7f}"];
 
 /// The loop that keeps topics within their limits.
@@ -70,6 +73,24 @@ pub(crate) struct Schedule {
     next_ms: u64,
 }
 
+impl Schedule {
+    fn insert(&mut self, topic: Topic, due_ms: u64) {
+        self.next_ms = self.next_ms.min(due_ms);
+        self.due_ms.insert(topic, due_ms);
+    }
+
+    fn take_due(&mut self, now_ms: u64) -> Vec<Topic> {
+        if now_ms < self.next_ms {
+            return Vec::new();
+        }
+        let due = self.due_ms.iter().filter(|(_, due_ms)| **due_ms <= now_ms);
+        let topics = due.map(|(topic, _)| topic.clone()).collect();
+        self.due_ms.retain(|_, due_ms| *due_ms > now_ms);
+        self.next_ms = self.due_ms.values().copied().min().unwrap_or(u64::MAX);
+        topics
+    }
+}
+
 impl Worker for TopicRetention {
     fn period(&self) -> Duration {
         RETENTION_PERIOD
@@ -87,6 +108,7 @@ impl Worker for TopicRetention {
         let now = self.clock.unix_ms();
         let mut schedule = self.schedule.lock().await;
         self.remove_transient(&share, now).await?;
+        // With another share, this node may have new topics, so it reads all of them.
         let last_round = schedule
             .last_round
             .take()
@@ -95,13 +117,7 @@ impl Worker for TopicRetention {
         let state = snapshot.state().clone();
         let since = last_round.map(|(state, _)| state);
         let mut topics = blocking(move || changed_topics(&snapshot, since.as_ref())).await?;
-        if schedule.next_ms <= now {
-            schedule.due_ms.retain(|topic, due_ms| {
-                topics.extend((*due_ms <= now).then(|| topic.clone()));
-                *due_ms > now
-            });
-            schedule.next_ms = schedule.due_ms.values().copied().min().unwrap_or(u64::MAX);
-        }
+        topics.extend(schedule.take_due(now));
         for topic in topics {
             schedule.due_ms.remove(&topic);
             let snapshot = self.store.snapshot();
@@ -120,8 +136,7 @@ impl Worker for TopicRetention {
             let (ids, due_ms) = blocking(move || scan.excess(&snapshot)).await?;
             remove(&self.store, &ids).await?;
             if let Some(due_ms) = due_ms {
-                schedule.next_ms = schedule.next_ms.min(due_ms);
-                schedule.due_ms.insert(topic, due_ms);
+                schedule.insert(topic, due_ms);
             }
         }
         schedule.last_round = Some((state, share));
@@ -152,16 +167,15 @@ fn changed_topics(
 ) -> Result<BTreeSet<Topic>, StoreError> {
     let mut topics = BTreeSet::new();
     for id in snapshot.state().present().iter() {
-        let (state, old) = (
-            snapshot.state().partition(id),
-            since.map(|state| state.partition(id)),
-        );
+        let state = snapshot.state().partition(id);
+        let old = since.map(|state| state.partition(id));
         let is_unchanged = old.is_some_and(|old| old.steps == state.steps);
         // One look-up saves reading a partition that has no topics.
         if is_unchanged || !snapshot.may_have(id, Collection::Topics)? {
             continue;
         }
         let Some(base) = old.map(|old| &old.vector) else {
+            // This lists the topics of all partitions at once.
             list_families(snapshot, Collection::Topics, "", None, &mut |name, _| {
                 topics.extend(Topic::new(name));
                 ControlFlow::Continue(())
@@ -190,50 +204,59 @@ impl TopicScan {
         let settings = snapshot.entity(&self.topic.settings_id())?;
         let retention = settings.as_ref().map(Retention::read).unwrap_or_default();
         let retention = retention.within(self.max_retention);
-        let mut too_many = 0;
+        let mut surplus = 0;
         if let Some(max_count) = retention.count {
             let mut count: u64 = 0;
             self.visible(snapshot, MESSAGES, &mut |_, _| {
                 count += 1;
                 Ok(ControlFlow::Continue(()))
             })?;
-            too_many = count.saturating_sub(max_count);
+            surplus = count.saturating_sub(max_count);
         }
         let max_age_ms = retention
             .seconds
             .map(|seconds| seconds.saturating_mul(1_000));
         let oldest = max_age_ms.map_or(0, |ms| self.now.saturating_sub(ms));
         let oldest = MessageId::first_at(Timestamp::from_unix_ms(oldest));
+        // All messages before this id are deleted, so their records can go too.
         let mut retained_from = oldest;
-        let mut gone = Vec::new();
+        let mut excess = Vec::new();
         let mut due_ms = None;
         self.visible(snapshot, MESSAGES, &mut |id, row| {
             let Some((_, TopicEntity::Message(message))) = read_topic_key(id.key()) else {
                 return Ok(ControlFlow::Continue(()));
             };
-            let goes = too_many > 0 || message < oldest;
-            if !goes || gone.len() == MAX_REMOVED_PER_TOPIC {
+            let is_excess = surplus > 0 || message < oldest;
+            if !is_excess || excess.len() == MAX_REMOVED_PER_TOPIC {
                 retained_from = retained_from.max(message);
-                // A topic that becomes empty must leave the schedule soon.
-                let is_transient = MessageDraft::transient_since_ms(&row.read()?).is_some();
-                let age_ms = max_age_ms.map(|ms| message.time().unix_ms().saturating_add(ms));
-                let soon_ms = (goes || is_transient)
-                    .then_some(self.now + if goes { 0 } else { TRANSIENT_CHECK_MS });
-                due_ms = age_ms.into_iter().chain(soon_ms).min();
+                let too_old_ms = max_age_ms.map(|ms| message.time().unix_ms().saturating_add(ms));
+                due_ms = if is_excess {
+                    // The next round deletes the rest.
+                    Some(self.now)
+                } else if MessageDraft::transient_since_ms(&row.read()?).is_some() {
+                    // The topic may soon be empty, and must then leave the schedule.
+                    Some(
+                        too_old_ms
+                            .unwrap_or(u64::MAX)
+                            .min(self.now + TRANSIENT_CHECK_MS),
+                    )
+                } else {
+                    too_old_ms
+                };
                 return Ok(ControlFlow::Break(()));
             }
-            too_many = too_many.saturating_sub(1);
-            gone.push(id);
+            surplus = surplus.saturating_sub(1);
+            excess.push(id);
             Ok(ControlFlow::Continue(()))
         })?;
         self.visible(snapshot, REQUESTS, &mut |id, row| {
             let posted = PostRecord::read(&row.read()?);
             if posted.is_some_and(|posted| posted.id < retained_from) {
-                gone.push(id);
+                excess.push(id);
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        Ok((gone, due_ms))
+        Ok((excess, due_ms))
     }
 
     /// Calls `visit` for the visible entities of the topic between these bounds, until it breaks.

@@ -245,13 +245,13 @@ fn check_search(steps: &[(usize, Option<Person>)], text: &str, limit: usize, gro
                 .iter()
                 .all(|word| names.iter().any(|name| name.starts_with(word.as_str())))
         };
-        // A reading of one word has only one leg.
-        let leg = |id: &String| {
+        // A reading of one word has only one pass.
+        let pass = |id: &String| {
             let reading = reading(id).expect("search found the contact");
             (reading, query.readings()[reading].len() > 1 && !in_name(id))
         };
-        let legs: Vec<_> = found.iter().map(leg).collect();
-        assert!(legs.is_sorted(), "{legs:?}");
+        let passes: Vec<_> = found.iter().map(pass).collect();
+        assert!(passes.is_sorted(), "{passes:?}");
     }
 }
 

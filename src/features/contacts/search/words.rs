@@ -1,14 +1,18 @@
-//! Search: finds the contacts in which every word of the query is the beginning of some word. It
-//! reads only contacts that have the rarest word.
+//! Finds the contacts in which each word of a query begins some word, best match first.
 //!
-//! A query is answered in *legs*. Each reading of the query has two. The first leg finds the
-//! contacts that have all words in their names. It is left out if the reading has only one word.
-//! The second leg finds all others.
+//! The index has a row for each word of each contact. For the query `ada lon`, the search scans the
+//! rows of only one word, the *anchor*, and checks the other word in each contact that it finds. The
+//! anchor is the word with the fewest rows.
 //!
-//! In each leg, one word is the *driver*: the one with the fewest index rows. The leg walks the
-//! driver's rows: exact matches before longer words, and names before other fields. A contact may
-//! have several of these rows. It is shown only at the first one. So a cursor is a leg, its driver
-//! and a row, and the server keeps no state between pages.
+//! Nothing is sorted. Three nested loops give the order of the results:
+//!
+//! 1. The *readings* of the query: the lists of words that it can stand for, the likeliest first.
+//! 2. Two *passes*. The first finds the contacts with all words in their names, such as Ada Long.
+//!    The second finds the others, such as Ada King in London. One word needs only the second.
+//! 3. The *tiers* of the anchor's rows: `ada` before `adam`, and names before other fields.
+//!
+//! A contact can appear at several rows, and counts only at the first. So a cursor is a position in
+//! these loops, and the server keeps no state between pages.
 
 use std::ops::ControlFlow;
 
@@ -30,36 +34,43 @@ const MAX_COUNTED_ROWS: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchCursor {
     reading: u8,
-    /// Whether this is the leg of contacts that have all words in their names.
+    /// Whether this is the pass of contacts that have all words in their names.
     in_names: bool,
-    /// The index of the driver among the words of the reading.
-    driver: u8,
-    /// The index of the stretch among those of the driver.
-    stretch: u8,
-    /// The last row that was read; empty at the beginning of the stretch.
+    /// The index of the anchor among the words of the reading.
+    anchor: u8,
+    /// The index of the tier among those of the anchor.
+    tier: u8,
+    /// The last row that was read; empty at the beginning of the tier.
     after: Vec<u8>,
 }
 
-/// A range of the driver's rows that is walked at once.
+impl SearchCursor {
+    /// Returns a key that sorts the passes in the order in which they run.
+    const fn pass(&self) -> (u8, bool) {
+        (self.reading, !self.in_names)
+    }
+}
+
+/// The rows of the anchor that are equally good matches. They are one range of the index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stretch {
+struct Tier {
     list: IndexList,
     /// Whether the rows are those of the exact word, or those of longer words.
     exact: bool,
 }
 
-const IN_NAMES: [Stretch; 2] = [
-    Stretch::exact(IndexList::NameWords),
-    Stretch::longer(IndexList::NameWords),
+const IN_NAMES: [Tier; 2] = [
+    Tier::exact(IndexList::NameWords),
+    Tier::longer(IndexList::NameWords),
 ];
-const EVERYWHERE: [Stretch; 4] = [
-    Stretch::exact(IndexList::NameWords),
-    Stretch::exact(IndexList::OtherWords),
-    Stretch::longer(IndexList::NameWords),
-    Stretch::longer(IndexList::OtherWords),
+const EVERYWHERE: [Tier; 4] = [
+    Tier::exact(IndexList::NameWords),
+    Tier::exact(IndexList::OtherWords),
+    Tier::longer(IndexList::NameWords),
+    Tier::longer(IndexList::OtherWords),
 ];
 
-impl Stretch {
+impl Tier {
     const fn exact(list: IndexList) -> Self {
         Self { list, exact: true }
     }
@@ -70,11 +81,11 @@ impl Stretch {
 
     fn bounds(self, word: &str) -> (Vec<u8>, Vec<u8>) {
         let exact = self.list.start(word, false);
-        let behind_exact = after_prefix(&exact);
+        let after_exact = after_prefix(&exact);
         if self.exact {
-            (exact, behind_exact)
+            (exact, after_exact)
         } else {
-            (behind_exact, after_prefix(&self.list.start(word, true)))
+            (after_exact, after_prefix(&self.list.start(word, true)))
         }
     }
 }
@@ -86,45 +97,48 @@ pub fn search(
     rows: &dyn Rows,
     query: &ContactQuery,
     group: Option<&str>,
-    after: Option<SearchCursor>,
+    mut after: Option<SearchCursor>,
     visit: &mut VisitContact<'_>,
 ) -> Result<Option<SearchCursor>, StoreError> {
     let mut budget = Budget::new();
-    let mut resumed = after;
     for (reading, words) in query.readings().iter().enumerate() {
         for in_names in [true, false] {
-            let leg = (small(reading), !in_names);
-            if (in_names && words.len() < 2)
-                || resumed
-                    .as_ref()
-                    .is_some_and(|cursor| leg < (cursor.reading, !cursor.in_names))
-            {
+            let start = SearchCursor {
+                reading: cursor_index(reading),
+                in_names,
+                anchor: 0,
+                tier: 0,
+                after: Vec::new(),
+            };
+            let is_done = after
+                .as_ref()
+                .is_some_and(|cursor| cursor.pass() > start.pass());
+            if is_done || (in_names && words.len() < 2) {
                 continue;
             }
-            let stretches: &[Stretch] = if in_names { &IN_NAMES } else { &EVERYWHERE };
-            let cursor = resumed.take().filter(|cursor| {
-                leg == (cursor.reading, !cursor.in_names)
-                    && usize::from(cursor.driver) < words.len()
-            });
-            let cursor = match cursor {
-                Some(cursor) => cursor,
-                None => SearchCursor {
-                    reading: small(reading),
-                    in_names,
-                    driver: small(rarest(rows, words, stretches, &mut budget)?),
-                    stretch: 0,
-                    after: Vec::new(),
+            let tiers: &[Tier] = if in_names { &IN_NAMES } else { &EVERYWHERE };
+            let cursor = match after.take() {
+                // A later page keeps the anchor, because another one would change the order.
+                Some(cursor)
+                    if cursor.pass() == start.pass()
+                        && usize::from(cursor.anchor) < words.len() =>
+                {
+                    cursor
+                }
+                Some(_) | None => SearchCursor {
+                    anchor: cursor_index(rarest(rows, words, tiers, &mut budget)?),
+                    ..start
                 },
             };
-            let leg = Leg {
+            let pass = Pass {
                 rows,
                 query,
                 group,
                 words,
-                driver: &words[usize::from(cursor.driver)],
-                stretches,
+                anchor: &words[usize::from(cursor.anchor)],
+                tiers,
             };
-            if let Some(next) = leg.walk(cursor, &mut budget, visit)? {
+            if let Some(next) = pass.walk(cursor, &mut budget, visit)? {
                 return Ok(Some(next));
             }
         }
@@ -137,60 +151,65 @@ pub fn search(
 fn rarest(
     rows: &dyn Rows,
     words: &[String],
-    stretches: &[Stretch],
+    tiers: &[Tier],
     budget: &mut Budget,
 ) -> Result<usize, StoreError> {
     if words.len() < 2 {
         return Ok(0);
     }
-    let mut best = (usize::MAX, usize::MAX, 0);
+    let mut best = 0;
+    let mut min_count = usize::MAX;
     for (index, word) in words.iter().enumerate() {
         let mut count = 0;
-        // Each list has one exact stretch. The count includes the longer words.
-        for stretch in stretches.iter().filter(|stretch| stretch.exact) {
-            let from = stretch.list.start(word, true);
+        // Each list has one exact tier. The count includes the longer words.
+        for tier in tiers.iter().filter(|tier| tier.exact) {
+            let from = tier.list.start(word, true);
             let counted = walk_prefix(rows, &from, &mut |_, _| {
                 count += 1;
-                Ok(break_if(count >= MAX_COUNTED_ROWS || count > best.0))
+                Ok(break_if(count >= MAX_COUNTED_ROWS || count > min_count))
             })?;
             if counted.is_some() {
                 break;
             }
         }
         budget.spend(count);
-        best = best.min((count, usize::MAX - word.len(), index));
+        if count < min_count || (count == min_count && word.len() > words[best].len()) {
+            best = index;
+            min_count = count;
+        }
     }
-    Ok(best.2)
+    Ok(best)
 }
 
-fn small(number: usize) -> u8 {
+fn cursor_index(number: usize) -> u8 {
     u8::try_from(number).expect("a query has few words and fewer readings")
 }
 
-/// One leg of a query.
-struct Leg<'a> {
+/// One pass of a query.
+struct Pass<'a> {
     rows: &'a dyn Rows,
     query: &'a ContactQuery,
     group: Option<&'a str>,
     words: &'a [String],
-    driver: &'a str,
-    stretches: &'a [Stretch],
+    anchor: &'a str,
+    tiers: &'a [Tier],
 }
 
-impl Leg<'_> {
+impl Pass<'_> {
+    /// Scans from `cursor` on. Returns the next cursor if the page is full or the budget is used.
     fn walk(
         &self,
         mut cursor: SearchCursor,
         budget: &mut Budget,
         visit: &mut VisitContact<'_>,
     ) -> Result<Option<SearchCursor>, StoreError> {
-        let first = usize::from(cursor.stretch);
-        for (number, stretch) in self.stretches.iter().enumerate().skip(first) {
+        let first = usize::from(cursor.tier);
+        for (number, tier) in self.tiers.iter().enumerate().skip(first) {
             if number > first {
                 cursor.after.clear();
             }
-            cursor.stretch = small(number);
-            let (start, end) = stretch.bounds(self.driver);
+            cursor.tier = cursor_index(number);
+            let (start, end) = tier.bounds(self.anchor);
             // A client can send any cursor, also one outside of this range.
             let resumes = cursor.after > start && cursor.after < end;
             let from = if resumes {
@@ -202,12 +221,12 @@ impl Leg<'_> {
                 if !budget.spend(1) {
                     return Ok(ControlFlow::Break(()));
                 }
-                if self.may_show(&cursor, *stretch, row) {
+                if self.may_match(&cursor, *tier, row) {
                     if !budget.spend(CONTACT_WORK) {
                         return Ok(ControlFlow::Break(()));
                     }
                     if let Some(contact) = load_contact(self.rows, row.id, budget)?
-                        && self.shows(&cursor, &contact, row)
+                        && self.matches(&cursor, &contact, row)
                         && visit(row.id, &contact.entity).is_break()
                     {
                         return Ok(ControlFlow::Break(()));
@@ -225,21 +244,21 @@ impl Leg<'_> {
     }
 
     /// Decides from the row alone whether its contact may belong here. This saves reading contacts
-    /// that have the driver in their names, but not the other words.
-    fn may_show(&self, cursor: &SearchCursor, stretch: Stretch, row: IndexRow<'_>) -> bool {
-        let has =
+    /// that have the anchor in their names, but not the other words.
+    fn may_match(&self, cursor: &SearchCursor, tier: Tier, row: IndexRow<'_>) -> bool {
+        let is_in_name =
             |word: &String| name_words(row.name).any(|found| found.starts_with(word.as_str()));
-        let all = self.words.iter().all(has);
+        let all_in_name = self.words.iter().all(is_in_name);
         if cursor.in_names {
-            return all
-                && first_of(name_words(row.name), self.driver)
-                    == Some((!stretch.exact, row.first));
+            return all_in_name
+                && first_of(name_words(row.name), self.anchor) == Some((!tier.exact, row.first));
         }
-        // The leg before this one has shown such a contact.
-        !(all && self.words.len() > 1)
+        // The pass before this one has shown such a contact.
+        !(all_in_name && self.words.len() > 1)
     }
 
-    fn shows(&self, cursor: &SearchCursor, contact: &FoundContact, row: IndexRow<'_>) -> bool {
+    /// Returns true if the query finds `contact`, and `row` is the one at which it counts.
+    fn matches(&self, cursor: &SearchCursor, contact: &FoundContact, row: IndexRow<'_>) -> bool {
         let terms = &contact.terms;
         terms.name == row.name
             && self.query.finds(terms) == Some(usize::from(cursor.reading))
@@ -247,15 +266,15 @@ impl Leg<'_> {
             && if cursor.in_names {
                 terms.name_words.contains(row.first)
             } else {
-                first_row(terms, self.driver) == Some((row.list, row.first))
+                first_row(terms, self.anchor) == Some((row.list, row.first))
             }
     }
 }
 
-/// Returns the first of the contact's rows for `driver`, in the order of [`EVERYWHERE`].
-fn first_row<'a>(terms: &'a ContactTerms, driver: &'a str) -> Option<(IndexList, &'a str)> {
+/// Returns the first of the contact's rows for `anchor`, in the order of [`EVERYWHERE`].
+fn first_row<'a>(terms: &'a ContactTerms, anchor: &'a str) -> Option<(IndexList, &'a str)> {
     let first = |list, words| {
-        let (is_longer, word) = first_of(starts(words, driver), driver)?;
+        let (is_longer, word) = first_of(starts(words, anchor), anchor)?;
         Some((is_longer, list, word))
     };
     let in_name = first(IndexList::NameWords, &terms.name_words);
@@ -264,11 +283,11 @@ fn first_row<'a>(terms: &'a ContactTerms, driver: &'a str) -> Option<(IndexList,
     Some((list, word))
 }
 
-/// Returns the first of `words` that begins with `driver`: the exact word if it is there, else the
-/// least. The flag says whether the word is longer than `driver`.
-fn first_of<'a>(words: impl Iterator<Item = &'a str>, driver: &str) -> Option<(bool, &'a str)> {
+/// Returns the first of `words` that begins with `anchor`: the exact word if it is there, else the
+/// least. The flag says whether the word is longer than `anchor`.
+fn first_of<'a>(words: impl Iterator<Item = &'a str>, anchor: &str) -> Option<(bool, &'a str)> {
     words
-        .filter(|word| word.starts_with(driver))
-        .map(|word| (word.len() > driver.len(), word))
+        .filter(|word| word.starts_with(anchor))
+        .map(|word| (word.len() > anchor.len(), word))
         .min()
 }

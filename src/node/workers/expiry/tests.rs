@@ -266,7 +266,7 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
     }
     for expected in [(0, true), (0, false)] {
         fixture.acknowledge();
-        // The first round removes, and the second one writes the next barrier.
+        // The first round removes, and the second one writes the next sentinel.
         for _ in 0..2 {
             fixture.expiry.round().await.expect("the round succeeds");
         }

@@ -1,8 +1,12 @@
-//! Counts of one counter that become one write of their sum.
+//! Combines the increments of one counter within a commit into one write.
 //!
-//! Each count with an idempotency key still gets a record, with its own amount and response. All
-//! these records name the shared write. A reset observes either all of its counts or none, so a
-//! correction can subtract each of them as if it had been written alone.
+//! For example, a counter stands at 7, and three requests add 1 each. They get the replies 8, 9 and
+//! 10, but the store gets one write that adds 3. That saves work on a busy counter.
+//!
+//! A request with an idempotency key still gets its own *record*, with its amount and its response,
+//! so that a retry finds it. All these records name the combined write. If another node has
+//! accepted the same request, its amount is subtracted later, unless a reset has removed it already.
+//! That stays right, because a reset removes either all of the combined write or none of it.
 
 use std::collections::BTreeMap;
 
@@ -19,19 +23,19 @@ use crate::{
     },
 };
 
-/// The counts that have their replies, and are not written yet.
+/// The increments that have their replies, and are not written yet.
 #[derive(Default)]
 pub(crate) struct SharedCount {
     sum: i128,
     /// The stored counter. It is read for the first idempotency key.
     entity: Option<Entity>,
-    /// The counts with a key and their responses, by the entity of their records.
-    keyed: BTreeMap<EntityId, (KeyedCount, Counter)>,
+    /// The requests with an idempotency key and their responses, by the id of their record.
+    records: BTreeMap<EntityId, (KeyedCount, Counter)>,
 }
 
 impl SharedCount {
-    /// Adds a count, and returns the reply that follows `last_reply`. Returns `None` if the count
-    /// must run alone, after the shared write: for example a retry, or a count that may fail.
+    /// Adds an increment, and returns its reply. `last_reply` has the counter before it. Returns
+    /// `None` if the command must run alone, after the combined write, because it may fail.
     pub(crate) fn add(
         &mut self,
         id: &EntityId,
@@ -46,25 +50,36 @@ impl SharedCount {
         // Near the limits of a counter, each count has its own check.
         counter.value = i64::try_from(counter.value + by).ok()?.into();
         if let Some(key) = key {
-            let entity = match &self.entity {
-                Some(entity) => entity,
-                None => self.entity.insert(writer.batch.entity(id).ok()?),
-            };
-            match KeyedCount::begin_with(id, entity, KeyScope::Token(key), by, writer).ok()? {
-                Lookup::New(count)
-                    if !count.needs_allowance() && !self.keyed.contains_key(&count.id) =>
-                {
-                    self.keyed
-                        .insert(count.id.clone(), (count, counter.clone()));
-                }
-                Lookup::New(_) | Lookup::Retry(_) => return None,
-            }
+            let request = self.new_request(id, KeyScope::Token(key), by, writer)?;
+            self.records
+                .insert(request.id.clone(), (request, counter.clone()));
         }
         self.sum += by;
         Some(Reply::Counter(counter))
     }
 
-    /// Writes the sum and all records, or nothing. Returns the receipts for each of the counts.
+    /// Looks an idempotency key up. Returns `None` for a retry, and for a request whose record
+    /// needs a check of its user's quota.
+    fn new_request(
+        &mut self,
+        id: &EntityId,
+        key: KeyScope,
+        by: i128,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Option<KeyedCount> {
+        let entity = match &self.entity {
+            Some(entity) => entity,
+            None => self.entity.insert(writer.batch.entity(id).ok()?),
+        };
+        let Ok(Lookup::New(request)) = KeyedCount::begin_with(id, entity, key, by, writer) else {
+            return None;
+        };
+        // The store does not have the records of this write yet.
+        let is_retry = self.records.contains_key(&request.id);
+        (!is_retry && !request.needs_allowance()).then_some(request)
+    }
+
+    /// Writes the sum and all records, or nothing. Returns the receipts, which all requests share.
     pub(crate) fn write(
         self,
         id: &EntityId,
@@ -79,10 +94,10 @@ impl SharedCount {
                 Ok((counter.add(self.sum, None, edit.dot, edit.time)?, edit.dot))
             })?;
             let mut receipts = std::mem::take(&mut writer.written);
-            for (count, response) in self.keyed.into_values() {
-                count.finish(dot, Some(&response), &mut writer)?;
+            for (request, response) in self.records.into_values() {
+                request.finish(dot, Some(&response), &mut writer)?;
             }
-            // A vector that covers the last record covers the others too.
+            // A node that has the last record has the earlier ones, so one receipt is enough.
             receipts.extend(writer.written.pop());
             *read_bytes += writer.read_bytes;
             Ok(receipts)

@@ -428,18 +428,18 @@ impl Peers {
         }
     }
 
-    /// Returns true if a pull with the id `barrier`, or a later one, is complete. Then this node
+    /// Returns true if a pull with the id `min_pull_id`, or a later one, is complete. Then this node
     /// has every cell that the peer had in the partition when that id was allocated.
     pub(crate) fn has_pulled_since(
         &self,
         replica: ReplicaId,
         partition: PartitionId,
-        barrier: u64,
+        min_pull_id: u64,
     ) -> bool {
         let completed = self
             .get(replica)
             .and_then(|peer| peer.completed.get(&partition));
-        completed.is_some_and(|id| *id >= barrier)
+        completed.is_some_and(|id| *id >= min_pull_id)
     }
 
     /// Returns the partitions that are fetched from some peer, or have to be.

@@ -24,7 +24,7 @@ struct Confirmation {
     /// The id of the request.
     release: u64,
     /// The id of the first pull that counts.
-    barrier: u64,
+    min_pull_id: u64,
 }
 
 /// The releases of peers that wait for this node.
@@ -58,8 +58,14 @@ impl Confirmations {
                 .get(&key)
                 .is_none_or(|confirmation| confirmation.release != release)
         {
-            let barrier = step.request_ids.allocate();
-            self.waiting.insert(key, Confirmation { release, barrier });
+            let min_pull_id = step.request_ids.allocate();
+            self.waiting.insert(
+                key,
+                Confirmation {
+                    release,
+                    min_pull_id,
+                },
+            );
             if !has_all {
                 cluster.shards.wake();
             }
@@ -80,7 +86,7 @@ impl Confirmations {
                 self.waiting.remove(&(releaser, partition));
             } else if cluster
                 .peers
-                .has_pulled_since(releaser, partition, confirmation.barrier)
+                .has_pulled_since(releaser, partition, confirmation.min_pull_id)
             {
                 self.respond(step, cluster, releaser, partition, true);
             } else if !transfers.rejoins.is_rejoining(partition)

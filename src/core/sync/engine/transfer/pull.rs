@@ -92,8 +92,8 @@ pub(crate) struct Pull {
     pub(crate) follows_notice: bool,
     /// True if the peer is a leaf.
     pub(crate) is_from_leaf: bool,
-    /// The barrier for the peer's horizon, once all pages have arrived.
-    pub(crate) horizon_barrier: Option<u64>,
+    /// Once all pages have arrived: a pull with this id, or a later one, brings the peer's horizon.
+    pub(crate) horizon_pull_id: Option<u64>,
     /// When the last page was requested.
     pub(crate) requested_ms: u64,
     /// The time of that request, or of the last page that the peer had to send before.
@@ -140,7 +140,7 @@ impl Pull {
             is_bootstrap: ours.presence == Presence::Bootstrapping,
             follows_notice: false,
             is_from_leaf: false,
-            horizon_barrier: None,
+            horizon_pull_id: None,
             id,
             peer,
             partition,

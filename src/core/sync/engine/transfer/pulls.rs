@@ -218,10 +218,11 @@ impl Pulls {
             return true;
         };
         let peer = pull.peer;
-        let barrier = *pull.horizon_barrier.get_or_insert(step.request_ids.peek());
-        let has_arrived = cluster
-            .peers
-            .has_pulled_since(peer, PartitionId::checkpoints(), barrier);
+        let min_pull_id = *pull.horizon_pull_id.get_or_insert(step.request_ids.peek());
+        let has_arrived =
+            cluster
+                .peers
+                .has_pulled_since(peer, PartitionId::checkpoints(), min_pull_id);
         if !has_arrived {
             self.fetch_horizon(step, cluster, rejoins, peer);
         }
@@ -262,7 +263,7 @@ impl Pulls {
         let waiting = self
             .in_flight
             .values()
-            .filter(|pull| pull.horizon_barrier.is_some());
+            .filter(|pull| pull.horizon_pull_id.is_some());
         for id in waiting.map(|pull| pull.id).collect::<Vec<_>>() {
             self.advance(step, cluster, rejoins, id);
         }

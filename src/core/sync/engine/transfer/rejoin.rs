@@ -49,7 +49,7 @@ pub(crate) struct RejoinSession {
     pub(super) is_finishing: bool,
     /// A pull id that is reserved after the last page. A pull of the checkpoints with a later id
     /// brings a horizon that is at least as new as the pages.
-    pub(super) horizon_barrier: Option<u64>,
+    pub(super) horizon_pull_id: Option<u64>,
 }
 
 impl RejoinSession {
@@ -77,7 +77,7 @@ impl RejoinSession {
             announced: Timestamp::ZERO,
             pending_applies: 0,
             is_finishing: false,
-            horizon_barrier: None,
+            horizon_pull_id: None,
         }
     }
 

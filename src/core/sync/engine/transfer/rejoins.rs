@@ -262,8 +262,8 @@ impl Rejoins {
             return None;
         }
         if horizon::is_needed(cluster, rejoin.partition, frontier) {
-            let barrier = *rejoin
-                .horizon_barrier
+            let min_pull_id = *rejoin
+                .horizon_pull_id
                 .get_or_insert_with(|| step.request_ids.allocate());
             let checkpoints = PartitionId::checkpoints();
             let may_pull = scope::may_pull(cluster, rejoin.peer, checkpoints, false);
@@ -279,7 +279,7 @@ impl Rejoins {
             }
             if !cluster
                 .peers
-                .has_pulled_since(rejoin.peer, checkpoints, barrier)
+                .has_pulled_since(rejoin.peer, checkpoints, min_pull_id)
             {
                 return Some(rejoin.peer);
             }
@@ -374,7 +374,7 @@ impl Rejoins {
     pub(super) fn awaits_horizon(&self) -> bool {
         self.running
             .as_ref()
-            .is_some_and(|rejoin| rejoin.horizon_barrier.is_some())
+            .is_some_and(|rejoin| rejoin.horizon_pull_id.is_some())
     }
 
     /// Returns the peer of the rejoin, if it has waited too long for a page.

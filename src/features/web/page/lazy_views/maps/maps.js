@@ -6,7 +6,7 @@ import { texts } from "../../texts/maps.js";
 import { t } from "../../texts/views.js";
 import { Empty, Failure, go, html, IconButton, link, NewLink, useData } from "../../ui.js";
 import { useLayoutEffect, useRef, useState } from "../../vendor/hooks.js";
-import { Kinds } from "../data/browser.js";
+import { CollectionTabs } from "../data/browser.js";
 import { KEY } from "./columns.js";
 import { AllMapConflicts } from "./conflicts.js";
 import { parseFilter, useQuery } from "./query.js";
@@ -58,7 +58,7 @@ export default function Maps({ route: [kind = "", id = ""] }) {
         <${NewLink} view="maps" label=${texts.add} />
       </header>
       <div class="maps-links">
-        <${Kinds} chosen="maps" />
+        <${CollectionTabs} current="maps" />
         <p class="tasks">
           ${(mayManage || schemas.length > 0) && html`<a href=${link("maps", "schema", schemas.at(-1)?.prefix ?? query.prefix)} aria-current=${kind === "schema" ? "page" : undefined}>${texts.schema}</a>`}
         </p>
