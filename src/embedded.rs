@@ -231,7 +231,7 @@ impl Node {
     /// If cancelled, the node stops at once.
     pub async fn shutdown(mut self) -> bool {
         let service = Arc::clone(&self.parts.service);
-        let _no_writes = service.refuse_writes().await;
+        let _no_writes = service.local.refuse_writes().await;
         let status = self.cluster().status().await;
         let members = status.map(|status| status.members).unwrap_or_default();
         let timeout = if members.iter().filter(|member| member.alive).count() > 1 {

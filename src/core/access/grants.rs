@@ -99,7 +99,7 @@ pub struct Grants {
     /// The secrets that peers must have, if a node runs on the store.
     peers: Option<Keyring>,
     /// The grant of the request. Each write checks that it is still valid.
-    requester: Option<Grant>,
+    requester: Option<Arc<Grant>>,
     /// The number of grants that this node may create before it counts them again.
     free_slots: Arc<AtomicUsize>,
 }
@@ -126,7 +126,7 @@ impl Grants {
     /// Returns the grants for a request with the grant `requester`. Without this check, a request
     /// in progress could create a token just after all tokens were revoked.
     #[must_use]
-    pub fn for_request(&self, requester: Option<&Grant>) -> Self {
+    pub fn for_request(&self, requester: Option<&Arc<Grant>>) -> Self {
         Self {
             requester: requester.cloned(),
             ..self.clone()
@@ -221,7 +221,8 @@ impl Grants {
             if let Some(requester) = requester {
                 let id = requester.id();
                 let stored = Grant::read(id, &writer.entity(&id.entity_id())?);
-                if requester.is_suspended(epoch_in(writer)?) || stored != Some(requester) {
+                if requester.is_suspended(epoch_in(writer)?) || stored.as_ref() != Some(&*requester)
+                {
                     return Err(AccessEnded.into());
                 }
             }
@@ -493,7 +494,7 @@ mod tests {
         let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
         let grants = Grants::new(store.clone());
         let (stolen, _) = grants.create_first(0).await.expect("the first token");
-        let thief = grants.for_request(Some(&stolen));
+        let thief = grants.for_request(Some(&Arc::new(stolen.clone())));
         let unknown = grants.revoke_all([GrantId::default()].into(), 0).await;
         assert!(matches!(unknown, Err(GrantError::Unknown(_))));
         thief.confirm(stolen.id()).await.expect("nothing changed");

@@ -1,6 +1,5 @@
 //! The operations of admins: members, access tokens, backups and dumps.
 
-pub(crate) mod backup_log;
 mod backups;
 pub(crate) mod bundles;
 pub(crate) mod cluster;
@@ -15,3 +14,8 @@ pub(crate) mod secret_rotation;
 pub(crate) mod token_rights;
 mod tokens;
 mod users;
+
+pub use self::{
+    backups::Backups, bundles::Bundles, invitations::Invitations, schemas::SchemaAdmin,
+    secret_rotation::SecretRotation, tokens::Tokens, users::UserRules,
+};

@@ -11,6 +11,7 @@ mod router;
 mod server;
 mod suspects;
 
+pub use call::Calls;
 pub use request::ServiceCall;
 pub(crate) use router::{Router, Routes};
 pub(crate) use suspects::RECONNECT_WITHIN;

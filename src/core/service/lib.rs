@@ -3,6 +3,7 @@
 //! A protocol parses a request, calls the service and formats the result. Nothing here knows HTTP
 //! or a status code.
 //!
+//! * `service` puts the parts together. Each part uses `local_node`.
 //! * `request` has the caller and the session that come with each operation.
 //! * `write` and `read` have the steps that all writes and all reads share.
 //! * `data` has the rules of each collection, `offline` merges the edits of offline clients, and
@@ -26,6 +27,7 @@ mod features;
 mod fencing;
 mod files;
 mod live;
+mod local_node;
 mod offline;
 mod quota;
 mod read;
@@ -45,8 +47,9 @@ pub use admin::bundles::BundleImport;
 pub use admin::cluster::{Convergence, HealthCheck};
 pub use admin::recovery::Recovery;
 pub use admin::recovery::command::RecoverCommand;
+pub use admin::{Backups, Bundles, Invitations, SchemaAdmin, SecretRotation, Tokens, UserRules};
 pub use audit::AuditEntry;
-pub use calls::ServiceCall;
+pub use calls::{Calls, ServiceCall};
 pub use data::maps::query::MapQuery;
 pub use data::node_names::NodeNames;
 pub use data::sets::commands as set_commands;
@@ -57,7 +60,10 @@ pub use data::{
     lifetime::{Lifetime, MAX_TTL_S},
     maps::commands::MapCommand,
     sets::commands::SetCommand,
-    topics::commands::{TopicCommand, message_tag},
+    topics::{
+        commands::{TopicCommand, message_tag},
+        posts::Posts,
+    },
 };
 pub use error::{IDEMPOTENCY_KEY, ServiceError};
 pub use features::{Feature, FeatureCollection, Features};
@@ -76,24 +82,25 @@ pub use live::feed::{Feed, ListenerPermit};
 pub use live::filter::Filter;
 pub use live::listener::Listener;
 pub use live::pages::ChangesRequest;
+pub use local_node::LocalNode;
 pub use offline::command::{EditSource, OfflineCommand, PreparedEdit};
 pub use offline::parse::{EntityOperation, count_edit_targets};
 pub use offline::signer::VersionSigner;
-pub use quota::{check::RequestQuotas, limits::QuotaLimits};
+pub use quota::{Quotas, check::RequestQuotas, limits::QuotaLimits};
 pub use read::begin::ViewSource;
 pub use read::data_view::DataView;
 pub use read::page::{MAX_PAGE_LIMIT, Page, PageBuilder, PageRequest};
 pub use read::reader::Reader;
 pub use request::caller::{Caller, author};
 pub use request::preconditions::{ListedTag, Preconditions, Tags};
-pub use request::session::{Session, behind};
+pub use request::session::{Session, Sessions, behind};
 pub use request::tag::Tag;
 pub use schemas::{cache::RecordSchemas, judge::RecordJudge};
 pub use service::{LeaseHook, Service, ServiceOptions};
 pub use sharding::hints::{HintFileError, Hints};
 pub use sharding::rebalance;
 pub use sharding::{Capacity, CapacityCall, Coordinator, count_partitions};
-pub use write::concern::WriteTracker;
+pub use write::concern::{Confirmations, WriteTracker};
 pub use write::idempotency::{IdempotencyKeys, RecordPlan, StableVectors};
 pub use write::map_fields::MapFields;
 pub use write::{

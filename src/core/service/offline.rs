@@ -123,7 +123,7 @@ impl Service {
         for collection in names.filter_map(Collection::from_user_name) {
             self.features.require(collection)?;
         }
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let now_ms = self.now_ms();
         let (mut results, edits) = read_edits(&self.features, caller, given);
         let partitions = edits.iter().map(|(_, edit, _)| edit.target.partition());
@@ -137,7 +137,7 @@ impl Service {
             awaited.retain(|edit| !has_read_unclaimed(edit, &self.store.snapshot()));
             let missing =
                 |snapshot: &Snapshot| awaited.iter().map(|edit| lacking(edit, snapshot)).sum();
-            let _not_here = self.wait_until(caller, missing).await;
+            let _not_here = self.sessions.wait_until(caller, missing).await;
         }
         let window = self.offline_window()?;
         let mut queue = UnitQueue::default();
@@ -180,7 +180,7 @@ impl Service {
         let pending = PendingWrites::authorized(self, caller, destination, Vec::new());
         let written = self.commit_units(queue, pending, &mut results).await?;
         let now = to_api::time(now_ms);
-        let token = self.token_after(caller, session, written).await?;
+        let token = self.sessions.token_after(caller, session, written).await?;
         Ok((MergeResults { now, results }, token))
     }
 

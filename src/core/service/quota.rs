@@ -11,6 +11,33 @@ pub(crate) mod check;
 pub(crate) mod deletions;
 pub(crate) mod limits;
 mod lookup;
-pub(crate) mod overrides;
+mod overrides;
 mod prefixes;
 pub(crate) mod report;
+
+use std::sync::Arc;
+
+use self::{limits::QuotaLimits, overrides::OverrideCache};
+use crate::{Calls, LocalNode, ServiceOptions};
+
+/// Knows the quota of each prefix, and measures what is stored under it.
+pub struct Quotas {
+    local: Arc<LocalNode>,
+    calls: Arc<Calls>,
+    defaults: QuotaLimits,
+    /// The setting `jwt_write`.
+    templates: Vec<String>,
+    overrides: OverrideCache,
+}
+
+impl Quotas {
+    pub(crate) fn new(local: Arc<LocalNode>, calls: Arc<Calls>, options: &ServiceOptions) -> Self {
+        Self {
+            defaults: options.quota,
+            templates: options.user_templates.clone(),
+            overrides: OverrideCache::default(),
+            local,
+            calls,
+        }
+    }
+}

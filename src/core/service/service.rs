@@ -1,16 +1,15 @@
 //! The service of one node.
 
 use std::{
-    future::Future,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
-use grapevine_cluster::{ClusterControl, NodeStatus, calls::MAX_CLOCK_AHEAD_MS};
+use grapevine_cluster::{ClusterControl, NodeStatus};
 use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_crdt::raw::{Fence, HybridClock};
+use grapevine_crdt::raw::Fence;
 use grapevine_model::{PartitionSet, Retention, WriteConcern};
 use grapevine_secret::{Keyring, SecretFile};
 use grapevine_store::Store;
@@ -20,22 +19,20 @@ use grapevine_util::{
     future::BoxFuture,
 };
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Caller, Checkpoints, Feature, Features, Feed, Hints, IdempotencyKeys, RequestSource,
-    ServiceError, SharedCommits, TombstoneRetention,
+    Backups, Bundles, Caller, Calls, Checkpoints, Confirmations, Feature, Features, Feed, Hints,
+    IdempotencyKeys, Invitations, LocalNode, Posts, QuotaLimits, Quotas, RequestSource,
+    SchemaAdmin, SecretRotation, ServiceError, Sessions, SharedCommits, Tokens, TombstoneRetention,
+    UserRules,
     access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
-    admin::backup_log::BackupLog,
     audit,
     calls::Router,
     data::maps::query::stats::QueryStats,
     offline::signer::VersionSigner,
-    quota::{limits::QuotaLimits, overrides::OverrideCache},
     request::limits::Limits,
     schemas::cache::SchemaCache,
-    write::concern::Confirmations,
 };
 
 /// The interface of the service to the feature `lease`.
@@ -61,7 +58,7 @@ pub trait LeaseHook: Send + Sync {
 pub struct ServiceOptions {
     /// The features that have commands or a collection.
     pub features: Vec<&'static dyn Feature>,
-    /// The clock.
+    /// The time of day, which decides when values and access tokens expire.
     pub clock: Arc<dyn WallClock>,
     /// The checkpoints, if the caller keeps them up to date.
     pub checkpoints: Option<Arc<Checkpoints>>,
@@ -158,127 +155,144 @@ impl From<&NodeConfig> for ServiceOptions {
     }
 }
 
-/// The settings that several kinds of requests read: see [`ServiceOptions`].
-pub(crate) struct Settings {
-    pub(crate) region: Option<Arc<str>>,
-    pub(crate) retention: Retention,
-    pub(crate) token_wait: Duration,
-    /// How far the time of a session can move the clock. Peers must still accept that clock.
-    pub(crate) max_session_lead_ms: u64,
-    pub(crate) failover_urls: Vec<String>,
-    pub(crate) quota: QuotaLimits,
-    pub(crate) user_templates: Vec<String>,
-    pub(crate) token_file: PathBuf,
-}
-
-/// Everything that a client can ask of this node.
+/// Everything that a client can ask of this node. It serves reads, writes and changes itself, and
+/// has a part for each other subject. A part never knows the service.
 pub struct Service {
+    /// Says whether this node can serve a request now.
+    pub local: Arc<LocalNode>,
+    /// Sends requests to other nodes.
+    pub calls: Arc<Calls>,
+    /// Lets a client read its own writes on every node.
+    pub sessions: Arc<Sessions>,
+    /// Waits for the copies that a write concern requires.
+    pub confirmations: Arc<Confirmations>,
+    /// Limits the space of each user.
+    pub quotas: Arc<Quotas>,
+    /// Builds the writes of new messages.
+    pub posts: Posts,
+    /// Creates and revokes access tokens.
+    pub tokens: Tokens,
+    /// Blocks users, and sets their quotas.
+    pub user_rules: UserRules,
+    /// Lets machines join, and locks leaves out.
+    pub invitations: Invitations,
+    /// Stores the JSON Schemas of records.
+    pub schema_admin: SchemaAdmin,
+    /// Exchanges writes by files.
+    pub bundles: Arc<Bundles>,
+    /// Makes backups, and remembers the last one.
+    pub backups: Backups,
+    /// Changes the cluster secret on all hubs.
+    pub secret_rotation: Arc<SecretRotation>,
+
     pub(crate) store: Store,
     pub(crate) shared_commits: SharedCommits,
     pub(crate) features: Features,
     pub(crate) cluster: Arc<dyn ClusterControl>,
-    pub(crate) clock: Arc<dyn WallClock>,
     /// The checkpoints, to which the positions of clients refer.
     pub(crate) checkpoints: Arc<Checkpoints>,
-    pub(crate) guard: Arc<Guard>,
-    pub(crate) grants: Grants,
-    /// The cluster secrets, which seal bundles and backups.
-    pub(crate) keyring: Keyring,
-    pub(crate) secret_file: Option<Arc<SecretFile>>,
+    guard: Arc<Guard>,
     pub(crate) signer: VersionSigner,
     pub(crate) query_stats: QueryStats,
     /// The changes that the audit log records.
     audit: AuditLog,
-    pub(crate) settings: Settings,
+    pub(crate) region: Option<Arc<str>>,
+    pub(crate) failover_urls: Vec<String>,
     pub(crate) limits: Limits,
-    pub(crate) backups: Arc<BackupLog>,
-    users: Users,
-    /// Chooses the replicas of partitions, and calls them.
-    pub(crate) router: Router,
-    /// The default write concern, and the metrics of confirmations.
-    pub(crate) confirmations: Confirmations,
+    users: Arc<Users>,
+    /// Chooses the replicas of partitions.
+    pub(crate) router: Arc<Router>,
     /// The writes that wait for a replica.
     pub(crate) hints: Hints,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
     pub(crate) schemas: Arc<SchemaCache>,
     pub(crate) schema_refusals: Counter,
-    pub(crate) quota_overrides: OverrideCache,
     /// The leases, if the program keeps any.
     pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
-    /// The clock for the ids of messages that are posted on this node.
-    pub(super) message_times: Mutex<HybridClock>,
     /// Sends changes to the clients that listen.
     pub(crate) feed: Feed,
-    /// Writes in progress hold it for reading. A node that leaves its cluster holds it for writing,
-    /// so no write is acknowledged that the others do not get.
-    pub(super) writing: RwLock<()>,
-    /// Cancelled when waiting requests must end.
-    pub(crate) closing: CancellationToken,
     /// This service, for work that outlives a request. It is set when the node serves calls.
     pub(crate) this: OnceLock<Weak<Self>>,
 }
 
 impl Service {
-    /// The service of a node that holds `store`.
+    /// Puts the parts together, from the bottom up.
     #[must_use]
     pub fn new(store: Store, cluster: Arc<dyn ClusterControl>, options: ServiceOptions) -> Self {
-        let clock = options.clock;
-        let checkpoints = options.checkpoints.unwrap_or_else(|| {
+        let local = Arc::new(LocalNode::new(store.clone(), cluster.clone(), &options));
+        let checkpoints = options.checkpoints.clone().unwrap_or_else(|| {
             let retention = TombstoneRetention::default();
-            Arc::new(Checkpoints::new(store.clone(), clock.clone(), retention))
+            Arc::new(Checkpoints::new(
+                store.clone(),
+                local.clock.clone(),
+                retention,
+            ))
         });
-        let peers = options.peers;
-        let keyring = peers.clone().unwrap_or_else(Keyring::without_secret);
         options.hints.resume_clock(&store);
-        let guard = Guard::new(store.clone(), keyring.clone(), options.is_open)
+        let guard = Guard::new(store.clone(), local.keyring.clone(), options.is_open)
             .with_issuer(options.issuer.clone());
+        let known_cut = checkpoints.positions().known().clone();
+        let router = Arc::new(Router::new(cluster.driver(), known_cut));
+        let calls = Arc::new(Calls::new(
+            local.clone(),
+            router.clone(),
+            options.token_wait,
+        ));
+        let sessions = Sessions::new(local.clone(), router.clone(), checkpoints.clone(), &options);
+        let sessions = Arc::new(sessions);
+        let confirmations =
+            Confirmations::new(local.clone(), calls.clone(), sessions.clone(), &options);
+        let quotas = Arc::new(Quotas::new(local.clone(), calls.clone(), &options));
+        let posts = Posts::new(local.clone(), &options);
+        let users = Arc::new(Users::new(
+            options.user_limits,
+            options.max_listeners,
+            guard.refusals().clone(),
+        ));
+        let grants = Grants::for_node(store.clone(), options.peers);
+        let schemas = Arc::new(SchemaCache::default());
+        let bundles = Arc::new(Bundles::new(local.clone(), options.token_file));
+        let rotation = SecretRotation::new(local.clone(), calls.clone(), options.secret_file);
         Self {
-            features: Features::new(&options.features),
-            router: Router::new(
-                cluster.driver(),
-                Arc::clone(checkpoints.positions().known()),
+            confirmations: Arc::new(confirmations),
+            tokens: Tokens::new(local.clone(), grants.clone()),
+            user_rules: UserRules::new(
+                local.clone(),
+                grants.clone(),
+                users.clone(),
+                quotas.clone(),
             ),
-            confirmations: Confirmations::new(options.write_concern, options.write_concern_timeout),
-            hints: options.hints,
-            schemas: Arc::default(),
-            schema_refusals: Counter::default(),
-            quota_overrides: OverrideCache::default(),
-            idempotency: Arc::new(options.idempotency),
-            checkpoints,
-            users: Users::new(
-                options.user_limits,
-                options.max_listeners,
-                Arc::clone(guard.refusals()),
-            ),
-            guard: Arc::new(guard),
-            grants: Grants::for_node(store.clone(), peers),
-            query_stats: QueryStats::default(),
-            signer: VersionSigner::new(keyring.clone()),
-            keyring,
-            secret_file: options.secret_file,
-            audit: options.audit,
-            settings: Settings {
-                region: options.region,
-                retention: options.retention,
-                token_wait: options.token_wait,
-                max_session_lead_ms: options.max_clock_skew_ms.min(MAX_CLOCK_AHEAD_MS / 5),
-                failover_urls: options.failover_urls,
-                quota: options.quota,
-                user_templates: options.user_templates,
-                token_file: options.token_file,
-            },
-            limits: Limits::default(),
-            backups: Arc::new(BackupLog::open(store.directory())),
+            invitations: Invitations::new(local.clone(), grants.clone(), router.clone()),
+            schema_admin: SchemaAdmin::new(local.clone(), grants, schemas.clone()),
+            backups: Backups::new(local.clone(), bundles.clone()),
+            secret_rotation: Arc::new(rotation),
             shared_commits: SharedCommits::new(store.clone()),
+            features: Features::new(&options.features),
+            guard: Arc::new(guard),
+            signer: VersionSigner::new(local.keyring.clone()),
+            query_stats: QueryStats::default(),
+            audit: options.audit,
+            region: options.region,
+            failover_urls: options.failover_urls,
+            limits: Limits::default(),
+            hints: options.hints,
+            idempotency: Arc::new(options.idempotency),
+            schema_refusals: Counter::default(),
             lease_hook: options.lease_hook,
+            feed: Feed::new(options.max_listeners, options.heartbeat),
+            this: OnceLock::new(),
+            local,
+            calls,
+            sessions,
+            quotas,
+            posts,
+            bundles,
             store,
             cluster,
-            clock,
-            message_times: Mutex::default(),
-            feed: Feed::new(options.max_listeners, options.heartbeat),
-            writing: RwLock::new(()),
-            closing: CancellationToken::new(),
-            this: OnceLock::new(),
+            checkpoints,
+            users,
+            router,
+            schemas,
         }
     }
 
@@ -309,7 +323,7 @@ impl Service {
     /// Returns the time on the clock of the node, in milliseconds since 1970.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        self.clock.unix_ms()
+        self.local.clock.unix_ms()
     }
 
     /// Returns the name, the addresses and the uptime of the node.
@@ -321,7 +335,7 @@ impl Service {
     /// Returns the region of this node, for values that depend on one.
     #[must_use]
     pub fn region(&self) -> Option<&str> {
-        self.settings.region.as_deref()
+        self.region.as_deref()
     }
 
     /// Returns true if the cluster has a layout.
@@ -332,7 +346,7 @@ impl Service {
 
     /// Returns the accounts of the recent users. It checks no access rights.
     #[must_use]
-    pub const fn users(&self) -> &Users {
+    pub fn users(&self) -> &Users {
         &self.users
     }
 
@@ -345,7 +359,7 @@ impl Service {
     /// Returns a token that [`Self::close`] cancels.
     #[must_use]
     pub fn closing(&self) -> CancellationToken {
-        self.closing.clone()
+        self.local.closing.clone()
     }
 
     /// Returns the issuer whose JWTs this node accepts.
@@ -363,14 +377,14 @@ impl Service {
 
     /// Admits a client with the token `token`, or with none.
     pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.local.clock.unix_ms();
         let principal = self.guard.admit(token, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
 
     /// Admits a client that opens a live stream with a ticket.
     pub fn admit_ticket(&self, ticket: &str, source: RequestSource) -> Result<Caller, Refusal> {
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.local.clock.unix_ms();
         let principal = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
         self.caller(principal, source)
     }
@@ -395,66 +409,17 @@ impl Service {
             principal,
             source,
             guard: self.guard.clone(),
-            long_reads: self.limits.long_reads.clone(),
-            clock: self.clock.clone(),
+            long_reads: self.local.long_reads.clone(),
+            clock: self.local.clock.clone(),
             audit: self.audit,
             tracker: None,
             skips_damaged: false,
         })
     }
 
-    /// Like [`Caller::long_read`], for a read that no user pays for.
-    pub fn long_read<T: Send + 'static>(
-        &self,
-        read: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T, ServiceError>> {
-        self.limits.long_reads.clone().run(None, read)
-    }
-
-    /// Begins writes. Refuses them while the clock is wrong, or if this node is leaving its
-    /// cluster. Keep the returned guard until the writes are durable: the node does not leave
-    /// before.
-    pub fn begin_writing(&self) -> Result<RwLockReadGuard<'_, ()>, ServiceError> {
-        self.check_clock()?;
-        match self.writing.try_read() {
-            Ok(writing) if !self.cluster.is_leaving() => Ok(writing),
-            _ => {
-                let detail = "this node stops, is leaving its cluster, or has left it; write to another node";
-                Err(ServiceError::Unavailable(detail.to_owned()))
-            }
-        }
-    }
-
-    /// Waits for the writes in progress, and refuses new ones until the result is dropped.
-    pub async fn refuse_writes(&self) -> RwLockWriteGuard<'_, ()> {
-        self.writing.write().await
-    }
-
-    /// Refuses a request that needs to know the other members, until this node has met its cluster.
-    pub fn require_cluster(&self) -> Result<(), ServiceError> {
-        let reason = self.cluster.unmet();
-        reason.map_or(Ok(()), |reason| Err(ServiceError::Unavailable(reason)))
-    }
-
-    /// Refuses writes while the clock is wrong.
-    pub(super) fn check_clock(&self) -> Result<(), ServiceError> {
-        let fault = self.cluster.clock_fault();
-        fault.map_or(Ok(()), |fault| Err(ServiceError::ClockOff(fault)))
-    }
-
     /// Ends everything that may take long: listeners, and requests that wait.
     pub fn close(&self) {
         self.feed.close();
-        self.closing.cancel();
-    }
-
-    /// Waits for `waiting`. If this node shuts down first, the error tells the client to ask
-    /// another node.
-    pub async fn unless_closing<T>(
-        &self,
-        waiting: impl Future<Output = T>,
-    ) -> Result<T, ServiceError> {
-        let waited = self.closing.run_until_cancelled(waiting).await;
-        waited.ok_or_else(ServiceError::closing)
+        self.local.closing.cancel();
     }
 }

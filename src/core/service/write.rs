@@ -14,7 +14,6 @@
 //! commands of its own with the trait in `feature_command`.
 
 mod audit;
-mod builders;
 mod coalescing;
 mod command;
 mod commit;

@@ -147,7 +147,7 @@ impl Client {
             let vector = &snapshot.state().partition(id.partition()).vector;
             sender.lacking(vector)
         };
-        let _not_here = self.wait_until(&self.caller, lacking).await;
+        let _not_here = self.sessions.wait_until(&self.caller, lacking).await;
     }
 
     async fn put_contact_card(
@@ -257,7 +257,8 @@ impl Client {
         let (entity, group) = self.read_group(&id).await?;
         if group.is_some() || !entity.is_visible() {
             // An earlier attempt may have deleted the card, and changed the members of its group.
-            self.confirm_later(&self.caller, PartitionSet::USER)?;
+            self.confirmations
+                .confirm_later(&self.caller, PartitionSet::USER)?;
         }
         let now = group.as_ref().map(|group| group.tag(&entity));
         let now = now.or_else(|| entity.is_visible().then(|| CardTag::from_entity(&entity)));

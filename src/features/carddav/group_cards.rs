@@ -84,7 +84,8 @@ impl Client {
         self.caller
             .check_all_for(Role::Write, Collection::Contacts, "")?;
         // An earlier attempt may have changed the members.
-        self.confirm_later(&self.caller, PartitionSet::USER)?;
+        self.confirmations
+            .confirm_later(&self.caller, PartitionSet::USER)?;
         let (mut entity, mut group) = self.read_group(&id).await?;
         let is_taken = entity.is_visible() && group_of_card(&entity).is_none();
         if is_taken && !self.merges_cards {

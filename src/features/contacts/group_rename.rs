@@ -24,7 +24,8 @@ impl Contacts {
         caller.require(Role::Write)?;
         caller.check_all_for(Role::Write, Collection::Contacts, "")?;
         // The background loop may update some members before this request does.
-        self.confirm_later(caller, PartitionSet::USER)?;
+        self.confirmations
+            .confirm_later(caller, PartitionSet::USER)?;
         let reader = self.read(caller, &session).await?;
         let writes = caller
             .long_read(move || card_writes(&reader.view, &rename))
@@ -37,7 +38,7 @@ impl Contacts {
             reply?;
         }
         self.update_copies(caller, Collection::Contacts).await?;
-        self.token_after(caller, session, written).await
+        self.sessions.token_after(caller, session, written).await
     }
 }
 

@@ -120,8 +120,8 @@ impl Contacts {
     /// Checks the rights for an import or its undo, and limits how many of them run at once.
     fn acquire_import(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, ServiceError> {
         caller.check_all_for(Role::Write, Collection::Contacts, "")?;
-        drop(self.begin_writing()?);
-        self.check_concern(caller)?;
+        drop(self.local.begin_writing()?);
+        self.confirmations.check_concern(caller)?;
         let permit = self.imports.clone().try_acquire_owned();
         permit.map_err(|_none_left| {
             let detail = format!("this node already runs {MAX_IMPORTS} imports; try again later");
@@ -181,7 +181,9 @@ impl Contacts {
             tracker.add_partitions(PartitionSet::USER);
         }
         import.permit.audited.end_with(true);
-        let token = self.token_after(&import.permit.caller, import.session, import.written);
+        let token =
+            self.sessions
+                .token_after(&import.permit.caller, import.session, import.written);
         (import.counts, token.await)
     }
 }

@@ -72,7 +72,8 @@ impl Contacts {
         }
         caller.check_for(Role::Write, &other)?;
         // An earlier attempt may have changed the other contact.
-        self.confirm_later(caller, other.partition().into())?;
+        self.confirmations
+            .confirm_later(caller, other.partition().into())?;
         let command = command(OtherContact(other.clone()));
         let audited = caller.begin(Role::Write, command.name());
         let audited = audited.with_entity(&other);

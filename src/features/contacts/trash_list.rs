@@ -98,7 +98,8 @@ impl Contacts {
             TrashSelection::Since { since, .. } => ContactCommand::RestoreSince(since),
         };
         // An earlier attempt may have restored what is no longer in the trash.
-        self.confirm_later(caller, PartitionSet::USER)?;
+        self.confirmations
+            .confirm_later(caller, PartitionSet::USER)?;
         let (ids, next) = self.select_deleted(caller, &session, selection).await?;
         let writes = ids.into_iter().map(|id| Write::new(id, command.clone()));
         let mut written = Writes::default();
@@ -116,7 +117,10 @@ impl Contacts {
             }
         }
         self.update_copies(caller, Collection::Contacts).await?;
-        Ok((result, self.token_after(caller, session, written).await?))
+        Ok((
+            result,
+            self.sessions.token_after(caller, session, written).await?,
+        ))
     }
 
     /// Returns the ids that one request restores, and the cursor of the rest.

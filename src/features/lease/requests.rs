@@ -116,7 +116,7 @@ impl Leases {
             request: request ^ u128::from(u16::from_be_bytes(caller.writer())),
         };
         let acquiring = self.acquire_with_session(caller, session, acquisition, wait);
-        let acquired = self.service.unless_closing(acquiring).await.flatten();
+        let acquired = self.service.local.unless_closing(acquiring).await.flatten();
         audit.record(acquired)
     }
 
@@ -253,7 +253,7 @@ impl Leases {
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
         caller.check_sees_cluster()?;
-        self.service.require_cluster()?;
+        self.service.local.require_cluster()?;
         let status = self.leasing.status().await;
         let voters = status.voters.into_iter().map(|voter| Voter {
             name: voter.name,
@@ -280,8 +280,8 @@ impl Leases {
         caller: &Caller,
         body: &VotersBody,
     ) -> Result<Voters, ServiceError> {
-        self.service.require_hub_admin(caller)?;
-        self.service.require_cluster()?;
+        self.service.local.require_hub_admin(caller)?;
+        self.service.local.require_cluster()?;
         let audit = caller.begin(Role::Admin, "voters put");
         let min_token = FencingToken::new(body.min_token);
         let result = self
@@ -320,7 +320,7 @@ impl Leases {
     fn lease_error(&self, error: LeaseError) -> ServiceError {
         // A node that has not reached its cluster cannot know whether there are voters. It reports
         // that, because an error such as `NoVoters` could be wrong.
-        if let Err(unavailable) = self.service.require_cluster() {
+        if let Err(unavailable) = self.service.local.require_cluster() {
             return unavailable;
         }
         let detail = error.to_string();
@@ -356,7 +356,7 @@ impl LeaseListener {
             Duration::ZERO
         };
         let observed = leasing.observe(self.name.clone(), self.seen, wait);
-        match service.unless_closing(observed).await {
+        match service.local.unless_closing(observed).await {
             Ok(Ok(active)) if self.caller.check_valid().is_ok() => {
                 let token = active.as_ref().map(|active| active.lease.token);
                 if self.has_begun && self.seen == token {

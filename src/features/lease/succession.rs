@@ -84,6 +84,7 @@ impl LeaseHook for ServiceHook {
                     writes_of_earlier_holders(service, caller, leasing, lease, partitions);
                 let earlier = Box::pin(earlier).await?;
                 return service
+                    .sessions
                     .wait_until(caller, |snapshot| earlier.lacking(snapshot))
                     .await;
             }
@@ -97,8 +98,9 @@ impl LeaseHook for ServiceHook {
             }
             let earlier = earlier.all();
             service
+                .sessions
                 .wait_until(caller, |snapshot| {
-                    service.lacking_in(&earlier, partitions, snapshot)
+                    service.sessions.lacking_in(&earlier, partitions, snapshot)
                 })
                 .await
         })
@@ -152,9 +154,9 @@ impl Succession<'_> {
                 .without_lost_writes(released.clone(), &earlier.silent)
                 .await;
             let mut token = earlier.all();
-            let arrival = self
-                .service
-                .wait_until(caller, |snapshot| self.service.lacking(&token, snapshot));
+            let arrival = self.service.sessions.wait_until(caller, |snapshot| {
+                self.service.sessions.lacking(&token, snapshot)
+            });
             // After a timeout, the token still names the missing writes.
             let _timed_out = timeout(ARRIVAL_WAIT, arrival).await;
             let responders = earlier.responders();
@@ -238,7 +240,7 @@ impl Succession<'_> {
         snapshot: &Snapshot,
     ) -> Result<(), ServiceError> {
         // A leaf would have to ask its hub for the members.
-        if self.service.lacking(&session, snapshot) == 0 {
+        if self.service.sessions.lacking(&session, snapshot) == 0 {
             return Ok(());
         }
         let ours = self.service.store().replica();
@@ -246,7 +248,7 @@ impl Succession<'_> {
         silent.retain(|member| !responders.contains(&member.name) && Some(member.replica) != ours);
         session.retain(|origin| silent.iter().any(|member| origin == member.replica.into()));
         session.forget(|partition| &snapshot.state().partition(partition).vector);
-        let is_missing = self.service.lacking(&session, snapshot) > 0;
+        let is_missing = self.service.sessions.lacking(&session, snapshot) > 0;
         session.join(released);
         if is_missing && session != *released {
             let detail = "writes of this session have not reached this node yet; release the \
@@ -272,7 +274,7 @@ impl Succession<'_> {
     /// Returns true if this node lacks a write of `token`.
     fn lacks(&self, token: &SessionToken) -> bool {
         let snapshot = self.service.store().snapshot();
-        self.service.lacking(token, &snapshot) > 0
+        self.service.sessions.lacking(token, &snapshot) > 0
     }
 
     /// Adds all that this node holds to `token`.

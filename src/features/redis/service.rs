@@ -128,8 +128,12 @@ impl RedisService {
     /// Lets other nodes ask for the numbers of keys and of subscribers.
     pub fn register_calls(&self, endpoint: &mut Endpoint) {
         let service = &self.service;
-        service.register::<CountKeys>(endpoint, Arc::clone(service));
-        service.register::<SubscribersCall>(endpoint, Arc::new(self.subscribers.clone()));
+        service
+            .calls
+            .register::<CountKeys>(endpoint, Arc::clone(service));
+        service
+            .calls
+            .register::<SubscribersCall>(endpoint, Arc::new(self.subscribers.clone()));
     }
 }
 

@@ -257,7 +257,7 @@ impl NodeCore {
             catching_up: catch_up.start(),
         });
         start_workers(&node, &cluster, metrics);
-        hub_server::start(&node, Arc::clone(&cluster));
+        hub_server::start(&node, cluster.clone());
 
         let mut options = ServiceOptions {
             clock: Arc::new(RequestClock(node.store.confirmed_clock().clone())),

@@ -60,7 +60,7 @@ impl Worker for DeletionSpaceWorker {
         if is_current {
             return Ok(());
         }
-        match Box::pin(self.service.shared_deletion_bytes()).await {
+        match Box::pin(self.service.quotas.shared_deletion_bytes()).await {
             Ok(bytes) => {
                 checkpoints.set_shared_bytes(bytes.unwrap_or(total));
                 *last = Some((total, Instant::now()));

@@ -81,7 +81,7 @@ async fn an_import_ends_when_its_client_loses_access() {
     let mut import = world.import().await;
     let caller = world.service.admit(None, RequestSource::local());
     let caller = caller.expect("the node is open");
-    let first = world.service.create_first_token(&caller).await;
+    let first = world.service.tokens.create_first(&caller).await;
     first.expect("the first token is created");
     let refused = import.next().await.expect_err("requests need a token now");
     assert!(refused.to_string().contains("revoked"), "{refused}");

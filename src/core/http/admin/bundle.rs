@@ -55,7 +55,8 @@ pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     let ExportBody { since, recipient } = parse(request.headers(), &bytes)?.unwrap_or_default();
     let bundle = request
         .state
-        .export_bundle(&request.caller, since.as_deref(), recipient.as_deref())
+        .bundles
+        .export(&request.caller, since.as_deref(), recipient.as_deref())
         .await?;
     respond(&request.caller, bundle).await
 }
@@ -68,7 +69,7 @@ pub(crate) async fn export(mut request: ApiRequest) -> ApiResult {
     responses((status = 200, description = "The bundle token", body = BundleToken))
 )]
 pub(crate) async fn token(request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.bundle_token(&request.caller).await?)
+    ok_json(&request.state.bundles.token(&request.caller).await?)
 }
 
 /// Import a bundle
@@ -104,7 +105,7 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let body = request.take_body();
     let key = request.headers().get(FILE_KEY_HEADER);
     let key = key.map(|key| key.to_str().unwrap_or_default());
-    let import = request.state.begin_bundle_import(&request.caller, key)?;
+    let import = request.state.bundles.begin_import(&request.caller, key)?;
     let file = spool(&request.state.spool, body, "bundle", MAX_BUNDLE_BYTES).await?;
     ok_json(&import.run(file).await?)
 }
@@ -125,7 +126,7 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
 pub(crate) async fn backup(request: ApiRequest) -> ApiResult {
     respond(
         &request.caller,
-        request.state.backup(&request.caller).await?,
+        request.state.backups.create(&request.caller).await?,
     )
     .await
 }
@@ -141,7 +142,7 @@ pub(crate) async fn backup(request: ApiRequest) -> ApiResult {
     )
 )]
 pub(crate) async fn backup_status(request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.backup_status(&request.caller).await?)
+    ok_json(&request.state.backups.status(&request.caller).await?)
 }
 
 /// Confirm that the last backup is saved
@@ -156,7 +157,7 @@ pub(crate) async fn backup_status(request: ApiRequest) -> ApiResult {
     )
 )]
 pub(crate) async fn confirm_backup(request: ApiRequest) -> ApiResult {
-    request.state.confirm_backup(&request.caller).await?;
+    request.state.backups.confirm(&request.caller).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 

@@ -22,7 +22,10 @@ use crate::{
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
-    let schemas = request.state.list_schemas(&request.caller, page_request);
+    let schemas = request
+        .state
+        .schema_admin
+        .list(&request.caller, page_request);
     page(kind, schemas.await?)
 }
 
@@ -39,7 +42,13 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     )
 )]
 pub(crate) async fn get(Path(prefix): Path<String>, request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.get_schema(&request.caller, &prefix)?.schema)
+    ok_json(
+        &request
+            .state
+            .schema_admin
+            .get(&request.caller, &prefix)?
+            .schema,
+    )
 }
 
 /// Store a schema
@@ -58,7 +67,8 @@ pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> 
     let schema = request.raw_json().await?;
     request
         .state
-        .put_schema(&request.caller, &prefix, schema.get())
+        .schema_admin
+        .put(&request.caller, &prefix, schema.get())
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
@@ -77,7 +87,8 @@ pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> 
 pub(crate) async fn delete(Path(prefix): Path<String>, request: ApiRequest) -> ApiResult {
     request
         .state
-        .delete_schema(&request.caller, &prefix)
+        .schema_admin
+        .delete(&request.caller, &prefix)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

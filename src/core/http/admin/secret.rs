@@ -22,5 +22,11 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
 )]
 pub(crate) async fn rotate(mut request: ApiRequest) -> ApiResult {
     let body: RotationBody = request.json().await?;
-    ok_json(&request.state.rotate_secret(&request.caller, &body).await?)
+    ok_json(
+        &request
+            .state
+            .secret_rotation
+            .advance(&request.caller, &body)
+            .await?,
+    )
 }

@@ -36,7 +36,7 @@ use crate::{
 )]
 pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let draft: TokenDraft = request.json().await?;
-    created(&request.state.create_token(&request.caller, draft).await?)
+    created(&request.state.tokens.create(&request.caller, draft).await?)
 }
 
 /// Create the first access token
@@ -61,7 +61,7 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn create_first(mut request: ApiRequest) -> ApiResult {
     let Nothing {} = request.json_or_default().await?;
-    created(&request.state.create_first_token(&request.caller).await?)
+    created(&request.state.tokens.create_first(&request.caller).await?)
 }
 
 /// List the access tokens
@@ -76,7 +76,7 @@ pub(crate) async fn create_first(mut request: ApiRequest) -> ApiResult {
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
-    let tokens = request.state.tokens(&request.caller, page_request);
+    let tokens = request.state.tokens.list(&request.caller, page_request);
     page(kind, tokens.await?)
 }
 
@@ -99,7 +99,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     )
 )]
 pub(crate) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
-    let token = request.state.token(&request.caller, token_id(&id)?)?;
+    let token = request.state.tokens.get(&request.caller, token_id(&id)?)?;
     ok_json(&token)
 }
 
@@ -135,7 +135,7 @@ pub(crate) async fn get_own(request: ApiRequest) -> ApiResult {
     responses((status = 200, description = "The ticket: use it within a minute", body = Ticket))
 )]
 pub(crate) async fn create_ticket(request: ApiRequest) -> ApiResult {
-    let ticket = request.state.create_ticket(&request.caller)?;
+    let ticket = request.caller.create_ticket()?;
     ok_json(&ticket)
 }
 
@@ -150,7 +150,7 @@ pub(crate) async fn create_ticket(request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     let id = token_id(&id)?;
-    request.state.revoke_token(&request.caller, id).await?;
+    request.state.tokens.revoke(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
@@ -184,7 +184,8 @@ pub(crate) async fn revoke_all(mut request: ApiRequest) -> ApiResult {
     created(
         &request
             .state
-            .revoke_all_tokens(&request.caller, body)
+            .tokens
+            .revoke_all(&request.caller, body)
             .await?,
     )
 }
@@ -208,7 +209,8 @@ pub(crate) async fn confirm(Path(id): Path<String>, mut request: ApiRequest) -> 
     let rights = request.json_or_default().await?;
     let token = request
         .state
-        .confirm_token(&request.caller, id, rights)
+        .tokens
+        .confirm(&request.caller, id, rights)
         .await?;
     ok_json(&token)
 }

@@ -30,7 +30,13 @@ pub(crate) struct UsersQuery {
 )]
 pub(crate) async fn get(request: ApiRequest<UsersQuery>) -> ApiResult {
     let limit = request.query.limit.map_or(DEFAULT_LIMIT, |limit| limit.0);
-    ok_json(&request.state.users_report(&request.caller, limit).await?)
+    ok_json(
+        &request
+            .state
+            .user_rules
+            .report(&request.caller, limit)
+            .await?,
+    )
 }
 
 /// Block or unblock a user
@@ -44,7 +50,13 @@ pub(crate) async fn get(request: ApiRequest<UsersQuery>) -> ApiResult {
 )]
 pub(crate) async fn block(mut request: ApiRequest) -> ApiResult {
     let body: BlockBody = request.json().await?;
-    ok_json(&request.state.set_block(&request.caller, body).await?)
+    ok_json(
+        &request
+            .state
+            .user_rules
+            .set_block(&request.caller, body)
+            .await?,
+    )
 }
 
 /// Set the quota of a prefix
@@ -57,7 +69,13 @@ pub(crate) async fn block(mut request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn quota(mut request: ApiRequest) -> ApiResult {
     let body: QuotaBody = request.json().await?;
-    ok_json(&request.state.set_quota(&request.caller, body).await?)
+    ok_json(
+        &request
+            .state
+            .user_rules
+            .set_quota(&request.caller, body)
+            .await?,
+    )
 }
 
 /// Purge a prefix, or the data of a user

@@ -27,7 +27,11 @@ use crate::request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, js
 )]
 pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
     let draft: InvitationDraft = request.json().await?;
-    let created = request.state.invite(&request.caller, draft).await?;
+    let created = request
+        .state
+        .invitations
+        .create(&request.caller, draft)
+        .await?;
     json(StatusCode::CREATED, &created)
 }
 
@@ -48,7 +52,10 @@ pub(crate) async fn create(mut request: ApiRequest) -> ApiResult {
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
-    let invitations = request.state.invitations(&request.caller, page_request);
+    let invitations = request
+        .state
+        .invitations
+        .list(&request.caller, page_request);
     page(kind, invitations.await?)
 }
 
@@ -71,7 +78,8 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
 pub(crate) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiResult {
     request
         .state
-        .revoke_invitation(&request.caller, &id)
+        .invitations
+        .revoke(&request.caller, &id)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -145,7 +145,13 @@ pub(crate) struct ForgetQuery {
 )]
 pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQuery>) -> ApiResult {
     if flag("revoke", request.query.revoke.as_deref())? {
-        return ok_json(&request.state.lock_out(&request.caller, &id).await?);
+        return ok_json(
+            &request
+                .state
+                .invitations
+                .lock_out(&request.caller, &id)
+                .await?,
+        );
     }
     let replica = Uuid::parse_str(&id).map_err(|_| {
         let detail = format!("{id:?} is not a replica id; `GET /v1/cluster` lists the members");

@@ -134,7 +134,7 @@ fn read_write(
             let topic = Topic::new(required("key", body.key.take())?)?;
             let message = required("message", body.message.take())?;
             let request = key.map(|key| idempotency::message_request(topic.name(), key));
-            let post = state.post_message(&topic, message, request)?;
+            let post = state.posts.post_message(&topic, message, request)?;
             (post.id, post.command)
         }
         None => feature_write(state, &collection, &op, &mut body, key)?,

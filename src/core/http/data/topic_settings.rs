@@ -70,7 +70,7 @@ pub(crate) async fn put(Path(topic): Path<String>, mut request: ApiRequest) -> A
     // A client may send the topic back as it has read it.
     body.retain(|name, value| name != "key" || *value != topic.name());
     let command = TopicCommand::SetRetention {
-        retention: request.state.check_retention(read(body.into())?)?,
+        retention: request.state.posts.check_retention(read(body.into())?)?,
         keeps_count: false,
         keeps_seconds: false,
     };
@@ -101,7 +101,7 @@ pub(crate) async fn patch(Path(topic): Path<String>, mut request: ApiRequest) ->
     let command = TopicCommand::SetRetention {
         keeps_count: !patch.contains_key("retain_count"),
         keeps_seconds: !patch.contains_key("retain_seconds"),
-        retention: request.state.check_retention(read(patch.into())?)?,
+        retention: request.state.posts.check_retention(read(patch.into())?)?,
     };
     request
         .write(topic.settings_id(), command, preconditions)

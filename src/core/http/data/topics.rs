@@ -60,7 +60,7 @@ pub(crate) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> 
         .caller
         .check_all_for(Role::Add, Collection::Topics, &topic.prefix())?;
     let message = request.json().await?;
-    let write = request.state.post_message(&topic, message, key)?;
+    let write = request.state.posts.post_message(&topic, message, key)?;
     let written = request.state.write(&request.caller, request.session, write);
     let (reply, token) = written.await?;
     let Reply::Message(message) = reply.original() else {

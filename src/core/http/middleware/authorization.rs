@@ -109,7 +109,9 @@ impl HttpState {
             return Ok(Some(caller));
         }
         let concern = super::write_concern::read(&request.headers)?;
-        Ok(Some(caller.with_tracker(self.write_tracker(concern))))
+        Ok(Some(
+            caller.with_tracker(self.confirmations.write_tracker(concern)),
+        ))
     }
 
     /// Returns true if a request to an open route may come from a stranger: the node accepts JWTs,

@@ -47,7 +47,7 @@ pub(super) async fn confirmed(
     if content_type.is_some_and(|value| value == JSON_LINES) {
         return response;
     }
-    let Err(error) = service.confirm(caller).await else {
+    let Err(error) = service.confirmations.confirm(caller).await else {
         return response;
     };
     let (parts, body) = response.into_parts();

@@ -1,6 +1,6 @@
 //! Bundles, as streams of bytes.
 
-use std::{fs::File, io::BufReader};
+use std::{fs::File, io::BufReader, path::PathBuf, sync::Arc};
 
 use grapevine_api::{BundleCounts, BundleImported, BundleToken};
 use grapevine_cluster::BundleLink;
@@ -10,26 +10,43 @@ use grapevine_store::{
     bundle::{BundleError, BundleFile, BundleHeader, Export, FileKeys, Importer, Seal},
     run_blocking,
 };
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::leaf_bundles::SignedImport;
-use crate::{Caller, Service, ServiceError, access::Principal, audit::AuditEntry};
+use crate::{Caller, LocalNode, ServiceError, access::Principal, audit::AuditEntry};
 
 /// In the bundle token of a leaf, its public key follows this character.
 const KEY_SEPARATOR: char = '~';
 
 /// The permission to import a bundle. Until it is dropped, other imports are refused.
 pub struct BundleImport<'a> {
-    service: &'a Service,
+    bundles: &'a Bundles,
     file_key: Option<Key>,
     audited: AuditEntry,
     _permit: SemaphorePermit<'a>,
 }
 
-impl Service {
+/// Exports and imports the files that carry writes between sites without a network.
+pub struct Bundles {
+    pub(super) local: Arc<LocalNode>,
+    /// A join by bundle saves the access token of this leaf here.
+    token_file: PathBuf,
+    /// Allows one import or recovery at a time.
+    pub(super) imports: Semaphore,
+}
+
+impl Bundles {
+    pub(crate) fn new(local: Arc<LocalNode>, token_file: PathBuf) -> Self {
+        Self {
+            imports: Semaphore::new(1),
+            local,
+            token_file,
+        }
+    }
+
     /// Exports a bundle of all changes that the bundle token `since` does not cover. It is for the
     /// node `recipient`, or for the leaf that has made the token, or else for the hubs.
-    pub async fn export_bundle(
+    pub async fn export(
         &self,
         caller: &Caller,
         since: Option<&str>,
@@ -41,14 +58,14 @@ impl Service {
         let recipient = self.bundle_recipient(recipient, token_key).await?;
         let header = self.bundle_header(self.bundle_link()).await?;
         let since = self.bundle_base(since).await;
-        let pieces = Export::new(self.store.clone(), header, since)?;
+        let pieces = Export::new(self.local.store.clone(), header, since)?;
         Ok(self
             .seal(pieces.skip_damaged(caller.skips_damaged), recipient)?
             .map(|piece| Ok(piece?)))
     }
 
     /// Returns a token for everything that this node holds.
-    pub async fn bundle_token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
+    pub async fn token(&self, caller: &Caller) -> Result<BundleToken, ServiceError> {
         caller.require(Role::Read)?;
         caller.require_everything()?;
         Ok(BundleToken {
@@ -58,18 +75,18 @@ impl Service {
 
     /// Begins an import, before the bundle is received. `file_key` opens a file whose secret this
     /// node does not have. Such a file brings no access tokens and members.
-    pub fn begin_bundle_import(
+    pub fn begin_import(
         &self,
         caller: &Caller,
         file_key: Option<&str>,
     ) -> Result<BundleImport<'_>, ServiceError> {
         // A bundle is a way to meet the cluster. It needs the cluster secret, as a peer does.
         let is_open = matches!(caller.principal, Principal::Open);
-        if self.keyring.leaf().is_some() && file_key.is_none() {
+        if self.local.keyring.leaf().is_some() && file_key.is_none() {
             // A leaf takes only files that a hub has signed, so a shop needs no admin token.
             caller.require(Role::Write)?;
             caller.require_everything()?;
-        } else if !is_open || file_key.is_some() || self.cluster.unmet().is_none() {
+        } else if !is_open || file_key.is_some() || self.local.cluster.unmet().is_none() {
             caller.require(Role::Admin)?;
         }
         let file_key = file_key.map(|text| {
@@ -77,13 +94,13 @@ impl Service {
             Key::from_hex(text).ok_or_else(|| ServiceError::malformed("Grapevine-File-Key", detail))
         });
         let file_key = file_key.transpose()?;
-        drop(self.begin_writing()?);
-        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
+        drop(self.local.begin_writing()?);
+        let Ok(permit) = self.imports.try_acquire() else {
             let detail = "another bundle is being imported; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
         Ok(BundleImport {
-            service: self,
+            bundles: self,
             file_key,
             audited: caller.begin(Role::Admin, "bundle import"),
             _permit: permit,
@@ -92,9 +109,9 @@ impl Service {
 
     /// Returns the token of everything that this node holds.
     async fn current_token(&self) -> String {
-        let cut = self.store.snapshot().state().cut();
+        let cut = self.local.store.snapshot().state().cut();
         let token = self.bundle_base(cut).await.to_text();
-        match self.keyring.leaf() {
+        match self.local.keyring.leaf() {
             Some(leaf) => format!("{token}{KEY_SEPARATOR}{}", leaf.key_pair.public()),
             None => token,
         }
@@ -110,9 +127,9 @@ impl Service {
 
     /// Returns the keys for files. A file needs the same secrets as a peer.
     pub(crate) fn file_keys(&self) -> FileKeys {
-        let keys = self.keyring.keys();
+        let keys = self.local.keyring.keys();
         FileKeys {
-            secrets: self.keyring.secrets().keys(""),
+            secrets: self.local.keyring.secrets().keys(""),
             file_key: None,
             needs_seal: keys.iter().all(Option::is_some),
         }
@@ -120,8 +137,8 @@ impl Service {
 
     fn bundle_link(&self) -> BundleLink {
         BundleLink {
-            store: self.store.clone(),
-            driver: self.cluster.driver().cloned(),
+            store: self.local.store.clone(),
+            driver: self.local.cluster.driver().cloned(),
         }
     }
 
@@ -130,12 +147,12 @@ impl Service {
         link: BundleLink,
     ) -> Result<BundleHeader, ServiceError> {
         let membership = run_blocking(move || link.membership()).await;
-        let node = self.cluster.node();
+        let node = self.local.cluster.node();
         Ok(BundleHeader {
             cluster: node.cluster,
             node: node.name,
-            store: self.store.identity().store_id,
-            unix_ms: self.now_ms(),
+            store: self.local.store.identity().store_id,
+            unix_ms: self.local.now_ms(),
             is_full: false,
             partitions: PartitionSet::EMPTY,
             membership: membership.map_err(ServiceError::internal)??,
@@ -157,24 +174,24 @@ fn parse_token(token: &str) -> Result<(Cut, Option<PublicKey>), ServiceError> {
 impl BundleImport<'_> {
     /// Imports the bundle in `file`. It is checked to its end before any of it is applied.
     pub async fn run(self, file: File) -> Result<BundleImported, ServiceError> {
-        let service = self.service;
-        let _writing = service.begin_writing()?;
+        let bundles = self.bundles;
+        let _writing = bundles.local.begin_writing()?;
         let importer = Importer {
-            store: service.store.clone(),
-            cluster: service.cluster.node().cluster,
-            now_unix_ms: service.clock.unix_ms(),
+            store: bundles.local.store.clone(),
+            cluster: bundles.local.cluster.node().cluster,
+            now_unix_ms: bundles.local.clock.unix_ms(),
         };
-        let link = service.bundle_link();
+        let link = bundles.bundle_link();
         let keys = FileKeys {
             file_key: self.file_key,
-            ..service.file_keys()
+            ..bundles.file_keys()
         };
         let import = SignedImport {
             link,
             importer,
-            keyring: service.keyring.clone(),
-            token_file: service.settings.token_file.clone(),
-            clock_fault: service.cluster.clock_fault(),
+            keyring: bundles.local.keyring.clone(),
+            token_file: bundles.token_file.clone(),
+            clock_fault: bundles.local.cluster.clock_fault(),
         };
         let run = move || -> Result<_, ServiceError> {
             let mut input = BufReader::new(file);
@@ -208,7 +225,7 @@ impl BundleImport<'_> {
             differing: stats.differing,
             omitted: stats.omitted,
             skipped: stats.skipped.into_iter().map(PartitionId::get).collect(),
-            token: service.current_token().await,
+            token: bundles.current_token().await,
         })
     }
 }

@@ -10,7 +10,9 @@ use grapevine_cluster as cluster;
 use grapevine_cluster::{ForgetError, GcProgress, LeaveError, MemberStatus};
 use grapevine_config::logging::{self, LogLevelError};
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{Collection, EntityId, FeatureName, Role, rfc3339};
+use grapevine_model::{
+    Collection, EntityId, FeatureName, PartitionSet, Role, WriteConcern, rfc3339,
+};
 use grapevine_store::StoreError;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::future::BoxFuture;
@@ -18,10 +20,9 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout_at},
 };
-use uuid::Uuid;
 
 use crate::{
-    Caller, Service, ServiceError,
+    Caller, Service, ServiceError, WriteTracker,
     sharding::{count_partitions, measure_sharding, missing_copies},
 };
 
@@ -72,7 +73,7 @@ impl Service {
         let damaged = snapshot.state().damaged().iter();
         let mut warnings = Vec::from_iter(damage_warning(&members));
         warnings.extend(self.cluster.membership_warnings());
-        if let Ok(registry) = self.registry().read().await {
+        if let Ok(registry) = self.local.registry().read().await {
             warnings.extend(registry.warnings());
         }
         Ok(ClusterStatus {
@@ -94,13 +95,13 @@ impl Service {
                 clashes: health.alarms.clashes,
             },
             hints: self.hints.summary(self.now_ms()),
-            failover_urls: self.settings.failover_urls.clone(),
+            failover_urls: self.failover_urls.clone(),
         })
     }
 
     async fn failover_status(&self) -> ClusterStatus {
         let mut status = ClusterStatus {
-            failover_urls: self.settings.failover_urls.clone(),
+            failover_urls: self.failover_urls.clone(),
             warnings: vec!["a limited token does not show the state of the cluster".to_owned()],
             ..ClusterStatus::default()
         };
@@ -126,39 +127,40 @@ impl Service {
     ) -> Result<Convergence, ServiceError> {
         caller.check_sees_cluster()?;
         let until = Instant::now() + wait;
-        let absence_period = if self.is_leaf() {
+        let absence_period = if self.local.is_leaf() {
             LEAF_ABSENCE_PERIOD
         } else {
             ABSENCE_PERIOD
         };
-        self.unless_closing(async {
-            loop {
-                let mut maps = self.router.changes();
-                let has_copies =
-                    maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
-                drop(timeout_at(until, has_copies).await);
-                let convergence = self.compare(until).await?;
-                match self.router.map().as_deref().and_then(missing_copies) {
-                    Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
-                    Some(detail) => return Err(ServiceError::NotConverged(detail)),
-                    None => {}
-                }
-                if only_live || convergence.uncompared.is_empty() {
-                    return Ok(convergence);
-                }
-                // A comparison costs bytes on every link. So the next one waits for all members.
+        self.local
+            .unless_closing(async {
                 loop {
-                    sleep_until(until.min(Instant::now() + absence_period)).await;
-                    if Instant::now() >= until {
+                    let mut maps = self.router.changes();
+                    let has_copies =
+                        maps.wait_for(|map| map.as_deref().and_then(missing_copies).is_none());
+                    drop(timeout_at(until, has_copies).await);
+                    let convergence = self.compare(until).await?;
+                    match self.router.map().as_deref().and_then(missing_copies) {
+                        Some(_) if Instant::now() < until && maps.has_changed().is_ok() => continue,
+                        Some(detail) => return Err(ServiceError::NotConverged(detail)),
+                        None => {}
+                    }
+                    if only_live || convergence.uncompared.is_empty() {
                         return Ok(convergence);
                     }
-                    if self.absent_members().await.is_empty() {
-                        break;
+                    // A comparison costs bytes on every link. So the next one waits for all members.
+                    loop {
+                        sleep_until(until.min(Instant::now() + absence_period)).await;
+                        if Instant::now() >= until {
+                            return Ok(convergence);
+                        }
+                        if self.absent_members().await.is_empty() {
+                            break;
+                        }
                     }
                 }
-            }
-        })
-        .await?
+            })
+            .await?
     }
 
     fn compare(&self, until: Instant) -> BoxFuture<'_, Result<Convergence, ServiceError>> {
@@ -205,7 +207,7 @@ impl Service {
         replica: ReplicaId,
     ) -> Result<(), ServiceError> {
         caller.require(Role::Admin)?;
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, replica.to_string());
         let id = id.map_err(ServiceError::internal)?;
         let audited = caller.begin(Role::Admin, "members forget").with_entity(&id);
@@ -220,9 +222,33 @@ impl Service {
             ForgetError::MemberList(_) => ServiceError::Unavailable(error.to_string()),
         }))?;
         if let Some(hub) = hub {
-            self.registry().end_hub_join(&hub.name).await?;
+            self.local.registry().end_hub_join(&hub.name).await?;
         }
         Ok(())
+    }
+
+    /// Returns true if the loss of this node would lose none of its present writes. Asks the live
+    /// members, for at most `within`.
+    pub async fn is_replicated(&self, within: Duration) -> bool {
+        let mut others = self.cluster.known_members().await;
+        others.retain(|member| member.alive && member.route != cluster::Route::Local);
+        if others.is_empty() || self.cluster.unmet().is_some() || !self.hints.is_empty() {
+            return false;
+        }
+        // A metered member cannot be asked, but it reports.
+        if !self.is_sharded() && others.iter().any(|member| member.lag == Some(0)) {
+            return true;
+        }
+        let stored = PartitionSet::USER.intersection(self.store.snapshot().state().present());
+        let tracker = WriteTracker::new(WriteConcern::ONE);
+        tracker.add_partitions(stored);
+        stored.is_empty()
+            || matches!(
+                self.confirmations
+                    .wait_for_stores(&tracker, 2, within)
+                    .await,
+                Ok(2..)
+            )
     }
 
     /// Leaves the cluster, if the live members have all data of this node before `until`.
@@ -233,7 +259,7 @@ impl Service {
         let _no_writes = if self.cluster.is_leaving() {
             None
         } else {
-            let written = timeout_at(until, self.writing.write()).await;
+            let written = timeout_at(until, self.local.refuse_writes()).await;
             Some(written.map_err(|_elapsed| {
                 let detail = "writes are still in progress on this node; try again later";
                 ServiceError::NotConverged(detail.to_owned())
@@ -241,7 +267,8 @@ impl Service {
         };
         // A write that was in progress may have become a hint.
         self.wait_for_hints(until).await?;
-        self.registry()
+        self.local
+            .registry()
             .end_hub_join(&self.cluster.node().name)
             .await?;
         let left = self.cluster.leave(until - Instant::now()).await;
@@ -270,13 +297,6 @@ impl Service {
         Ok(())
     }
 
-    /// Returns the newest entry of each store on the member list.
-    pub async fn member_entries(&self) -> Result<BTreeMap<Uuid, cluster::Member>, ServiceError> {
-        let member_list = cluster::MemberList::new(self.store.clone());
-        self.long_read(move || Ok(member_list.read()?.into_stores()))
-            .await
-    }
-
     /// Returns a channel with the shard map, which is `None` without a layout.
     #[must_use]
     pub fn shard_maps(&self) -> watch::Receiver<Option<Arc<cluster::ShardMap>>> {
@@ -303,8 +323,8 @@ impl Service {
     pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
         caller.check_sees_cluster()?;
         self.cluster.measure(out).await;
-        self.measure_registry(out).await;
-        self.measure_backups(out);
+        self.invitations.measure(out).await;
+        self.backups.measure(out);
         measure_sharding(self.router.map().as_deref(), out);
         self.confirmations.measure(out);
         self.hints.measure(out, self.now_ms());

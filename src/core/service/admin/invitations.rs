@@ -1,17 +1,19 @@
 //! Invitations and lock-outs, managed by admins on hubs.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use grapevine_api::{InvitationDraft, LockOutReport, NewInvitation};
-use grapevine_cluster::registry::{InvitationId, InvitationState, Registry, RegistryError};
-use grapevine_model::{Collection, EntityId, LeafBinding, Role};
+use grapevine_cluster::registry::{InvitationId, InvitationState, RegistryError};
+use grapevine_model::{Collection, EntityId, Role};
 use grapevine_secret::{Invitation, InvitationSecret, NodeKind};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use tokio::time::{Instant, sleep};
 
 use super::invitation_terms::{default_seeds, info, loopback_warning, read_seeds, read_terms};
 use crate::{
-    Caller, Page, PageBuilder, PageRequest, Service, ServiceError, access::AccessEnded,
+    Caller, LocalNode, Page, PageBuilder, PageRequest, ServiceError,
+    access::{AccessEnded, Grants},
+    calls::Router,
     data::to_api,
 };
 
@@ -19,37 +21,34 @@ use crate::{
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const DISCONNECT_PERIOD: Duration = Duration::from_millis(200);
 
-impl Service {
-    /// Refuses a client that is no admin, and every client of a leaf with a key. Hubs take no
-    /// tokens, rules or members from such a leaf, so its change would be lost (invariant 42).
-    pub fn require_hub_admin(&self, caller: &Caller) -> Result<(), ServiceError> {
-        caller.require(Role::Admin)?;
-        if self.keyring.leaf().is_some() {
-            let detail = "this node is a leaf, and only hubs manage the cluster; send the request \
-                          to a hub, for example with `--node`";
-            return Err(ServiceError::conflict(None, detail));
-        }
-        Ok(())
-    }
+/// Lets machines join the cluster, and locks leaves out.
+pub struct Invitations {
+    local: Arc<LocalNode>,
+    grants: Grants,
+    router: Arc<Router>,
+}
 
-    /// Returns the invitations and the keys of leaves. It checks no access rights.
-    #[must_use]
-    pub fn registry(&self) -> Registry {
-        Registry::new(self.store.clone(), self.keyring.clone())
+impl Invitations {
+    pub(crate) fn new(local: Arc<LocalNode>, grants: Grants, router: Arc<Router>) -> Self {
+        Self {
+            local,
+            grants,
+            router,
+        }
     }
 
     /// Creates an invitation.
-    pub async fn invite(
+    pub async fn create(
         &self,
         caller: &Caller,
         draft: InvitationDraft,
     ) -> Result<NewInvitation, ServiceError> {
-        self.require_hub_admin(caller)?;
-        self.require_cluster()?;
+        self.local.require_hub_admin(caller)?;
+        self.local.require_cluster()?;
         let mut terms = read_terms(&draft, self.grants.has_tokens()?)?;
         terms.creator = caller.grant().map(|grant| grant.id());
         let mut seeds = read_seeds(&draft.seeds, terms.kind)?;
-        if terms.kind == NodeKind::Leaf && self.is_sharded() {
+        if terms.kind == NodeKind::Leaf && self.router.is_sharded() {
             let detail = "a sharded cluster cannot have leaves; invite a hub";
             return Err(ServiceError::conflict(Some("kind"), detail));
         }
@@ -62,19 +61,19 @@ impl Service {
             );
             return Err(ServiceError::conflict(Some("name"), detail));
         }
-        let node = self.node();
+        let node = self.local.cluster.node();
         let mut warnings = Vec::new();
         if seeds.is_empty() {
-            seeds = default_seeds(node.peer, &self.cluster.known_members().await);
+            seeds = default_seeds(node.peer, &self.local.cluster.known_members().await);
             warnings.extend(loopback_warning(&seeds));
         }
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let secret = InvitationSecret::random();
         let id = InvitationId::new(&secret);
         let audited = caller.begin(Role::Admin, "invitations create");
         let audited = audited.with_entity(&id.entity_id());
-        let registry = self.registry();
-        let created = registry.invite(&secret, terms, self.now_ms()).await;
+        let registry = self.local.registry();
+        let created = registry.invite(&secret, terms, self.local.now_ms()).await;
         let (entry, hub_key) = audited.record(created.map_err(ServiceError::from))?;
         if let Some(name) = &entry.terms.name
             && !entry.replaces.is_empty()
@@ -101,15 +100,11 @@ impl Service {
     }
 
     /// Lists the invitations in the order of their ids.
-    pub async fn invitations(
-        &self,
-        caller: &Caller,
-        request: PageRequest,
-    ) -> Result<Page, ServiceError> {
-        self.require_hub_admin(caller)?;
+    pub async fn list(&self, caller: &Caller, request: PageRequest) -> Result<Page, ServiceError> {
+        self.local.require_hub_admin(caller)?;
         let after = request.after.as_deref().and_then(InvitationId::parse);
-        let now_ms = self.registry().time_ms(self.now_ms());
-        let registry = self.registry().read().await?;
+        let now_ms = self.local.registry().time_ms(self.local.now_ms());
+        let registry = self.local.registry().read().await?;
         let mut page = PageBuilder::new(request.limit);
         for (id, entry) in registry
             .invitations
@@ -125,13 +120,13 @@ impl Service {
     }
 
     /// Revokes an invitation. The nodes that have used it stay.
-    pub async fn revoke_invitation(&self, caller: &Caller, id: &str) -> Result<(), ServiceError> {
-        self.require_hub_admin(caller)?;
+    pub async fn revoke(&self, caller: &Caller, id: &str) -> Result<(), ServiceError> {
+        self.local.require_hub_admin(caller)?;
         let id = InvitationId::parse(id).ok_or(RegistryError::UnknownInvitation)?;
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let audited = caller.begin(Role::Admin, "invitations revoke");
         let audited = audited.with_entity(&id.entity_id());
-        let revoked = self.registry().revoke_invitation(id).await;
+        let revoked = self.local.registry().revoke_invitation(id).await;
         audited.record(revoked.map_err(ServiceError::from))
     }
 
@@ -142,8 +137,8 @@ impl Service {
         caller: &Caller,
         leaf: &str,
     ) -> Result<LockOutReport, ServiceError> {
-        self.require_hub_admin(caller)?;
-        let _writing = self.begin_writing()?;
+        self.local.require_hub_admin(caller)?;
+        let _writing = self.local.begin_writing()?;
         let id = EntityId::new(Collection::Members, leaf)?;
         let audited = caller
             .begin(Role::Admin, "members lock-out")
@@ -153,11 +148,11 @@ impl Service {
     }
 
     async fn revoke_and_evict(&self, leaf: &str) -> Result<LockOutReport, ServiceError> {
-        let registry = self.registry();
+        let registry = self.local.registry();
         // The name comes first, because a thief can choose one that looks like a replica id.
         let revoked = match registry.lock_out(leaf.to_owned()).await {
             Err(unknown @ RegistryError::UnknownLeaf(_)) => {
-                let mut members = self.cluster.known_members().await.into_iter();
+                let mut members = self.local.cluster.known_members().await.into_iter();
                 let member = members.find(|member| member.replica.to_string() == leaf);
                 registry.lock_out(member.ok_or(unknown)?.name).await?
             }
@@ -184,33 +179,16 @@ impl Service {
     }
 
     async fn is_live_leaf(&self, name: &str) -> bool {
-        let members = self.cluster.known_members().await;
+        let members = self.local.cluster.known_members().await;
         members
             .iter()
             .any(|member| member.leaf && member.alive && member.name == name)
     }
 
-    /// Finds the leaf for a new access token. With a mistyped name, the token would never end.
-    pub(super) async fn leaf_binding(&self, name: String) -> Result<LeafBinding, ServiceError> {
-        let registry = self.registry().read().await?;
-        if registry.is_invited(&name, self.registry().time_ms(self.now_ms())) {
-            return Ok(LeafBinding { name, key: None });
-        }
-        let owner = registry
-            .owners(&name)
-            .find(|(_, entry)| entry.is_valid_leaf());
-        let key = owner.map(|(key, _)| *key.bytes());
-        if key.is_none() {
-            let detail = format!("no leaf has the name {name:?}; invite it first");
-            return Err(ServiceError::invalid("leaf", detail));
-        }
-        Ok(LeafBinding { name, key })
-    }
-
-    pub(super) async fn measure_registry(&self, out: &mut Exposition) {
+    pub(super) async fn measure(&self, out: &mut Exposition) {
         // Other metrics report a store that cannot be read.
-        let registry = self.registry().read().await.unwrap_or_default();
-        let now_ms = self.registry().time_ms(self.now_ms());
+        let registry = self.local.registry().read().await.unwrap_or_default();
+        let now_ms = self.local.registry().time_ms(self.local.now_ms());
         let ids = registry.invitations.keys();
         let open = ids.filter(|id| registry.state(**id, now_ms) == InvitationState::Open);
         let help = "Invitations with which a machine can still join; 0 on a leaf";

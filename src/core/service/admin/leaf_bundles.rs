@@ -21,12 +21,12 @@ use grapevine_store::{
 use grapevine_util::codec;
 use tokio::runtime::Handle;
 
-use crate::{Service, ServiceError, access::Grants};
+use crate::{Bundles, ServiceError, access::Grants};
 
 const REJOIN_ADVICE: &str =
     "start it with a new invitation: `grapevine serve --join STRING --offline`";
 
-impl Service {
+impl Bundles {
     /// Returns the leaf that a bundle is for; `None` for the hubs. `token_key` is the key in the
     /// bundle token of a leaf.
     pub(super) async fn bundle_recipient(
@@ -34,13 +34,13 @@ impl Service {
         name: Option<&str>,
         token_key: Option<PublicKey>,
     ) -> Result<Option<PublicKey>, ServiceError> {
-        let own_key = self.keyring.leaf().map(|leaf| leaf.key_pair.public());
+        let own_key = self.local.keyring.leaf().map(|leaf| leaf.key_pair.public());
         let token_key = token_key.filter(|key| Some(*key) != own_key);
         let Some(name) = name.map(str::to_owned) else {
             return Ok(token_key);
         };
-        let registry = self.registry();
-        let members = MemberList::new(self.store.clone());
+        let registry = self.local.registry();
+        let members = MemberList::new(self.local.store.clone());
         let has_secret = self.file_keys().needs_seal;
         let lookup = move || -> Result<_, ServiceError> {
             if let Some(key) = token_key {
@@ -76,13 +76,13 @@ impl Service {
         export: Export,
         recipient: Option<PublicKey>,
     ) -> Result<Export, ServiceError> {
-        match (self.keyring.leaf(), recipient) {
+        match (self.local.keyring.leaf(), recipient) {
             (None, None) => {
-                let keys = self.keyring.keys();
+                let keys = self.local.keyring.keys();
                 Ok(export.sealed_with(keys.first().and_then(Option::as_ref))?)
             }
             (None, Some(key)) => {
-                let registry = self.registry();
+                let registry = self.local.registry();
                 let Some((hubs, grant)) = registry.bundle_grant(&key)? else {
                     return Err(refuse_key("since", registry.key_state(&key)?));
                 };
@@ -90,7 +90,7 @@ impl Service {
                 Ok(export.signed(&hubs, &key, &grant)?)
             }
             (Some(leaf), None) => {
-                let request = self.keyring.pending_join();
+                let request = self.local.keyring.pending_join();
                 let request = request.as_ref().map(JoinRequest::to_bytes);
                 Ok(export.signed(&leaf.key_pair, &leaf.hub_key, &request.unwrap_or_default())?)
             }

@@ -1,5 +1,7 @@
 //! Stores, lists and deletes the schemas of records, and tries a schema on the stored records.
 
+use std::sync::Arc;
+
 use grapevine_api::{IndexStatus, InvalidRecord, SchemaEntry};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, InvalidSchema, RecordSchema, Role, map::Map};
@@ -7,29 +9,41 @@ use grapevine_store::Snapshot;
 use serde_json::{Value, value::RawValue};
 
 use crate::{
-    Caller, DataView, Page, PageRequest, Reader, Service, ServiceError,
+    Caller, DataView, LocalNode, Page, PageRequest, Reader, ServiceError,
+    access::Grants,
     data::to_api,
-    schemas::{compiled::CompiledSchema, errors::MAX_REPORTED_ERRORS},
+    schemas::{cache::SchemaCache, compiled::CompiledSchema, errors::MAX_REPORTED_ERRORS},
 };
 
 /// Each write of a map compares its key with all prefixes. Concurrent requests may exceed this.
 const MAX_SCHEMAS: usize = 256;
 
-impl Service {
+/// Manages the JSON Schemas of records.
+pub struct SchemaAdmin {
+    local: Arc<LocalNode>,
+    grants: Grants,
+    cache: Arc<SchemaCache>,
+}
+
+impl SchemaAdmin {
+    pub(crate) fn new(local: Arc<LocalNode>, grants: Grants, cache: Arc<SchemaCache>) -> Self {
+        Self {
+            local,
+            grants,
+            cache,
+        }
+    }
+
     /// Lists the schemas in the order of their prefixes.
-    pub async fn list_schemas(
-        &self,
-        caller: &Caller,
-        request: PageRequest,
-    ) -> Result<Page, ServiceError> {
+    pub async fn list(&self, caller: &Caller, request: PageRequest) -> Result<Page, ServiceError> {
         check_reads_schemas(caller)?;
-        let snapshot = self.store.snapshot();
+        let snapshot = self.local.store.snapshot();
         let view = DataView::Local(snapshot.clone()).skip_damaged(caller.skips_damaged);
         let request = PageRequest {
             prefix: RecordSchema::KEY_PREFIX.to_owned(),
             ..request
         };
-        self.reader(caller, view)
+        Reader::new(caller, view)
             .list(Collection::Tokens, request, move |_, id, entity| {
                 entry(&snapshot, id, entity)
                     .as_ref()
@@ -40,25 +54,20 @@ impl Service {
     }
 
     /// Returns the schema that is stored for exactly this prefix.
-    pub fn get_schema(&self, caller: &Caller, prefix: &str) -> Result<SchemaEntry, ServiceError> {
+    pub fn get(&self, caller: &Caller, prefix: &str) -> Result<SchemaEntry, ServiceError> {
         check_reads_schemas(caller)?;
         let id = schema_id(prefix)?;
-        let snapshot = self.store.snapshot();
+        let snapshot = self.local.store.snapshot();
         let entity = snapshot.entity(&id)?.unwrap_or_default();
         entry(&snapshot, &id, &entity)
             .ok_or_else(|| ServiceError::NotFound(format!("the prefix {prefix} has no schema")))
     }
 
     /// Stores the JSON Schema `text` for the maps under `prefix`.
-    pub async fn put_schema(
-        &self,
-        caller: &Caller,
-        prefix: &str,
-        text: &str,
-    ) -> Result<(), ServiceError> {
-        self.require_hub_admin(caller)?;
+    pub async fn put(&self, caller: &Caller, prefix: &str, text: &str) -> Result<(), ServiceError> {
+        self.local.require_hub_admin(caller)?;
         let schema = compile(caller, prefix, text).await?.definition;
-        let stored = self.schemas.get(&self.store.snapshot())?;
+        let stored = self.cache.get(&self.local.store.snapshot())?;
         if stored.prefixes().count() >= MAX_SCHEMAS
             && stored.prefixes().all(|other| *other != schema.prefix)
         {
@@ -70,9 +79,9 @@ impl Service {
     }
 
     /// Deletes a schema with its indexes. The records stay.
-    pub async fn delete_schema(&self, caller: &Caller, prefix: &str) -> Result<(), ServiceError> {
-        self.require_hub_admin(caller)?;
-        self.get_schema(caller, prefix)?;
+    pub async fn delete(&self, caller: &Caller, prefix: &str) -> Result<(), ServiceError> {
+        self.local.require_hub_admin(caller)?;
+        self.get(caller, prefix)?;
         self.write_schema(caller, "schema delete", prefix, None)
             .await
     }
@@ -85,12 +94,16 @@ impl Service {
         text: Option<String>,
     ) -> Result<(), ServiceError> {
         let id = schema_id(prefix)?;
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let audited = caller.begin(Role::Admin, operation).with_entity(&id);
-        let result = self.grants_for(caller).set_schema(id, text).await;
+        let result = self
+            .grants
+            .for_request(caller.grant())
+            .set_schema(id, text)
+            .await;
         audited.record(result.map_err(ServiceError::from))?;
         // One step completes the index of a small prefix. A worker does the rest, and retries.
-        self.store.update_indexes().await.ok();
+        self.local.store.update_indexes().await.ok();
         Ok(())
     }
 }

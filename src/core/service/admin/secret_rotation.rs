@@ -11,3 +11,4 @@ mod coordinator;
 mod plan;
 
 pub(crate) use call::{NewSecretCall, RotationCall};
+pub use coordinator::SecretRotation;

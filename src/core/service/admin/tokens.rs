@@ -1,10 +1,12 @@
 //! Access tokens, managed by admins.
 
+use std::sync::Arc;
+
 use grapevine_api::{NewToken, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights};
-use grapevine_model::{Bearer, Collection, Grant, GrantId, Role};
+use grapevine_model::{Bearer, Collection, Grant, GrantId, LeafBinding, Role};
 
 use crate::{
-    Caller, DataView, Page, PageRequest, Service, ServiceError,
+    Caller, DataView, LocalNode, Page, PageRequest, Reader, ServiceError,
     access::{GrantError, Grants, Principal, is_blocked},
     admin::token_rights::{grant_draft, info},
     data::to_api,
@@ -13,60 +15,70 @@ use crate::{
 /// The creation of a token in the audit log.
 const CREATE: &str = "tokens create";
 
-impl Service {
+/// Creates, lists and revokes access tokens.
+pub struct Tokens {
+    local: Arc<LocalNode>,
+    grants: Grants,
+}
+
+impl Tokens {
+    pub(crate) fn new(local: Arc<LocalNode>, grants: Grants) -> Self {
+        Self { local, grants }
+    }
+
     /// Creates an access token.
-    pub async fn create_token(
+    pub async fn create(
         &self,
         caller: &Caller,
         draft: TokenDraft,
     ) -> Result<NewToken, ServiceError> {
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         self.check_token_creation().await?;
-        let _writing = self.begin_writing()?;
-        let now_ms = self.now_ms();
+        let _writing = self.local.begin_writing()?;
+        let now_ms = self.local.now_ms();
         let leaf = match draft.leaf.clone() {
             Some(name) => Some(self.leaf_binding(name).await?),
             None => None,
         };
         let draft = grant_draft(draft, now_ms)?;
-        let grants = self.grants_for(caller);
+        let grants = self.grants.for_request(caller.grant());
         audit_creation(caller, CREATE, grants.create_for_leaf(draft, leaf, now_ms)).await
     }
 
     /// Creates the first access token. It has the role `admin`, and from then on every request
     /// needs a token.
-    pub async fn create_first_token(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
-        self.require_hub_admin(caller)?;
+    pub async fn create_first(&self, caller: &Caller) -> Result<NewToken, ServiceError> {
+        self.local.require_hub_admin(caller)?;
         self.check_token_creation().await?;
-        let _writing = self.begin_writing()?;
-        let creating = self.grants.create_first(self.now_ms());
+        let _writing = self.local.begin_writing()?;
+        let creating = self.grants.create_first(self.local.now_ms());
         audit_creation(caller, CREATE, creating).await
     }
 
     /// Suspends all access tokens except those that `body` keeps, also tokens that arrive later.
     /// Returns a new admin token.
-    pub async fn revoke_all_tokens(
+    pub async fn revoke_all(
         &self,
         caller: &Caller,
         body: RevokeAllBody,
     ) -> Result<NewToken, ServiceError> {
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         self.check_token_creation().await?;
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let keep: Option<_> = body.keep.iter().map(|id| GrantId::parse(id)).collect();
         let detail = "keep must be a list of token ids, as the list of tokens shows them";
         let keep = keep.ok_or_else(|| ServiceError::invalid("keep", detail))?;
-        let grants = self.grants_for(caller);
-        let revoking = grants.revoke_all(keep, self.now_ms());
+        let grants = self.grants.for_request(caller.grant());
+        let revoking = grants.revoke_all(keep, self.local.now_ms());
         audit_creation(caller, "tokens revoke-all", revoking).await
     }
 
     /// Refuses to create a token that another cluster would accept later (invariant 31).
     async fn check_token_creation(&self) -> Result<(), ServiceError> {
-        self.require_cluster()?;
+        self.local.require_cluster()?;
         // A node may have founded a cluster of one before it got its seeds.
         if !self.grants.has_tokens()?
-            && let Some(seed) = self.cluster.unjoined_seed().await
+            && let Some(seed) = self.local.cluster.unjoined_seed().await
         {
             return Err(ServiceError::Unavailable(format!(
                 "this node has not joined its seed {seed}, whose cluster would accept the token; \
@@ -76,15 +88,32 @@ impl Service {
         Ok(())
     }
 
+    /// Finds the leaf for a new access token. With a mistyped name, the token would never end.
+    async fn leaf_binding(&self, name: String) -> Result<LeafBinding, ServiceError> {
+        let registry = self.local.registry().read().await?;
+        if registry.is_invited(&name, self.local.registry().time_ms(self.local.now_ms())) {
+            return Ok(LeafBinding { name, key: None });
+        }
+        let owner = registry
+            .owners(&name)
+            .find(|(_, entry)| entry.is_valid_leaf());
+        let key = owner.map(|(key, _)| *key.bytes());
+        if key.is_none() {
+            let detail = format!("no leaf has the name {name:?}; invite it first");
+            return Err(ServiceError::invalid("leaf", detail));
+        }
+        Ok(LeafBinding { name, key })
+    }
+
     /// Makes a suspended access token valid again. With `rights`, it must have exactly these.
-    pub async fn confirm_token(
+    pub async fn confirm(
         &self,
         caller: &Caller,
         id: GrantId,
         rights: Option<TokenRights>,
     ) -> Result<TokenInfo, ServiceError> {
-        self.require_hub_admin(caller)?;
-        let _writing = self.begin_writing()?;
+        self.local.require_hub_admin(caller)?;
+        let _writing = self.local.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens confirm");
         let audited = audited.with_entity(&id.entity_id());
         let confirmed = async {
@@ -97,19 +126,19 @@ impl Service {
                     "the token has other rights than these; if a thief has changed them, revoke it";
                 return Err(ServiceError::conflict(None, detail));
             }
-            Ok(self.grants_for(caller).confirm(id).await?)
+            Ok(self.grants.for_request(caller.grant()).confirm(id).await?)
         };
         Ok(info(&audited.record(confirmed.await)?, false))
     }
 
     /// Refuses a stored write of a client whose token was revoked, suspended or blocked since.
-    pub(crate) fn require_active_token(&self, caller: &Caller) -> Result<(), ServiceError> {
+    pub(crate) fn require_active(&self, caller: &Caller) -> Result<(), ServiceError> {
         let Some(grant) = caller.grant() else {
             return Ok(());
         };
         let id = grant.id();
         let is_active = match id {
-            GrantId::User(_) => !is_blocked(&self.store.snapshot(), grant)?,
+            GrantId::User(_) => !is_blocked(&self.local.store.snapshot(), grant)?,
             GrantId::Token(_) => self.grants.is_active(id)?,
         };
         let refusal =
@@ -122,22 +151,13 @@ impl Service {
     pub fn has_blocked(&self, caller: &Caller) -> bool {
         caller
             .grant()
-            .is_some_and(|grant| is_blocked(&self.store.snapshot(), grant).unwrap_or(false))
-    }
-
-    pub(super) fn grants_for(&self, caller: &Caller) -> Grants {
-        self.grants
-            .for_request(caller.grant().map(|grant| &**grant))
+            .is_some_and(|grant| is_blocked(&self.local.store.snapshot(), grant).unwrap_or(false))
     }
 
     /// Lists the access tokens in the order of their ids.
-    pub async fn tokens(
-        &self,
-        caller: &Caller,
-        request: PageRequest,
-    ) -> Result<Page, ServiceError> {
+    pub async fn list(&self, caller: &Caller, request: PageRequest) -> Result<Page, ServiceError> {
         caller.require(Role::Admin)?;
-        let tokens = self.reader(caller, DataView::Local(self.store.snapshot()));
+        let tokens = Reader::new(caller, DataView::Local(self.local.store.snapshot()));
         let epoch = self.grants.epoch()?;
         let grants = self.grants.clone();
         let tokens = tokens.list(Collection::Tokens, request, move |_, id, _| {
@@ -149,36 +169,38 @@ impl Service {
     }
 
     /// Returns an access token.
-    pub fn token(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
+    pub fn get(&self, caller: &Caller, id: GrantId) -> Result<TokenInfo, ServiceError> {
         caller.require(Role::Admin)?;
         let grant = self.grants.find(id)?.ok_or_else(no_token)?;
         let epoch = self.grants.epoch()?;
         Ok(info(&grant, grant.is_suspended(epoch)))
     }
 
-    /// Creates a ticket, with which the client opens live streams for a short time.
-    pub fn create_ticket(&self, caller: &Caller) -> Result<Ticket, ServiceError> {
-        caller.require(Role::Read)?;
-        let (ticket, expires_ms) = self.guard.ticket(&caller.principal, self.now_ms());
-        let expires_at = to_api::time(expires_ms);
-        Ok(Ticket { ticket, expires_at })
-    }
-
     /// Revokes an access token.
-    pub async fn revoke_token(&self, caller: &Caller, id: GrantId) -> Result<(), ServiceError> {
-        self.require_hub_admin(caller)?;
-        let _writing = self.begin_writing()?;
+    pub async fn revoke(&self, caller: &Caller, id: GrantId) -> Result<(), ServiceError> {
+        self.local.require_hub_admin(caller)?;
+        let _writing = self.local.begin_writing()?;
         let audited = caller.begin(Role::Admin, "tokens revoke");
         let audited = audited.with_entity(&id.entity_id());
-        audited.record(match self.grants_for(caller).revoke(id).await {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(no_token()),
-            Err(error) => Err(error.into()),
-        })
+        audited.record(
+            match self.grants.for_request(caller.grant()).revoke(id).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(no_token()),
+                Err(error) => Err(error.into()),
+            },
+        )
     }
 }
 
 impl Caller {
+    /// Creates a ticket, with which the client opens live streams for a short time.
+    pub fn create_ticket(&self) -> Result<Ticket, ServiceError> {
+        self.require(Role::Read)?;
+        let (ticket, expires_ms) = self.guard.ticket(&self.principal, self.clock.unix_ms());
+        let expires_at = to_api::time(expires_ms);
+        Ok(Ticket { ticket, expires_at })
+    }
+
     /// Returns the access token of the client. It says what the client may do.
     pub fn token(&self) -> Result<TokenInfo, ServiceError> {
         match &self.principal {

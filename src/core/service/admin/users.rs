@@ -3,26 +3,49 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
 
 use grapevine_api::{BlockBody, QuotaBody, RuleReport, UserInfo, UsersReport};
 use grapevine_model::{EntityId, Grant, GrantId, Right, Role, UserRule};
 
-use crate::{Caller, Service, ServiceError, access::user_rules, data::to_api};
+use crate::{
+    Caller, LocalNode, Quotas, ServiceError,
+    access::{Grants, Users, user_rules},
+    data::to_api,
+};
 
 /// Maximum length of a list that is extended by the prefixes or users with a rule.
 const MAX_ROWS: usize = 10_000;
 const UNLIMITED: &str = "a token without a limit cannot be blocked; revoke it";
 
-impl Service {
+/// Sets the blocks and quotas of users, and reports their usage.
+pub struct UserRules {
+    local: Arc<LocalNode>,
+    grants: Grants,
+    users: Arc<Users>,
+    quotas: Arc<Quotas>,
+}
+
+impl UserRules {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        grants: Grants,
+        users: Arc<Users>,
+        quotas: Arc<Quotas>,
+    ) -> Self {
+        Self {
+            local,
+            grants,
+            users,
+            quotas,
+        }
+    }
+
     /// Returns the `limit` largest prefixes and this node's busiest users, and those with a rule.
-    pub async fn users_report(
-        &self,
-        caller: &Caller,
-        limit: usize,
-    ) -> Result<UsersReport, ServiceError> {
+    pub async fn report(&self, caller: &Caller, limit: usize) -> Result<UsersReport, ServiceError> {
         caller.require(Role::Admin)?;
-        let prefixes = shortlist(self.largest_prefixes().await?, limit, |info| {
+        let prefixes = shortlist(self.quotas.largest_prefixes().await?, limit, |info| {
             info.has_own_quota
         });
         let mut users = shortlist(self.users_by_requests().await?, limit, |info| {
@@ -37,15 +60,16 @@ impl Service {
     }
 
     async fn users_by_requests(&self) -> Result<Vec<UserInfo>, ServiceError> {
-        let snapshot = self.store.snapshot();
+        let snapshot = self.local.store.snapshot();
         let blocks = self
+            .local
             .long_read(move || Ok(user_rules(&snapshot, UserRule::Block)?))
             .await?;
         let mut users = BTreeMap::<String, UserInfo>::new();
         for (user, since_ms) in blocks {
             users.entry(user).or_default().blocked_at = Some(to_api::time(since_ms));
         }
-        for counts in self.users().requests() {
+        for counts in self.users.requests() {
             let info = users.entry(counts.name).or_default();
             info.requests += counts.requests;
             info.refused += counts.refused;
@@ -66,7 +90,7 @@ impl Service {
     pub(super) async fn tokens_named(&self, user: &str) -> Result<Vec<Grant>, ServiceError> {
         let grants = self.grants.clone();
         let user = user.to_owned();
-        self.long_read(move || Ok(grants.named(&user)?)).await
+        self.local.long_read(move || Ok(grants.named(&user)?)).await
     }
 
     /// Blocks or unblocks a user. A name stands for the JWTs with that `sub`, which other nodes may
@@ -76,7 +100,7 @@ impl Service {
         caller: &Caller,
         BlockBody { user, blocked }: BlockBody,
     ) -> Result<RuleReport, ServiceError> {
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         if blocked
             && self
                 .token_of_user(&user)?
@@ -111,7 +135,7 @@ impl Service {
         };
         for subject in subjects {
             let id = rule_id(UserRule::Block, "user", subject)?;
-            self.set_rule(caller, operation, id, blocked.then(|| self.now_ms()))
+            self.set_rule(caller, operation, id, blocked.then(|| self.local.now_ms()))
                 .await?;
         }
         Ok(RuleReport { tokens, warning })
@@ -123,7 +147,7 @@ impl Service {
         caller: &Caller,
         body: QuotaBody,
     ) -> Result<RuleReport, ServiceError> {
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         let id = rule_id(UserRule::Quota, "prefix", &body.prefix)?;
         if let (Some(_), prefix) = Right::split_collection(&body.prefix)
             && !prefix.is_empty()
@@ -133,7 +157,7 @@ impl Service {
         }
         self.set_rule(caller, "users quota", id, body.bytes).await?;
         let prefix = body.prefix;
-        let warning = (!self.is_user_prefix(&prefix).await?).then(|| {
+        let warning = (!self.quotas.is_user_prefix(&prefix).await?).then(|| {
             format!(
                 "the change is stored, but no user of this node has exactly the prefix {prefix}"
             )
@@ -151,9 +175,13 @@ impl Service {
         id: EntityId,
         value: Option<u64>,
     ) -> Result<(), ServiceError> {
-        let _writing = self.begin_writing()?;
+        let _writing = self.local.begin_writing()?;
         let audited = caller.begin(Role::Admin, operation).with_entity(&id);
-        let result = self.grants_for(caller).set_rule(id, value).await;
+        let result = self
+            .grants
+            .for_request(caller.grant())
+            .set_rule(id, value)
+            .await;
         audited.record(result.map_err(ServiceError::from))
     }
 }

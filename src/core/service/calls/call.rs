@@ -10,44 +10,60 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::request::{Request, ServiceCall, UnknownVector};
-use crate::{CallError, Handler, Service, ServiceError, cbor::Cbor, sharding::Attempts};
+use crate::{
+    CallError, Handler, LocalNode, ServiceError, calls::Router, cbor::Cbor, sharding::Attempts,
+};
 
 /// The time that a replica has for a call, after it has the writes that the call needs. The
 /// connection to a node that is cut off ends much earlier.
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
-impl Service {
-    /// Runs `call` on the member with this store, which may be this node. Waits at most `within`
-    /// for another node. Works without a layout too.
+/// Calls other nodes, and keeps the logical clocks of both sides in order.
+pub struct Calls {
+    pub(super) local: Arc<LocalNode>,
+    pub(crate) router: Arc<Router>,
+    /// After this time, a coordinator gives up a read or a write.
+    pub(crate) timeout: Duration,
+}
+
+impl Calls {
+    pub(crate) fn new(local: Arc<LocalNode>, router: Arc<Router>, token_wait: Duration) -> Self {
+        Self {
+            timeout: token_wait + CALL_TIMEOUT,
+            local,
+            router,
+        }
+    }
+
+    /// Runs `call` on the member with this store, and waits at most `within`. If that is this node,
+    /// `handler` runs it. Works without a layout too.
     pub async fn call<C: ServiceCall>(
         &self,
+        handler: &impl Handler<C>,
         store: Uuid,
         call: C,
         within: Duration,
-    ) -> Result<C::Response, CallError<ServiceError>>
-    where
-        Self: Handler<C>,
-    {
-        if store == self.store.identity().store_id {
-            let result = Box::pin(self.handle(call)).await;
+    ) -> Result<C::Response, CallError<ServiceError>> {
+        if store == self.local.store.identity().store_id {
+            let result = Box::pin(handler.handle(call)).await;
             return Ok(result.map_err(|error| self.error_for_caller(error))?);
         }
         Box::pin(self.call_member(store, call, within)).await
     }
 
-    /// Like [`Self::call`], for another node only. Its handler need not be the service.
+    /// Like [`Self::call`], for another node only.
     pub async fn call_member<C: ServiceCall>(
         &self,
         store: Uuid,
         call: C,
         within: Duration,
     ) -> Result<C::Response, CallError<ServiceError>> {
-        let known = if self.is_sharded() {
+        let known = if self.router.is_sharded() {
             self.router.known.state().0
         } else {
-            self.store.snapshot().state().clone()
+            self.local.store.snapshot().state().clone()
         };
-        let (mut request, long_vectors) = Request::new(call, self.store.clock(), &known);
+        let (mut request, long_vectors) = Request::new(call, self.local.store.clock(), &known);
         drop(known);
         let mut response = self.router.send(store, &request, within).await;
         if matches!(response, Err(CallError::Failed(UnknownVector))) {
@@ -64,27 +80,24 @@ impl Service {
     /// layout on some replicas. Returns all responses.
     pub async fn call_for_partitions<C: ServiceCall>(
         &self,
+        handler: &impl Handler<C>,
         partitions: PartitionSet,
         for_partitions: impl Fn(PartitionSet) -> C,
-    ) -> Result<Vec<C::Response>, ServiceError>
-    where
-        Self: Handler<C>,
-    {
-        if !self.is_sharded() {
-            return Ok(vec![self.handle(for_partitions(partitions)).await?]);
+    ) -> Result<Vec<C::Response>, ServiceError> {
+        if !self.router.is_sharded() {
+            return Ok(vec![handler.handle(for_partitions(partitions)).await?]);
         }
-        self.call_replicas(partitions, for_partitions).await
+        self.call_replicas(handler, partitions, for_partitions)
+            .await
     }
 
     /// Like [`Self::call_for_partitions`], in a cluster with a layout.
     pub(crate) async fn call_replicas<C: ServiceCall>(
         &self,
+        handler: &impl Handler<C>,
         mut left: PartitionSet,
         for_partitions: impl Fn(PartitionSet) -> C,
-    ) -> Result<Vec<C::Response>, ServiceError>
-    where
-        Self: Handler<C>,
-    {
+    ) -> Result<Vec<C::Response>, ServiceError> {
         let mut attempts = Attempts::new(&self.router);
         let mut responses = Vec::new();
         while !left.is_empty() {
@@ -95,7 +108,7 @@ impl Service {
             let began = Instant::now();
             let mut calls = Vec::new();
             for (store, partitions) in routes {
-                let call = self.call(store, for_partitions(partitions), self.call_timeout());
+                let call = self.call(handler, store, for_partitions(partitions), self.timeout);
                 calls.push(async move { (store, partitions, call.await, began.elapsed()) });
             }
             for (store, partitions, result, duration) in join_all(calls).await {
@@ -120,35 +133,25 @@ impl Service {
         Ok(responses)
     }
 
-    /// Returns the time after which a coordinator gives up a read or a write.
-    pub(crate) fn call_timeout(&self) -> Duration {
-        self.settings.token_wait + CALL_TIMEOUT
-    }
-
     /// Returns the error of a handler as its caller should see it.
     pub(super) fn error_for_caller(&self, error: ServiceError) -> ServiceError {
         match error {
             // The stop has ended a wait before the call could write. Another replica can run it.
-            ServiceError::Unavailable(detail) if self.closing.is_cancelled() => {
+            ServiceError::Unavailable(detail) if self.local.closing.is_cancelled() => {
                 ServiceError::NotReplica(detail)
             }
             error => error,
         }
     }
 
-    /// Returns the service for work that outlives a request; `None` unless the node serves calls.
-    pub(crate) fn shared(&self) -> Option<Arc<Self>> {
-        self.this.get()?.upgrade()
-    }
-
     /// Moves the clock of this node forward to that of another node, so that later writes here get
     /// later times.
     pub(super) fn observe_time(&self, time: Timestamp) -> Result<(), ServiceError> {
-        if time.unix_ms().saturating_sub(self.now_ms()) > MAX_CLOCK_AHEAD_MS {
+        if time.unix_ms().saturating_sub(self.local.now_ms()) > MAX_CLOCK_AHEAD_MS {
             let detail = "the clocks of two nodes differ too much; set them right";
             return Err(ServiceError::ClockOff(detail.to_owned()));
         }
-        self.store.observe(time);
+        self.local.store.observe(time);
         Ok(())
     }
 }

@@ -46,7 +46,7 @@ impl NodeNames {
             .collect();
         let here = service.cluster().node();
         current.extend(here.replica.map(|replica| (replica, here.name)));
-        let stores = service.member_entries().await?;
+        let stores = service.local.member_entries().await?;
         Ok(Self { current, stores })
     }
 }

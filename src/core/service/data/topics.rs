@@ -1,6 +1,7 @@
 //! Reads of topics and their messages, and the deletion of a whole topic.
 
 pub(crate) mod commands;
+pub(crate) mod posts;
 pub(crate) mod rows;
 
 use grapevine_api::{Message, MessageOrder, TopicSettings};

@@ -105,9 +105,9 @@ impl Service {
             let detail = "the hub of this leaf has not confirmed the fencing token; try again";
             ServiceError::Unavailable(detail.to_owned())
         };
-        let hub = self.connected_hub().ok_or_else(unavailable)?;
+        let hub = self.local.connected_hub().ok_or_else(unavailable)?;
         let call = VerifyHolderCall(holder.clone());
-        let response = self.call_member(hub, call, HUB_TIMEOUT).await;
+        let response = self.calls.call_member(hub, call, HUB_TIMEOUT).await;
         if !response.map_err(|_| unavailable())? {
             return Ok(false);
         }

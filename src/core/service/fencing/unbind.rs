@@ -41,7 +41,7 @@ impl Service {
         body: UnbindBody,
     ) -> BoxFuture<'a, Result<(UnbindReport, String), ServiceError>> {
         Box::pin(async move {
-            self.require_hub_admin(caller)?;
+            self.local.require_hub_admin(caller)?;
             let (operation, subject) = match (&body.key, &body.prefix, &body.reset) {
                 (Some(key), None, None) => ("leases unbind", entity_id(Collection::Fences, key)?),
                 (None, Some(prefix), None) => {
@@ -74,7 +74,10 @@ impl Service {
             let report = job.report;
             let written = job.written;
             result?;
-            Ok((report, self.token_after(caller, session, written).await?))
+            Ok((
+                report,
+                self.sessions.token_after(caller, session, written).await?,
+            ))
         })
     }
 }
@@ -83,8 +86,8 @@ impl UnbindJob<'_> {
     async fn run(&mut self, body: UnbindBody) -> Result<(), ServiceError> {
         let service = self.service;
         // The values of this node replace those of all others.
-        service.require_cluster()?;
-        service.wait_until_caught_up().await?;
+        service.local.require_cluster()?;
+        service.local.wait_until_caught_up().await?;
         if let Some(lease) = &body.reset {
             let token = read_holder(&*service.store.snapshot(), lease)?.token();
             self.report.warning = Some(if token == 0 {
@@ -97,10 +100,12 @@ impl UnbindJob<'_> {
             });
         }
         if !body.dry_run {
-            let _writing = service.begin_writing()?;
+            let _writing = service.local.begin_writing()?;
             let body = body.clone();
             let now_ms = service.now_ms();
-            service.confirm_later(self.caller, PartitionId::checkpoints().into())?;
+            service
+                .confirmations
+                .confirm_later(self.caller, PartitionId::checkpoints().into())?;
             let begin = move |batch: &mut BatchWriter<'_, '_>| {
                 batch.atomically(|batch| begin_epoch(&body, now_ms, batch))
             };

@@ -94,7 +94,10 @@ impl Service {
                 "deleted unused files"
             );
         }
-        Ok((report, self.token_after(caller, session, written).await?))
+        Ok((
+            report,
+            self.sessions.token_after(caller, session, written).await?,
+        ))
     }
 }
 
@@ -129,8 +132,8 @@ impl Pruner<'_> {
 
     /// Fails unless every member has sent its writes, because one of them may name a file.
     async fn require_all_writes(&self) -> Result<(), ServiceError> {
-        self.service.require_cluster()?;
-        self.service.wait_until_caught_up().await?;
+        self.service.local.require_cluster()?;
+        self.service.local.wait_until_caught_up().await?;
         let convergence = self
             .service
             .convergence(self.caller, CONVERGENCE_WAIT, true)
@@ -219,7 +222,7 @@ impl Pruner<'_> {
         let page = reader.list(collection, request.clone(), move |_, id, entity| {
             read(id, entity).map(|item| cbor::to_vec(&item)).transpose()
         });
-        let page = self.service.unless_closing(page).await??;
+        let page = self.service.local.unless_closing(page).await??;
         request.after = page.next;
         page.items.iter().map(|item| cbor::decode(item)).collect()
     }

@@ -128,7 +128,7 @@ impl Service {
             Positions::lacking(since.newest(), snapshot.state())
                 + u64::from(!known.unwrap_or(false))
         };
-        match self.wait_until(caller, lacking).await {
+        match self.sessions.wait_until(caller, lacking).await {
             Err(ServiceError::Behind { .. }) if !is_from_layout => {}
             result => return result,
         }

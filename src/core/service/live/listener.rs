@@ -298,7 +298,7 @@ impl Listener {
     async fn read_changes(&mut self, since: Since) -> Result<Changes, ServiceError> {
         let (view, position) = self.service.checkpoints.now().await?;
         let selection = self.events.ranges().clone();
-        let now_ms = self.service.clock.unix_ms();
+        let now_ms = self.service.local.clock.unix_ms();
         let commit = view.snapshot.commit_number();
         let features = self.service.features.clone();
         let signer = self.service.signer.clone();

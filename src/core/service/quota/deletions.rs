@@ -9,7 +9,7 @@ use grapevine_model::{EntityId, PartitionSet};
 use grapevine_store::visit_deletions;
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError};
+use crate::{Call, Handler, Quotas, ServiceCall, ServiceError};
 
 /// Admins and backends can write under a prefix beyond its limits. So its deletions count again
 /// above this multiple of them. The margin is for tombstones that are larger than their data.
@@ -30,49 +30,50 @@ impl Call for DeletionsCall {
 
 impl ServiceCall for DeletionsCall {}
 
-impl Handler<DeletionsCall> for Service {
+impl Handler<DeletionsCall> for Quotas {
     async fn handle(&self, call: DeletionsCall) -> Result<u64, ServiceError> {
         let prefixes = self.user_prefixes(&call.templates).await?;
-        let defaults = self.settings.quota;
-        let snapshot = self.store.snapshot();
+        let defaults = self.defaults;
+        let snapshot = self.local.store.snapshot();
         snapshot.require(call.partitions)?;
-        self.long_read(move || {
-            let max_exempt_bytes = |prefix: &String| {
-                // A lower quota must not turn the earlier deletions against the others.
-                let custom = prefixes.overrides.bytes.get(prefix);
-                defaults
-                    .for_prefix(custom.map(|bytes| defaults.stored.max(*bytes)))
-                    .map_or(0, |limits| {
-                        limits.max_total_bytes().saturating_mul(EXEMPT_FACTOR)
-                    })
-            };
-            let mut free_bytes = BTreeMap::<String, u64>::new();
-            let mut shared_bytes = 0;
-            let mut add = |id: &EntityId, mut bytes: u64| {
-                for prefix in prefixes.matches(id.collection(), id.key()) {
-                    let free = free_bytes
-                        .entry(prefix.into_owned())
-                        .or_insert_with_key(max_exempt_bytes);
-                    let exempt = bytes.min(*free);
-                    *free -= exempt;
-                    bytes -= exempt;
+        self.local
+            .long_read(move || {
+                let max_exempt_bytes = |prefix: &String| {
+                    // A lower quota must not turn the earlier deletions against the others.
+                    let custom = prefixes.overrides.bytes.get(prefix);
+                    defaults
+                        .for_prefix(custom.map(|bytes| defaults.stored.max(*bytes)))
+                        .map_or(0, |limits| {
+                            limits.max_total_bytes().saturating_mul(EXEMPT_FACTOR)
+                        })
+                };
+                let mut free_bytes = BTreeMap::<String, u64>::new();
+                let mut shared_bytes = 0;
+                let mut add = |id: &EntityId, mut bytes: u64| {
+                    for prefix in prefixes.matches(id.collection(), id.key()) {
+                        let free = free_bytes
+                            .entry(prefix.into_owned())
+                            .or_insert_with_key(max_exempt_bytes);
+                        let exempt = bytes.min(*free);
+                        *free -= exempt;
+                        bytes -= exempt;
+                    }
+                    shared_bytes += bytes;
+                };
+                for partition in call.partitions.iter() {
+                    visit_deletions(&*snapshot, partition, &mut add)?;
                 }
-                shared_bytes += bytes;
-            };
-            for partition in call.partitions.iter() {
-                visit_deletions(&*snapshot, partition, &mut add)?;
-            }
-            Ok(shared_bytes)
-        })
-        .await
+                Ok(shared_bytes)
+            })
+            .await
     }
 }
 
-impl Service {
+impl Quotas {
     /// Returns the bytes of the cluster's deletions that count for `remember_deletions_mib`.
     /// Returns `None` if there are no users, so all count.
     pub async fn shared_deletion_bytes(&self) -> Result<Option<u64>, ServiceError> {
-        let templates = &self.settings.user_templates;
+        let templates = &self.templates;
         if self.user_prefixes(templates).await?.is_empty() {
             return Ok(None);
         }
@@ -80,7 +81,10 @@ impl Service {
             partitions,
             templates: templates.clone(),
         };
-        let responses = self.call_for_partitions(PartitionSet::USER, call).await?;
+        let responses = self
+            .calls
+            .call_for_partitions(self, PartitionSet::USER, call)
+            .await?;
         Ok(Some(responses.into_iter().fold(0, u64::saturating_add)))
     }
 }

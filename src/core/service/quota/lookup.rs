@@ -5,9 +5,9 @@ use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 use grapevine_model::{EntityId, KEY_COLLECTIONS, Limit, Role, Scope, collection_prefix};
 
 use super::{check::RequestQuotas, limits::QuotaLimits, overrides::Overrides};
-use crate::{Caller, Command, Service, ServiceError, Write};
+use crate::{Caller, Command, Quotas, ServiceError, Write};
 
-impl Service {
+impl Quotas {
     /// Returns the prefixes with a quota under which `writes` change data. An admin has none, so
     /// that a load or a recovery always works.
     pub(crate) fn quota_prefixes<'a>(
@@ -18,8 +18,8 @@ impl Service {
         let Some(grant) = caller.grant().filter(|grant| grant.role() != Role::Admin) else {
             return Ok(Vec::new());
         };
-        let snapshot = self.store.snapshot();
-        let overrides = self.quota_overrides.get(&snapshot)?;
+        let snapshot = self.local.store.snapshot();
+        let overrides = self.overrides.get(&snapshot)?;
         if !grant.scope().is_limited() && overrides.bytes.is_empty() {
             return Ok(Vec::new());
         }
@@ -34,7 +34,7 @@ impl Service {
         }
         let with_limits = |prefix: String| {
             let custom = overrides.bytes.get(&prefix).copied();
-            Some((prefix, self.settings.quota.for_prefix(custom)?))
+            Some((prefix, self.defaults.for_prefix(custom)?))
         };
         Ok(search
             .prefixes
@@ -50,7 +50,7 @@ impl Service {
     ) -> Result<Option<Arc<RequestQuotas>>, ServiceError> {
         let mut meters = Vec::new();
         for (prefix, limits) in prefixes {
-            meters.push((self.store.usage_meter(&prefix).await?, limits));
+            meters.push((self.local.store.usage_meter(&prefix).await?, limits));
         }
         Ok((!meters.is_empty()).then(|| Arc::new(RequestQuotas::new(meters))))
     }

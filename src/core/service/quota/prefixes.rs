@@ -9,7 +9,7 @@ use super::{
     lookup::{quota_prefix, writable},
     overrides::Overrides,
 };
-use crate::{Service, worker::blocking};
+use crate::{Quotas, worker::blocking};
 
 /// Each range needs a search in each partition. Above this number, a scan reads all keys instead.
 const MAX_RANGES: usize = 100;
@@ -23,10 +23,10 @@ pub(super) struct UserPrefixes {
     pub(super) overrides: Arc<Overrides>,
 }
 
-impl Service {
+impl Quotas {
     /// Returns true if an access token or `jwt_write` gives a user exactly this prefix.
     pub(crate) async fn is_user_prefix(&self, prefix: &str) -> Result<bool, StoreError> {
-        let prefixes = self.user_prefixes(&self.settings.user_templates).await?;
+        let prefixes = self.user_prefixes(&self.templates).await?;
         let mut templates = prefixes.templates.iter();
         Ok(prefixes.fixed.contains(prefix)
             || templates.any(|template| template.prefix_of(prefix) == Some(prefix)))
@@ -37,8 +37,8 @@ impl Service {
         &self,
         templates: &[String],
     ) -> Result<UserPrefixes, StoreError> {
-        let snapshot = self.store.snapshot().without_damaged();
-        let overrides = self.quota_overrides.get(&snapshot)?;
+        let snapshot = self.local.store.snapshot().without_damaged();
+        let overrides = self.overrides.get(&snapshot)?;
         let templates: Vec<_> = templates
             .iter()
             .filter_map(|text| RightTemplate::parse(text))

@@ -7,7 +7,7 @@ use grapevine_model::{PartitionSet, Usage};
 use grapevine_store::visit_usage;
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError};
+use crate::{Call, Handler, Quotas, ServiceCall, ServiceError};
 
 /// A replica must respond before the call times out, so a call reads only so many partitions.
 const PARTITIONS_PER_CALL: usize = 32;
@@ -29,58 +29,60 @@ impl Call for UsageCall {
 
 impl ServiceCall for UsageCall {}
 
-impl Handler<UsageCall> for Service {
+impl Handler<UsageCall> for Quotas {
     async fn handle(&self, call: UsageCall) -> Result<Vec<PrefixInfo>, ServiceError> {
         let prefixes = self.user_prefixes(&call.templates).await?;
-        let defaults = self.settings.quota;
-        let snapshot = self.store.snapshot();
+        let defaults = self.defaults;
+        let snapshot = self.local.store.snapshot();
         snapshot.require(call.partitions)?;
-        self.long_read(move || {
-            let quotas = &prefixes.overrides.bytes;
-            let mut totals: BTreeMap<String, Usage> = quotas
-                .keys()
-                .map(|prefix| (prefix.clone(), Usage::default()))
-                .collect();
-            for range in prefixes.ranges() {
-                visit_usage(
-                    &*snapshot,
-                    call.partitions,
-                    range,
-                    &mut |collection, key, usage| {
-                        for prefix in prefixes.matches(collection, key) {
-                            *totals.entry(prefix.into_owned()).or_default() += usage;
-                        }
-                    },
-                )?;
-            }
-            let describe = |(prefix, usage): (String, Usage)| {
-                let custom = quotas.get(&prefix).copied();
-                PrefixInfo {
-                    prefix,
-                    bytes: usage.stored_bytes.unsigned_abs(),
-                    remembered_bytes: (usage.remembered_bytes + usage.record_bytes).unsigned_abs(),
-                    quota_bytes: defaults.for_prefix(custom).map(|limits| limits.stored),
-                    has_own_quota: custom.is_some(),
+        self.local
+            .long_read(move || {
+                let quotas = &prefixes.overrides.bytes;
+                let mut totals: BTreeMap<String, Usage> = quotas
+                    .keys()
+                    .map(|prefix| (prefix.clone(), Usage::default()))
+                    .collect();
+                for range in prefixes.ranges() {
+                    visit_usage(
+                        &*snapshot,
+                        call.partitions,
+                        range,
+                        &mut |collection, key, usage| {
+                            for prefix in prefixes.matches(collection, key) {
+                                *totals.entry(prefix.into_owned()).or_default() += usage;
+                            }
+                        },
+                    )?;
                 }
-            };
-            let mut rows: Vec<PrefixInfo> = totals.into_iter().map(describe).collect();
-            rows.sort_by_key(|info| Reverse((info.has_own_quota, size(info))));
-            rows.truncate(MAX_PREFIXES);
-            Ok(rows)
-        })
-        .await
+                let describe = |(prefix, usage): (String, Usage)| {
+                    let custom = quotas.get(&prefix).copied();
+                    PrefixInfo {
+                        prefix,
+                        bytes: usage.stored_bytes.unsigned_abs(),
+                        remembered_bytes: (usage.remembered_bytes + usage.record_bytes)
+                            .unsigned_abs(),
+                        quota_bytes: defaults.for_prefix(custom).map(|limits| limits.stored),
+                        has_own_quota: custom.is_some(),
+                    }
+                };
+                let mut rows: Vec<PrefixInfo> = totals.into_iter().map(describe).collect();
+                rows.sort_by_key(|info| Reverse((info.has_own_quota, size(info))));
+                rows.truncate(MAX_PREFIXES);
+                Ok(rows)
+            })
+            .await
     }
 }
 
-impl Service {
+impl Quotas {
     /// Returns the prefixes that users can write, or whose quota an admin has set, the largest
     /// first. It reads all data under them.
     pub(crate) async fn largest_prefixes(&self) -> Result<Vec<PrefixInfo>, ServiceError> {
         let call = |partitions| UsageCall {
             partitions,
-            templates: self.settings.user_templates.clone(),
+            templates: self.templates.clone(),
         };
-        let step = if self.is_sharded() {
+        let step = if self.calls.router.is_sharded() {
             PARTITIONS_PER_CALL
         } else {
             usize::MAX
@@ -90,7 +92,10 @@ impl Service {
         while !left.is_empty() {
             let partitions: PartitionSet = left.iter().take(step).collect();
             left = left.difference(partitions);
-            let responses = self.call_for_partitions(partitions, call).await?;
+            let responses = self
+                .calls
+                .call_for_partitions(self, partitions, call)
+                .await?;
             for info in responses.into_iter().flatten() {
                 totals
                     .entry(info.prefix.clone())

@@ -62,7 +62,7 @@ impl Service {
                 None => None,
             };
             let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
-            let reader = self.reader(caller, view);
+            let reader = Reader::new(caller, view);
             let view = &reader.view;
             if matches!(view, DataView::Cluster(_)) {
                 // A refused client must not learn which partitions are reachable.
@@ -87,7 +87,7 @@ impl Service {
     ) -> Result<Reader, ServiceError> {
         let needs = self.begin_reading(caller, session, partitions).await?;
         let view = self.view_with(needs)?.skip_damaged(caller.skips_damaged);
-        Ok(self.reader(caller, view))
+        Ok(Reader::new(caller, view))
     }
 
     /// Waits until this node has the writes of the session. With a layout, it returns those to
@@ -108,8 +108,8 @@ impl Service {
                 return Ok(Some(needs));
             }
             if let Some(token) = &session.token {
-                let lacking = |snapshot: &Snapshot| self.lacking(token, snapshot);
-                self.wait_until(caller, lacking).await?;
+                let lacking = |snapshot: &Snapshot| self.sessions.lacking(token, snapshot);
+                self.sessions.wait_until(caller, lacking).await?;
             }
             Ok(None)
         })
@@ -158,15 +158,6 @@ impl Service {
         }
     }
 
-    /// Returns a reader of `view` with the rights of `caller`.
-    pub(crate) fn reader(&self, caller: &Caller, view: DataView) -> Reader {
-        Reader {
-            view,
-            caller: caller.clone(),
-            now_ms: self.now_ms(),
-        }
-    }
-
     /// Returns a counter. One that was never changed stands at 0.
     pub async fn counter(
         &self,
@@ -198,7 +189,7 @@ impl Service {
     ) -> Result<Counter, ServiceError> {
         let id = id.clone();
         if let view @ DataView::Local(_) = self.view()? {
-            let reader = self.reader(caller, view);
+            let reader = Reader::new(caller, view);
             let read = move || reader.corrected_counter(&id);
             if caller.is_user() {
                 return caller.long_read(read).await;
@@ -266,7 +257,7 @@ impl Service {
                     changed = advances.changed() => changed,
                 }
             });
-            let changed = self.unless_closing(changed).await?;
+            let changed = self.local.unless_closing(changed).await?;
             can_wait = matches!(changed, Ok(Ok(())));
         }
     }

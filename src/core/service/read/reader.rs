@@ -25,6 +25,15 @@ pub struct Reader {
 }
 
 impl Reader {
+    /// Returns a reader of `view` with the rights of `caller`.
+    pub(crate) fn new(caller: &Caller, view: DataView) -> Self {
+        Self {
+            view,
+            caller: caller.clone(),
+            now_ms: caller.clock.unix_ms(),
+        }
+    }
+
     /// Returns an entity; an empty one if nothing is stored.
     pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
         self.caller.check(id)?;

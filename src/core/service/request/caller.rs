@@ -109,9 +109,9 @@ impl Caller {
         }
     }
 
-    /// Sets the tracker that records the writes of this client for [`Service::confirm`].
+    /// Sets the tracker that records the writes of this client for [`confirm`].
     ///
-    /// [`Service::confirm`]: crate::Service::confirm
+    /// [`confirm`]: crate::Confirmations::confirm
     #[must_use]
     pub fn with_tracker(mut self, tracker: Option<WriteTracker>) -> Self {
         self.tracker = tracker;

@@ -11,21 +11,41 @@
 //!
 //! With a layout, the replicas wait instead of this node: see `sharding::sessions`.
 
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
 use grapevine_api::WriteConcern;
+use grapevine_cluster::calls::MAX_CLOCK_AHEAD_MS;
 use grapevine_crdt::raw::{Dot, Timestamp};
-use grapevine_model::{Moment, PartitionId, PartitionSet, Role, Scope, SessionToken};
+use grapevine_model::{GrantId, Moment, PartitionId, PartitionSet, Role, Scope, SessionToken};
 use grapevine_store::Snapshot;
-use grapevine_util::future::BoxFuture;
+use grapevine_util::{backoff::Backoff, future::BoxFuture, mutex::lock};
 use tokio::time::{Instant, sleep_until};
 
-use super::limits::SYNC_REQUEST_PERIOD;
-use crate::{Caller, Service, ServiceError, WriteTracker, Writes, access::LimitKind};
+use crate::{
+    Caller, Checkpoints, LocalNode, ServiceError, ServiceOptions, WriteTracker, Writes,
+    access::{FairPermit, FairSemaphore, LimitKind},
+    calls::Router,
+    write::concern::confirm_system_writes,
+};
 
 /// The name of the session token in errors.
 const FIELD: &str = "Grapevine-Token";
 /// The maximum number of characters that a token may use for writes that this node lacks. The rest
 /// is space for the moment that stands for everything else.
 pub(crate) const MAX_CHARS_LACKING: usize = 440;
+
+/// The maximum number of requests that may wait at once for writes of their sessions.
+const MAX_WAITING_REQUESTS: usize = 512;
+/// The time between two questions to the peers while requests wait.
+pub(crate) const SYNC_REQUEST_PERIOD: Duration = Duration::from_millis(50);
+/// On a metered node, that time doubles up to this limit while the writes do not come.
+const MAX_METERED_SYNC_PERIOD: Duration = Duration::from_secs(120);
+/// After this time without a question, it is short again.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(300);
 
 /// The session that a request belongs to.
 #[derive(Debug, Default)]
@@ -70,7 +90,59 @@ pub(crate) fn missing_writes(missing: u64) -> String {
     )
 }
 
-impl Service {
+/// Waits for the writes that a session token names, and makes the next token.
+pub struct Sessions {
+    local: Arc<LocalNode>,
+    router: Arc<Router>,
+    checkpoints: Arc<Checkpoints>,
+    /// How long a request waits for missing writes.
+    pub(crate) token_wait: Duration,
+    /// How far the time of a session can move the clock. Peers must still accept that clock.
+    max_session_lead_ms: u64,
+    waiting: FairSemaphore,
+    sync_throttle: Mutex<SyncThrottle>,
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        router: Arc<Router>,
+        checkpoints: Arc<Checkpoints>,
+        options: &ServiceOptions,
+    ) -> Self {
+        Self {
+            token_wait: options.token_wait,
+            max_session_lead_ms: options.max_clock_skew_ms.min(MAX_CLOCK_AHEAD_MS / 5),
+            waiting: FairSemaphore::new(MAX_WAITING_REQUESTS),
+            sync_throttle: Mutex::default(),
+            local,
+            router,
+            checkpoints,
+        }
+    }
+
+    /// Returns a permit to wait, unless too many requests do.
+    pub(crate) fn wait_permit(&self, caller: &Caller) -> Option<FairPermit> {
+        self.waiting.try_acquire(&caller.principal, &caller.source)
+    }
+
+    /// Asks the peers for new writes, once for all waiting requests. A client can wait for writes
+    /// that do not exist, so a node that pays for each byte asks less and less often.
+    pub(crate) fn request_sync(&self, caller: Option<&Caller>) {
+        let user = caller.and_then(Caller::user_id);
+        if lock(&self.sync_throttle).try_request(user, self.local.is_leaf(), Instant::now()) {
+            self.local.cluster.probe_peers();
+        }
+    }
+
+    /// Notes that the writes for which a client has waited did exist. A visitor could cause that
+    /// with its own counts, so public tokens are left out.
+    fn reset_backoff(&self, caller: &Caller) {
+        if !caller.is_public() {
+            lock(&self.sync_throttle).backoffs.remove(&caller.user_id());
+        }
+    }
+
     /// Waits until no write is missing, for a limited time. `lacking` counts the missing writes in
     /// a snapshot.
     pub async fn wait_until(
@@ -78,7 +150,7 @@ impl Service {
         caller: &Caller,
         lacking: impl Fn(&Snapshot) -> u64 + Sync,
     ) -> Result<(), ServiceError> {
-        if lacking(&self.store.snapshot()) == 0 {
+        if lacking(&self.local.store.snapshot()) == 0 {
             return Ok(());
         }
         // Few requests wait, so the future of the others stays small.
@@ -90,29 +162,29 @@ impl Service {
         caller: &Caller,
         lacking: &(dyn Fn(&Snapshot) -> u64 + Sync),
     ) -> Result<(), ServiceError> {
-        let Some(permit) = self.limits.session_permit(caller) else {
+        let Some(permit) = self.wait_permit(caller) else {
             let detail = "too many requests wait for writes from other nodes; try again";
             // A 429 would promise too much: other replicas may have stored a part of the request.
             caller.note_refusal(LimitKind::Waits);
             return Err(behind(detail.to_owned()));
         };
-        let deadline = Instant::now() + self.settings.token_wait;
-        let mut commits = self.store.changes();
+        let deadline = Instant::now() + self.token_wait;
+        let mut commits = self.local.store.changes();
         loop {
             commits.borrow_and_update();
-            let missing = lacking(&self.store.snapshot());
+            let missing = lacking(&self.local.store.snapshot());
             if missing == 0 {
-                self.limits.reset_backoff(caller);
+                self.reset_backoff(caller);
                 return Ok(());
             }
             let now = Instant::now();
             if now >= deadline {
                 return Err(behind(missing_writes(missing)));
             }
-            self.limits.request_sync(&*self.cluster, Some(caller));
+            self.request_sync(Some(caller));
             tokio::select! {
                 Ok(()) = commits.changed() => permit.pause().await,
-                () = self.closing.cancelled() => return Err(ServiceError::closing()),
+                () = self.local.closing.cancelled() => return Err(ServiceError::closing()),
                 () = sleep_until(deadline.min(now + SYNC_REQUEST_PERIOD)) => {}
             }
         }
@@ -188,14 +260,15 @@ impl Service {
     /// Returns true if this node's clock has not reached `time`, but that of a member may have.
     fn is_near_future(&self, time: Timestamp) -> bool {
         time > self
+            .local
             .store
             .clock()
-            .max(Timestamp::from_unix_ms(self.now_ms()))
+            .max(Timestamp::from_unix_ms(self.local.now_ms()))
             && time <= self.latest_member_time()
     }
 
     fn latest_member_time(&self) -> Timestamp {
-        Timestamp::from_unix_ms(self.now_ms() + self.settings.max_session_lead_ms)
+        Timestamp::from_unix_ms(self.local.now_ms() + self.max_session_lead_ms)
     }
 
     /// Orders the writes of a request that allows hints after those of `session`. A hint has no
@@ -217,7 +290,9 @@ impl Service {
             .grant()
             .is_none_or(|grant| grant.role() >= Role::Write);
         if is_writer && matches!(caller.scope(), Scope::All) {
-            self.store.observe(time.min(self.latest_member_time()));
+            self.local
+                .store
+                .observe(time.min(self.latest_member_time()));
             return Ok(());
         }
         // Hints are ordered by whole milliseconds.
@@ -238,8 +313,8 @@ impl Service {
         for ((partition, replica), seq) in writes.0 {
             token.insert(partition, Dot::new(replica, seq));
         }
-        if self.is_sharded() {
-            token.observe(self.store.clock());
+        if self.router.is_sharded() {
+            token.observe(self.local.store.clock());
         }
         match token.to_short_text() {
             Some(text) => Ok(text),
@@ -262,8 +337,63 @@ impl Service {
                 ))
             })?;
             // The token must survive the loss of as many disks as its writes do.
-            self.confirm_system_writes(caller, PartitionId::checkpoints());
+            confirm_system_writes(&self.local, caller, PartitionId::checkpoints());
             Ok(token.to_text())
         })
+    }
+}
+
+/// Limits how often this node asks its peers for new writes.
+#[derive(Default)]
+struct SyncThrottle {
+    last_request: Option<Instant>,
+    /// On a metered node: the last request and the backoff of each user, so that invented tokens
+    /// slow down nobody else. Clients without a limit share the entry of `None`.
+    backoffs: BTreeMap<Option<GrantId>, (Instant, Backoff)>,
+}
+
+impl SyncThrottle {
+    /// Returns true if the node may ask its peers for `user`, and notes that it does.
+    fn try_request(&mut self, user: Option<GrantId>, is_metered: bool, now: Instant) -> bool {
+        let is_early = self
+            .last_request
+            .is_some_and(|last| now < last + SYNC_REQUEST_PERIOD);
+        let own = self.backoffs.get(&user);
+        if is_early || own.is_some_and(|(last, backoff)| now < *last + backoff.delay()) {
+            return false;
+        }
+        self.last_request = Some(now);
+        if is_metered {
+            self.backoffs
+                .retain(|_, (last, _)| now < *last + BACKOFF_RESET_AFTER);
+            self.backoffs
+                .entry(user)
+                .and_modify(|(last, backoff)| {
+                    *last = now;
+                    backoff.next_delay();
+                })
+                .or_insert((
+                    now,
+                    Backoff::new(SYNC_REQUEST_PERIOD, MAX_METERED_SYNC_PERIOD),
+                ));
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_who_waits_in_vain_does_not_slow_down_the_others() {
+        let mut throttle = SyncThrottle::default();
+        let [ann, eve] = [1, 2].map(|id| Some(GrantId::User(id)));
+        let start = Instant::now();
+        let mut request =
+            |user, tick: u32| throttle.try_request(user, true, start + SYNC_REQUEST_PERIOD * tick);
+        assert_eq!((0..100).filter(|tick| request(eve, *tick)).count(), 7);
+        assert!(request(ann, 100));
+        assert!(request(None, 101));
     }
 }

@@ -287,7 +287,7 @@ impl Coordinator<'_> {
                 let service = self.service;
                 let began = Instant::now();
                 async move {
-                    let response = service.call(replica, call, service.call_timeout()).await;
+                    let response = service.call(replica, call, service.calls.timeout).await;
                     (response, began.elapsed())
                 }
             };

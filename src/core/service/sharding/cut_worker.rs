@@ -21,7 +21,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl CutRefresher for Service {
     fn is_closing(&self) -> bool {
-        self.closing.is_cancelled()
+        self.local.closing.is_cancelled()
     }
 
     fn refresh_all(&self) -> BoxFuture<'_, bool> {

@@ -91,7 +91,7 @@ impl Follower {
         };
         tokio::select! {
             () = unused => {}
-            () = service.closing.cancelled() => {}
+            () = service.local.closing.cancelled() => {}
             error = self.follow() => {
                 tracing::debug!(%error, "a live stream ends");
                 // The listeners find the broadcaster closed, and continue from their positions.
@@ -206,7 +206,7 @@ impl Follower {
             let writer = self.service.store.replica();
             let changes = range.call(partitions, start, PAGE);
             let call = EventsCall { changes, writer };
-            let within = self.service.call_timeout();
+            let within = self.service.calls.timeout;
             let (page, large) = self.service.call(replica, call, within).await?;
             // Only a partition that one snapshot has given in full is complete up to its vector.
             let is_whole = |id: &PartitionId| {

@@ -233,8 +233,8 @@ impl Forwarding<'_> {
         }
         let writes = Cbor(try_map(writes, EncodedWrite::new)?);
         let call = WriteCall { options, writes };
-        let within = service.call_timeout();
-        let Cbor(response) = service.call_member(store, call, within).await?;
+        let within = service.calls.timeout;
+        let Cbor(response) = service.calls.call_member(store, call, within).await?;
         let features = &service.features;
         response
             .convert(

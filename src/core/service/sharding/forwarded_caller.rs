@@ -18,8 +18,8 @@ impl Service {
         };
         Origin {
             grant: grant.map(|grant| (grant.id(), draft(grant))),
-            now_ms: self.clock.unix_ms(),
-            region: self.settings.region.as_deref().map(str::to_owned),
+            now_ms: self.local.clock.unix_ms(),
+            region: self.region.as_deref().map(str::to_owned),
             address: (grant.is_none() || caller.is_public()).then(|| caller.source.client.ip()),
         }
     }

@@ -105,7 +105,7 @@ impl Coordinator<'_> {
         call: MessagesCall,
     ) -> Result<(Vec<ChangeItem>, Option<MessagesCall>), ServiceError> {
         let partition = Topic::new(&*call.topic)?.partition();
-        let within = self.service.call_timeout();
+        let within = self.service.calls.timeout;
         let mut error = self.router.no_replica(partition);
         for replica in self.router.candidates(partition) {
             let response = match self.service.call(replica, call.clone(), within).await {

@@ -43,8 +43,8 @@ impl Coordinator<'_> {
         if lacking() == 0 {
             return Ok(());
         }
-        let deadline = Instant::now() + self.service.settings.token_wait;
-        let permit = self.service.limits.session_permit(caller);
+        let deadline = Instant::now() + self.service.sessions.token_wait;
+        let permit = self.service.sessions.wait_permit(caller);
         let Some(permit) = permit else {
             caller.note_refusal(LimitKind::Waits);
             return Err(lacking());
@@ -63,14 +63,12 @@ impl Coordinator<'_> {
                 if Instant::now() >= deadline {
                     return Err(missing);
                 }
-                self.service
-                    .limits
-                    .request_sync(&*self.service.cluster, Some(caller));
+                self.service.sessions.request_sync(Some(caller));
                 tokio::select! {
                     biased;
                     () = sleep_until(next_refresh) => break,
                     Ok(()) = commits.changed() => permit.pause().await,
-                    () = self.service.closing.cancelled() => return Err(missing),
+                    () = self.service.local.closing.cancelled() => return Err(missing),
                 }
             }
         }
@@ -91,7 +89,7 @@ impl Coordinator<'_> {
                 return Err(self.router.no_replica(partition));
             }
             if let Some(partition) = stale.lagging.iter().next()
-                && began.elapsed() >= self.service.settings.token_wait
+                && began.elapsed() >= self.service.sessions.token_wait
             {
                 return Err(ServiceError::Unavailable(format!(
                     "the replicas of partition {partition} lack writes that this node has seen; \
@@ -99,7 +97,7 @@ impl Coordinator<'_> {
                 )));
             }
             let pause = sleep_until(Instant::now() + REFRESH_PERIOD);
-            self.service.unless_closing(pause).await?;
+            self.service.local.unless_closing(pause).await?;
             stale = self.refresh(stale.lagging.union(stale.unreachable)).await;
         }
         Ok(())

@@ -28,6 +28,7 @@ use crate::{
     calls::Routes,
     cbor::{self, Cbor},
     run_all,
+    write::concern::writes_to_confirm,
     write::{EncodedReply, EncodedWrite, Full, try_map},
 };
 
@@ -194,14 +195,14 @@ impl WriteOptions {
         if service.store.disk_fault() == Some(Condition::DiskFailed) {
             return Err(ServiceError::NotReplica("its disk fails".to_owned()));
         }
-        let writing = service.begin_writing();
+        let writing = service.local.begin_writing();
         let _writing = writing.map_err(|error| ServiceError::NotReplica(error.to_string()))?;
         let counts = &service.router.counts;
         counts.forwarded_writes.inc_by(writes.len() as u64);
         let writes = service.prepare_forwarded(&caller, writes).await?;
         let mut context = service.context(&caller)?;
-        let prefixes = service.quota_prefixes(&caller, writes.iter())?;
-        context.request.quotas = service.request_quotas(prefixes).await?;
+        let prefixes = service.quotas.quota_prefixes(&caller, writes.iter())?;
+        context.request.quotas = service.quotas.request_quotas(prefixes).await?;
         context.request.now_ms = self.origin.now_ms;
         context.request.region = self.origin.region.as_deref().map(Arc::from);
         let mut remote = None;
@@ -223,7 +224,8 @@ impl WriteOptions {
             .commit_forwarded(&caller, writes, context, remote)
             .await?;
         if self.is_tracked {
-            response.vectors = service.writes_to_confirm(&service.store.snapshot(), partitions);
+            response.vectors =
+                writes_to_confirm(&service.local, &service.store.snapshot(), partitions);
         }
         Ok(response)
     }
@@ -269,13 +271,13 @@ impl Service {
     ) -> Result<Vec<Write>, ServiceError> {
         let lacking =
             |snapshot: &Snapshot| writes.iter().map(|write| write.lacking(snapshot)).sum();
-        let _not_here = self.wait_until(caller, lacking).await;
+        let _not_here = self.sessions.wait_until(caller, lacking).await;
         let writes: Vec<_> = writes.into_iter().map(Ok).collect();
         self.prepare_fenced(caller, &writes).await?;
         let mut writes: Vec<Write> = writes.into_iter().flatten().collect();
         let mut own_by_entity = BTreeMap::new();
         for write in &mut writes {
-            self.renew_message_id(write)?;
+            self.posts.renew_message_id(write)?;
         }
         for write in writes.iter_mut().flat_map(Write::parts_mut) {
             if let Command::Offline(command) = &mut write.command {
@@ -285,7 +287,7 @@ impl Service {
                     command.own = Arc::clone(own.or_insert_with(|| Arc::clone(&command.own)));
                 } else {
                     // The node with the hint may not have heard of the revocation yet.
-                    self.require_active_token(caller)?;
+                    self.tokens.require_active(caller)?;
                 }
                 // The horizon of the coordinator may be older.
                 let forgotten = Rank::at(self.checkpoints.horizon()?.time);

@@ -65,7 +65,12 @@ impl Coordinator<'_> {
             origin: self.service.origin(caller),
             needs: needs.within(partitions),
         };
-        for (store, partitions) in self.service.call_replicas(unknown, call).await? {
+        for (store, partitions) in self
+            .service
+            .calls
+            .call_replicas(self.service, unknown, call)
+            .await?
+        {
             for (partition, vector) in needs.within(partitions).0 {
                 let dots = vector.iter().map(|(replica, seq)| Dot::new(replica, seq));
                 self.router.known.record_write(store, partition, dots);
@@ -162,6 +167,7 @@ pub(crate) async fn wait_for_required(
 ) -> Result<(), ServiceError> {
     service.store.snapshot().require(partitions)?;
     service
+        .sessions
         .wait_until(caller, |snapshot| needs.lacking(snapshot))
         .await
 }

@@ -83,7 +83,9 @@ impl Handler<VectorsCall> for Service {
             if !call.waits || !response.changed.is_empty() || !response.absent.is_empty() {
                 return Ok(response);
             }
-            let changed = self.unless_closing(timeout_at(deadline, commits.changed()));
+            let changed = self
+                .local
+                .unless_closing(timeout_at(deadline, commits.changed()));
             if !matches!(changed.await?, Ok(Ok(()))) {
                 return Ok(response);
             }

@@ -4,7 +4,7 @@
 //! 2. **Wait for the session,** so that it follows the earlier writes of its client.
 //! 3. **Run it here, or forward it** to a replica of its partition.
 //! 4. **Commit** it.
-//! 5. **Confirm** it. The protocol calls [`Service::confirm`] for that, before it responds.
+//! 5. **Confirm** it. The protocol calls [`crate::Confirmations::confirm`] before it responds.
 //!
 //! [`Service::begin_writes`] does the first two, and [`PendingWrites::commit`] the next two.
 
@@ -59,10 +59,10 @@ impl Service {
         mut writes: WriteList,
     ) -> Result<PendingWrites<'a>, ServiceError> {
         caller.require(Role::Add)?;
-        let permit = self.begin_writing()?;
+        let permit = self.local.begin_writing()?;
         authorize(&mut writes, caller);
         for write in writes.iter_mut().flatten() {
-            self.stamp_author(caller, write);
+            self.posts.stamp_author(caller, write);
         }
         let destination = self
             .wait_for_session(caller, session, partitions(&writes))
@@ -71,7 +71,7 @@ impl Service {
         if let Destination::Local = destination {
             self.prepare_fenced(caller, &writes).await?;
             for write in writes.iter_mut().flatten() {
-                self.renew_message_id(write)?;
+                self.posts.renew_message_id(write)?;
             }
         }
         Ok(PendingWrites {
@@ -89,23 +89,25 @@ impl Service {
         partitions: PartitionSet,
     ) -> Result<Destination, ServiceError> {
         if self.is_sharded() {
-            Box::pin(self.reach_session_time(caller, session)).await?;
+            Box::pin(self.sessions.reach_session_time(caller, session)).await?;
             let required =
                 Box::pin(Coordinator::new(self).required_writes(caller, session, partitions))
                     .await?;
             return Ok(Destination::Forward(required));
         }
-        self.wait_for_writes(caller, session, partitions).await?;
+        self.sessions
+            .wait_for_writes(caller, session, partitions)
+            .await?;
         Ok(Destination::Local)
     }
 
     /// Returns what the writer thread must know of a request.
     pub(crate) fn context(&self, caller: &Caller) -> Result<CommitContext, ServiceError> {
-        let now_ms = self.clock.unix_ms();
+        let now_ms = self.local.clock.unix_ms();
         let request = RequestContext {
             now_ms,
             uncertainty: self.store.confirmed_clock().uncertainty(now_ms),
-            region: self.settings.region.clone(),
+            region: self.region.clone(),
             idempotency: self.idempotency.clone(),
             grant: caller.grant().cloned(),
             quotas: None,
@@ -162,19 +164,23 @@ impl<'a> PendingWrites<'a> {
                     .map(Err)
                     .collect());
             }
-            service.check_concern(caller)?;
+            service.confirmations.check_concern(caller)?;
             let audit_entries = begin_audit(caller, &writes);
             let mut result = match &self.destination {
                 Destination::Local => {
                     if self.quotas.is_none() {
-                        let prefixes = service.quota_prefixes(caller, writes.iter().flatten())?;
-                        self.quotas = service.request_quotas(prefixes).await?;
+                        let prefixes = service
+                            .quotas
+                            .quota_prefixes(caller, writes.iter().flatten())?;
+                        self.quotas = service.quotas.request_quotas(prefixes).await?;
                     }
                     let quotas = self.quotas.as_ref();
                     commit_in_turns(service, caller, writes, quotas, self.shared_commits).await?
                 }
                 Destination::Forward(required) => {
-                    service.refuse_unconfirmable(caller, &mut writes);
+                    service
+                        .confirmations
+                        .refuse_unconfirmable(caller, &mut writes);
                     let outcomes = service
                         .forward(caller, required, writes, self.replica_commits)
                         .await;

@@ -15,7 +15,7 @@ mod replicas;
 mod tracker;
 mod wait;
 
-pub(crate) use confirm::ConfirmCall;
-pub(crate) use confirmations::Confirmations;
+pub(crate) use confirm::{ConfirmCall, confirm_system_writes, writes_to_confirm};
+pub use confirmations::Confirmations;
 pub(crate) use relayed::ConfirmOnHubsCall;
 pub use tracker::WriteTracker;

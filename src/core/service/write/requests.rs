@@ -53,7 +53,10 @@ impl Service {
                 );
             }
             self.store_hints(caller, hints, &mut replies).await;
-            Ok((replies, self.token_after(caller, session, written).await?))
+            Ok((
+                replies,
+                self.sessions.token_after(caller, session, written).await?,
+            ))
         })
     }
 

@@ -178,7 +178,12 @@ async fn stream(
             }
             Ok(None) => {
                 let (summary, token) = contacts.end_import(import).await;
-                let error = contacts.confirm(caller).await.and(token.clone()).err();
+                let error = contacts
+                    .confirmations
+                    .confirm(caller)
+                    .await
+                    .and(token.clone())
+                    .err();
                 break ImportLine::End {
                     summary,
                     token: token.ok(),

@@ -51,7 +51,8 @@ impl Contacts {
         let import = self.find_import(caller, &session, id).await?;
         let audited = caller.begin(Role::Write, "contacts undo import");
         // An earlier attempt may have made some of the writes.
-        self.confirm_later(caller, PartitionSet::USER)?;
+        self.confirmations
+            .confirm_later(caller, PartitionSet::USER)?;
         let mut report = ImportUndoReport::default();
         let mut written = Writes::default();
         let mut after = String::new();
@@ -77,7 +78,10 @@ impl Contacts {
             }
         }
         audited.end_with(true);
-        Ok((report, self.token_after(caller, session, written).await?))
+        Ok((
+            report,
+            self.sessions.token_after(caller, session, written).await?,
+        ))
     }
 
     async fn find_import(

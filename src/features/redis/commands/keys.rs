@@ -312,7 +312,7 @@ impl Client {
             return Err(NO_FLUSH);
         }
         Box::pin(flush_keys(&self.service, self.caller()?)).await?;
-        self.service.confirm(self.caller()?).await?;
+        self.service.confirmations.confirm(self.caller()?).await?;
         Ok(Reply::OK)
     }
 }

@@ -55,7 +55,7 @@ impl Client {
         let glob = Glob::new(pattern);
         let includes = move |key: &str| glob.matches(key.as_bytes());
         let page = key_names(reader, KEY_COLLECTIONS[collection], request, includes);
-        let page = self.service.unless_closing(page).await??;
+        let page = self.service.local.unless_closing(page).await??;
         let next = match page.next {
             Some(last) => Some((collection, Some(last))),
             None => next_collection(collection),
@@ -153,7 +153,7 @@ impl Client {
         let members = reader.members(set, after, limit, |member| {
             Ok(member.bytes.clone().unwrap_or_default())
         });
-        Ok(self.service.unless_closing(members).await??)
+        Ok(self.service.local.unless_closing(members).await??)
     }
 
     /// Reads a cursor and the options after it.

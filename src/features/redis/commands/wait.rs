@@ -31,6 +31,7 @@ impl Client {
         let required = usize::try_from(replicas).unwrap_or(0).saturating_add(1);
         let stores = self
             .service
+            .confirmations
             .wait_for_stores(&self.tracker, required, within);
         Ok(Reply::count(stores.await?.saturating_sub(1)))
     }

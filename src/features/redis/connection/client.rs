@@ -78,7 +78,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(service: Arc<RedisService>, address: SocketAddr, id: u64) -> Self {
         Self {
-            tracker: WriteTracker::new(service.default_write_concern()),
+            tracker: WriteTracker::new(service.confirmations.default_write_concern()),
             service,
             id,
             address,
@@ -101,7 +101,7 @@ impl Client {
             self.has_ended |= self
                 .caller
                 .as_ref()
-                .is_some_and(|caller| self.service.has_blocked(caller));
+                .is_some_and(|caller| self.service.tokens.has_blocked(caller));
             self.admit(None);
         }
     }

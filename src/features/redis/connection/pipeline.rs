@@ -265,7 +265,7 @@ async fn confirm(
     results: &mut Results,
     are_reads: &[bool],
 ) {
-    if let Err(error) = service.confirm(caller).await {
+    if let Err(error) = service.confirmations.confirm(caller).await {
         for (result, is_read) in results.iter_mut().zip(are_reads) {
             if !is_read && result.is_ok() {
                 *result = Err(error.clone());

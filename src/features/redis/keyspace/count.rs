@@ -45,7 +45,9 @@ impl Handler<CountKeys> for Service {
             .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
         let now_ms = self.now_ms();
-        let expired = self.long_read(move || count_expired(&snapshot, now_ms, partitions));
+        let expired = self
+            .local
+            .long_read(move || count_expired(&snapshot, now_ms, partitions));
         Ok(stored.saturating_sub(expired.await?))
     }
 }
@@ -122,6 +124,11 @@ pub(crate) async fn count_keys(
         return Ok(None);
     }
     service.require_on_owners(FeatureName::Redis)?;
-    let counts = Box::pin(service.call_for_partitions(PartitionSet::USER, CountKeys)).await?;
+    let counts = Box::pin(service.calls.call_for_partitions(
+        service,
+        PartitionSet::USER,
+        CountKeys,
+    ))
+    .await?;
     Ok(Some(counts.into_iter().sum()))
 }

@@ -78,7 +78,7 @@ async fn list_items(
             _ => Some(id.key().as_bytes().to_vec()),
         })
     });
-    service.unless_closing(page).await?
+    service.local.unless_closing(page).await?
 }
 
 async fn delete_items(

@@ -38,7 +38,9 @@ pub(crate) fn publish(client: &Client, arguments: &[Bytes]) -> Result<Plan, Redi
     } else {
         &client.name
     };
-    let write = service.publish(channel(name)?, author.to_owned(), &arguments[2])?;
+    let write = service
+        .posts
+        .publish(channel(name)?, author.to_owned(), &arguments[2])?;
     let receivers = service.subscribers.receivers(name);
     Ok(Plan::from_write(write, Reply::count(receivers)))
 }

@@ -165,11 +165,13 @@ impl Subscribers {
                 .iter()
                 .any(|member| member.alive && member.name == name)
         };
-        let mut members = service.member_entries().await?;
+        let mut members = service.local.member_entries().await?;
         members.retain(|store, member| *store != ours && is_alive(&member.name));
-        let calls = members
-            .keys()
-            .map(|store| service.call_member(*store, call.clone(), CALL_TIMEOUT));
+        let calls = members.keys().map(|store| {
+            service
+                .calls
+                .call_member(*store, call.clone(), CALL_TIMEOUT)
+        });
         let mut counts = call.read(self);
         for (subject, count) in join_all(calls).await.into_iter().flatten().flatten() {
             *counts.entry(subject).or_default() += count;

@@ -23,7 +23,7 @@ async fn next_round(hub: &TestNode) -> Value {
 
 async fn until_listed(hub: &TestNode, name: &str) {
     eventually("the node is on the member list", async || {
-        let members = hub.service().member_entries().await.ok()?;
+        let members = hub.service().local.member_entries().await.ok()?;
         members.into_values().find(|member| member.name == name)
     })
     .await;
@@ -99,7 +99,7 @@ async fn a_leaf_that_was_off_connects_after_a_rotation_and_an_unrelated_secret_g
         secret: invitation.secret,
         name: "thief".to_owned(),
     };
-    let registry = hub.service().registry();
+    let registry = hub.service().local.registry();
     let response = registry
         .join(KeyPair::random().public(), &request, SystemClock.unix_ms())
         .await;

@@ -7,6 +7,7 @@ use crate::{
     Caller, Command, Service, ServiceError, Session, Write, Writes,
     admin::metadata::command::{fence, invalid},
     fencing::holders::record_holder,
+    write::concern::confirm_system_writes,
 };
 
 impl Service {
@@ -24,21 +25,23 @@ impl Service {
             let write = Write::new(id, Command::LoadMetadata(Box::new(item.data)));
             return Ok(self.write(caller, session, write).await?.1);
         }
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         // Every node has the fences, so this write goes to no replica.
         let Metadata::Holder(token) = item.data else {
             return Err(invalid());
         };
         let holder = fence(id.key(), token)?;
-        let _writing = self.begin_writing()?;
-        self.check_concern(caller)?;
+        let _writing = self.local.begin_writing()?;
+        self.confirmations.check_concern(caller)?;
         let audited = caller.begin(Role::Admin, "load metadata").with_entity(&id);
         audited.record(
             self.store
                 .write_batch(move |batch| record_holder(&holder, batch))
                 .await?,
         )?;
-        self.confirm_system_writes(caller, id.partition());
-        self.token_after(caller, session, Writes::default()).await
+        confirm_system_writes(&self.local, caller, id.partition());
+        self.sessions
+            .token_after(caller, session, Writes::default())
+            .await
     }
 }

@@ -27,8 +27,8 @@ impl Service {
             _ => return Err(ServiceError::invalid("body", "give one of prefix and user")),
         };
         // A node that lacks the data would report that nothing is left.
-        self.require_cluster()?;
-        self.wait_until_caught_up().await?;
+        self.local.require_cluster()?;
+        self.local.wait_until_caught_up().await?;
         let mut written = Writes::default();
         let mut deleted = 0;
         for range in &ranges {
@@ -46,7 +46,10 @@ impl Service {
             prefixes: Vec::from_iter(prefixes),
             deleted,
         };
-        Ok((report, self.token_after(caller, session, written).await?))
+        Ok((
+            report,
+            self.sessions.token_after(caller, session, written).await?,
+        ))
     }
 
     fn ranges_of_prefix(&self, text: &str) -> Result<Vec<Limit>, ServiceError> {
@@ -73,7 +76,7 @@ impl Service {
         let refusal = |reason: &str| {
             ServiceError::invalid("user", format!("{reason}; purge each prefix instead"))
         };
-        if let Some(token) = self.tokens_named(user).await?.first() {
+        if let Some(token) = self.user_rules.tokens_named(user).await?.first() {
             let limits = token.scope().limits(Role::Add).into_iter().flatten();
             let prefixes: BTreeSet<_> = limits.map(|limit| &limit.prefix).collect();
             return Err(refusal(&format!(
@@ -118,7 +121,7 @@ impl Service {
                     .then(|| cbor::to_vec(id))
                     .transpose()
             });
-            let page = self.unless_closing(page).await??;
+            let page = self.local.unless_closing(page).await??;
             let mut writes = Vec::new();
             for item in &page.items {
                 writes.push(Write::new(cbor::decode(item)?, Command::Purge));

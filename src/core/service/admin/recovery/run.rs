@@ -1,6 +1,6 @@
 //! Runs a recovery: reads the backup in chunks, plans each on a snapshot, and commits its writes.
 
-use std::{fs::File, io::BufReader, time::Duration};
+use std::{fs::File, io::BufReader};
 
 use grapevine_api::{
     MAX_RECOVERY_KEYS, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
@@ -14,10 +14,7 @@ use grapevine_store::{
     bundle::{BundleFile, Selection},
     run_blocking,
 };
-use tokio::{
-    sync::{SemaphorePermit, mpsc},
-    time::{Instant, sleep},
-};
+use tokio::sync::{SemaphorePermit, mpsc};
 
 use super::{plan, topic_cutoffs::TopicCutoffs};
 use crate::{
@@ -27,10 +24,6 @@ use crate::{
 
 /// The number of rows that the search for outdated copies first fetches from other nodes.
 const COPIES_READ_AHEAD: usize = 500;
-/// The maximum wait for a node that has just started to catch up.
-const MAX_CATCH_UP_WAIT: Duration = Duration::from_secs(30);
-/// The pause between two checks whether the node has caught up.
-const CATCH_UP_CHECK_PERIOD: Duration = Duration::from_millis(50);
 
 /// The permission to run a recovery. Until it is dropped, other recoveries and imports of bundles
 /// are refused.
@@ -52,15 +45,16 @@ impl Service {
         caller: &'a Caller,
         options: RecoveryOptions,
     ) -> Result<Recovery<'a>, ServiceError> {
-        self.require_hub_admin(caller)?;
+        self.local.require_hub_admin(caller)?;
         let filter = RecoveryFilter::new(&options.collections, &options.prefix);
         let filter =
             filter.map_err(|error| ServiceError::malformed("collection", error.to_string()))?;
         if !options.dry_run {
             // An earlier attempt may have recovered what is now unchanged.
-            self.confirm_later(caller, PartitionSet::USER)?;
+            self.confirmations
+                .confirm_later(caller, PartitionSet::USER)?;
         }
-        let Ok(permit) = self.limits.bundle_imports.try_acquire() else {
+        let Ok(permit) = self.bundles.imports.try_acquire() else {
             let detail = "another backup or bundle is being read; try again later";
             return Err(ServiceError::Unavailable(detail.to_owned()));
         };
@@ -95,12 +89,12 @@ impl Recovery<'_> {
         let service = self.service;
         let caller = self.caller;
         // Data that is still on its way would look missing, and a counter would count it twice.
-        service.wait_until_caught_up().await?;
+        service.local.wait_until_caught_up().await?;
         service.read(caller, &session).await?;
         let (sender, mut chunks) = mpsc::channel(1);
         let filter = self.filter.clone();
-        let mut keys = service.file_keys();
-        keys.secrets = service.keyring.secrets().backup_keys();
+        let mut keys = service.bundles.file_keys();
+        keys.secrets = service.local.keyring.secrets().backup_keys();
         keys.needs_seal &= !self.options.foreign;
         let reading = run_blocking(move || {
             let send = |chunk| sender.blocking_send(chunk).map_err(ServiceError::internal);
@@ -111,10 +105,11 @@ impl Recovery<'_> {
         let mut written = Writes::default();
         while let Some(chunk) = chunks.recv().await {
             let reader = service.read(caller, &session).await?;
-            let retention = service.settings.retention;
+            let retention = service.posts.max_retention;
             let features = service.features.clone();
             let overwrite = self.options.overwrite;
             let planned = service
+                .local
                 .long_read(move || plan_chunk(&reader, &features, chunk, retention, overwrite));
             self.commit(planned.await?, &session, &mut written, &mut report)
                 .await?;
@@ -125,7 +120,13 @@ impl Recovery<'_> {
                 service.update_copies(caller, collection).await?;
             }
         }
-        Ok((report, service.token_after(caller, session, written).await?))
+        Ok((
+            report,
+            service
+                .sessions
+                .token_after(caller, session, written)
+                .await?,
+        ))
     }
 
     /// Makes the planned writes, and adds all outcomes to `report`.
@@ -168,20 +169,6 @@ impl Recovery<'_> {
 }
 
 impl Service {
-    /// Waits, for a limited time, until a node that has just started has the data of the others.
-    pub(crate) async fn wait_until_caught_up(&self) -> Result<(), ServiceError> {
-        let deadline = Instant::now() + MAX_CATCH_UP_WAIT;
-        while let Some(reason) = self.cluster.catching_up() {
-            if Instant::now() >= deadline {
-                let detail = format!("this node is catching up: {reason}; try again later");
-                return Err(ServiceError::Unavailable(detail));
-            }
-            let pause = sleep(CATCH_UP_CHECK_PERIOD);
-            self.unless_closing(pause).await?;
-        }
-        Ok(())
-    }
-
     /// Updates the copies that the entities of a feature keep of other entities: see
     /// [`FeatureCollection::outdated_copies`](crate::FeatureCollection::outdated_copies).
     pub async fn update_copies(
@@ -193,7 +180,7 @@ impl Service {
             return Ok(());
         };
         let data = self.view()?;
-        let writes = self.long_read(move || {
+        let writes = self.local.long_read(move || {
             let outdated = || rules.outdated_copies(&data);
             data.read_ahead(COPIES_READ_AHEAD, outdated)?
                 .unwrap_or_else(outdated)

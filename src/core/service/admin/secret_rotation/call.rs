@@ -7,7 +7,7 @@ use grapevine_secret::{RotationState, Secret, SecretFile, SecretFileError, Secre
 use grapevine_store::run_blocking;
 use serde::{Deserialize, Serialize};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError};
+use crate::{Call, Handler, SecretRotation, ServiceCall, ServiceError};
 
 /// Asks a hub for its [`HubReport`], possibly after a round. A hub skips the round unless it is in
 /// the `expected` state, because the call may be late, or another admin may have been faster.
@@ -66,7 +66,7 @@ impl Call for RotationCall {
 
 impl ServiceCall for RotationCall {}
 
-impl Handler<RotationCall> for Service {
+impl Handler<RotationCall> for SecretRotation {
     async fn handle(&self, call: RotationCall) -> Result<HubReport, ServiceError> {
         let conflict = |detail: &str| ServiceError::conflict(None, detail.to_owned());
         let Some(file) = self.secret_file.clone() else {
@@ -84,8 +84,12 @@ impl Handler<RotationCall> for Service {
                 "its file has two secrets from a change by hand; complete that change first",
             ));
         };
-        let members = self.cluster.known_members().await.into_iter();
-        let mut hubs = self.registry().joining_hubs(self.now_ms()).await?;
+        let members = self.local.cluster.known_members().await.into_iter();
+        let mut hubs = self
+            .local
+            .registry()
+            .joining_hubs(self.local.now_ms())
+            .await?;
         hubs.extend(members.filter(|member| !member.leaf).map(|hub| hub.name));
         Ok(HubReport { state, hubs })
     }
@@ -99,9 +103,9 @@ impl Call for NewSecretCall {
 
 impl ServiceCall for NewSecretCall {}
 
-impl Handler<NewSecretCall> for Service {
+impl Handler<NewSecretCall> for SecretRotation {
     async fn handle(&self, call: NewSecretCall) -> Result<Option<String>, ServiceError> {
-        let secrets = self.keyring.secrets();
+        let secrets = self.local.keyring.secrets();
         Ok(secrets
             .new_secret(&call.0)
             .map(|secret| secret.reveal().to_string()))

@@ -1,11 +1,11 @@
 //! Runs one round on all hubs.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use grapevine_api::{RotationBlocker, RotationBody, RotationProgress};
 use grapevine_model::Role;
-use grapevine_secret::{Rotation, RotationState, Secret, SecretProof};
+use grapevine_secret::{Rotation, RotationState, Secret, SecretFile, SecretProof};
 use grapevine_util::future::BoxFuture;
 use uuid::Uuid;
 
@@ -13,25 +13,44 @@ use super::{
     call::{HubReport, NewSecretCall, RotationCall},
     plan::{accepts, completed_rounds, current_rotation},
 };
-use crate::{CallError, Caller, Service, ServiceError};
+use crate::{CallError, Caller, Calls, LocalNode, ServiceError};
 
 /// The time that a hub has for one call. A request makes up to three calls to each hub.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Service {
+/// Changes the cluster secret: on this hub, and by calls on all others.
+pub struct SecretRotation {
+    pub(super) local: Arc<LocalNode>,
+    calls: Arc<Calls>,
+    pub(super) secret_file: Option<Arc<SecretFile>>,
+}
+
+impl SecretRotation {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        calls: Arc<Calls>,
+        secret_file: Option<Arc<SecretFile>>,
+    ) -> Self {
+        Self {
+            local,
+            calls,
+            secret_file,
+        }
+    }
+
     /// Runs the next round of the change of the cluster secret, or begins a change.
-    pub async fn rotate_secret(
+    pub async fn advance(
         &self,
         caller: &Caller,
         body: &RotationBody,
     ) -> Result<RotationProgress, ServiceError> {
-        self.require_hub_admin(caller)?;
-        if self.keyring.secrets().is_empty() {
+        self.local.require_hub_admin(caller)?;
+        if self.local.keyring.secrets().is_empty() {
             let detail = "this cluster has no secret; create one with `grapevine secret new`";
             return Err(ServiceError::conflict(None, detail.to_owned()));
         }
         // Such a node does not know all hubs.
-        if let Some(reason) = self.cluster.unmet() {
+        if let Some(reason) = self.local.cluster.unmet() {
             return Err(ServiceError::Unavailable(reason));
         }
         let mut hubs = Hubs::ask(self).await?;
@@ -52,7 +71,7 @@ impl Service {
 
 /// The hubs as one request sees them, by the ids of their stores.
 struct Hubs<'a> {
-    service: &'a Service,
+    coordinator: &'a SecretRotation,
     names: BTreeMap<Uuid, String>,
     states: BTreeMap<Uuid, RotationState>,
     /// The reasons to wait, by the names of the hubs.
@@ -60,22 +79,22 @@ struct Hubs<'a> {
 }
 
 impl<'a> Hubs<'a> {
-    async fn ask(service: &'a Service) -> Result<Self, ServiceError> {
-        let members = service.member_entries().await?.into_iter();
+    async fn ask(coordinator: &'a SecretRotation) -> Result<Self, ServiceError> {
+        let members = coordinator.local.member_entries().await?.into_iter();
         let mut names: BTreeMap<_, _> = members
             .filter(|(_, member)| !member.metered)
             .map(|(store, member)| (store, member.name))
             .collect();
         names.insert(
-            service.store.identity().store_id,
-            service.cluster.node().name,
+            coordinator.local.store.identity().store_id,
+            coordinator.local.cluster.node().name,
         );
         let calls = names
             .keys()
             .map(|store| (*store, RotationCall::Report))
             .collect();
         let mut hubs = Self {
-            service,
+            coordinator,
             names,
             states: BTreeMap::new(),
             blockers: BTreeMap::new(),
@@ -90,11 +109,18 @@ impl<'a> Hubs<'a> {
         calls: Vec<(Uuid, RotationCall)>,
     ) -> BoxFuture<'_, Result<(), ServiceError>> {
         Box::pin(async move {
-            let service = self.service;
+            let coordinator = self.coordinator;
             let mut responses = Vec::new();
             for (store, call) in calls {
-                responses
-                    .push(async move { (store, service.call(store, call, CALL_TIMEOUT).await) });
+                responses.push(async move {
+                    (
+                        store,
+                        coordinator
+                            .calls
+                            .call(coordinator, store, call, CALL_TIMEOUT)
+                            .await,
+                    )
+                });
             }
             let mut refusals = Vec::new();
             for (store, response) in join_all(responses).await {
@@ -144,7 +170,13 @@ impl<'a> Hubs<'a> {
         }
         Some(RotationProgress {
             old: Some(old.to_owned()),
-            new: self.service.keyring.fingerprints().into_iter().next(),
+            new: self
+                .coordinator
+                .local
+                .keyring
+                .fingerprints()
+                .into_iter()
+                .next(),
             completed_rounds: RotationProgress::ROUNDS,
             hubs: self.names.values().cloned().collect(),
             blocked_by: Vec::new(),
@@ -159,8 +191,11 @@ impl<'a> Hubs<'a> {
             .map(|store| (*store, RotationCall::TestWrite))
             .collect();
         self.send(calls).await?;
-        let secrets = self.service.keyring.secrets();
-        let old = match self.states.get(&self.service.store.identity().store_id) {
+        let secrets = self.coordinator.local.keyring.secrets();
+        let old = match self
+            .states
+            .get(&self.coordinator.local.store.identity().store_id)
+        {
             Some(RotationState::Idle(old)) if self.states == before => secrets.find(*old),
             _ => None,
         };
@@ -192,7 +227,7 @@ impl<'a> Hubs<'a> {
             let calls = self.calls(rotation, |expected| RotationCall::NextRound { expected });
             return self.send(calls).await;
         }
-        let secrets = self.service.keyring.secrets();
+        let secrets = self.coordinator.local.keyring.secrets();
         let Some(proof) = secrets.find(rotation.old).map(SecretProof::new) else {
             let detail = "this hub does not have the old secret; ask another hub";
             return Err(ServiceError::Unavailable(detail.to_owned()));
@@ -213,7 +248,12 @@ impl<'a> Hubs<'a> {
             .iter()
             .find(|(_, state)| matches!(completed_rounds(**state, rotation), Some(1 | 2)))?;
         let call = NewSecretCall(proof.clone());
-        let text = self.service.call(*store, call, CALL_TIMEOUT).await.ok()??;
+        let text = self
+            .coordinator
+            .calls
+            .call(self.coordinator, *store, call, CALL_TIMEOUT)
+            .await
+            .ok()??;
         Secret::parse(&text)
             .ok()
             .filter(|new| new.fingerprint() == rotation.new)

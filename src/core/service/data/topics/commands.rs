@@ -29,7 +29,7 @@ const MAX_DELETIONS_PER_COMMIT: usize = 1_000;
 /// A change of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum TopicCommand {
-    /// Posts a message: see [`post_message`](crate::Service::post_message).
+    /// Posts a message: see [`post_message`](crate::Posts::post_message).
     Post {
         /// The content.
         draft: MessageDraft,
@@ -43,7 +43,7 @@ pub enum TopicCommand {
     Delete,
     /// Sets how many messages the topic keeps, and for how long.
     SetRetention {
-        /// The new limits: see [`check_retention`](crate::Service::check_retention).
+        /// The new limits: see [`check_retention`](crate::Posts::check_retention).
         retention: Retention,
         /// True if the stored number of messages stays.
         keeps_count: bool,

@@ -139,7 +139,7 @@ impl FeedTask {
             features: service.features.clone(),
             signer: service.signer.clone(),
             reached: service.store.snapshot().state().clone(),
-            clock: service.clock.clone(),
+            clock: service.local.clock.clone(),
             positions: Arc::clone(service.checkpoints.positions()),
             unsent: Vec::new(),
             unsent_bytes: 0,

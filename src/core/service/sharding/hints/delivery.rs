@@ -124,7 +124,7 @@ async fn deliver(
             continue;
         };
         let caller = service.forwarded_caller(&write.origin);
-        if let Err(error) = service.require_active_token(&caller) {
+        if let Err(error) = service.tokens.require_active(&caller) {
             results.push((id, Err(error).into()));
             continue;
         }

@@ -32,8 +32,8 @@ pub fn rebalance<'a>(
     body: &'a RebalanceBody,
 ) -> BoxFuture<'a, Result<RebalancePlan, ServiceError>> {
     Box::pin(async move {
-        service.require_hub_admin(caller)?;
-        service.require_cluster()?;
+        service.local.require_hub_admin(caller)?;
+        service.local.require_cluster()?;
         let audited = (!body.dry_run).then(|| caller.begin(Role::Admin, "cluster rebalance"));
         let plan = match &body.replace {
             Some(_) if body.replication_factor.is_some() || !body.accept_loss.is_empty() => {
@@ -62,8 +62,8 @@ pub fn leave_cluster<'a>(
 ) -> BoxFuture<'a, Result<(), ServiceError>> {
     Box::pin(async move {
         caller.require(Role::Admin)?;
-        service.require_cluster()?;
-        service.check_clock()?;
+        service.local.require_cluster()?;
+        service.local.check_clock()?;
         let audited = caller.begin(Role::Admin, "cluster leave");
         let until = Instant::now() + wait;
         let left = async {
@@ -87,7 +87,10 @@ async fn move_partitions(service: &Service, until: Instant) -> Result<(), Servic
     let present = || store.snapshot().state().present();
     let remaining = || present().intersection(PartitionSet::USER).len();
     let ended = store.wait_for(|_| remaining() == 0 || owned() != Some(0));
-    let _checked_below = service.unless_closing(timeout_at(until, ended)).await?;
+    let _checked_below = service
+        .local
+        .unless_closing(timeout_at(until, ended))
+        .await?;
     match remaining() {
         _ if owned() != Some(0) => Err(concurrent_change()),
         0 => Ok(()),
@@ -196,7 +199,7 @@ async fn store_layout(
     survey: &Survey,
     layout: Layout,
 ) -> Result<bool, ServiceError> {
-    let _writing = service.begin_writing()?;
+    let _writing = service.local.begin_writing()?;
     let copies = layout.replication_factor;
     let lost = layout.accepted_loss;
     if !lost.is_empty() {

@@ -67,6 +67,7 @@ pub(super) async fn spread(
             .as_ref()
             .is_some_and(|layout| only_loses_owners(layout, &members));
     service
+        .local
         .long_read(move || {
             Layout::compute(&members, copies, previous.as_ref(), &limits).map_err(|error| {
                 match error {

@@ -106,8 +106,8 @@ async fn listed_members(
     caller: &Caller,
 ) -> Result<Vec<LayoutMember>, ServiceError> {
     caller.check_sees_cluster()?;
-    service.require_cluster()?;
-    let entries = service.member_entries().await?;
+    service.local.require_cluster()?;
+    let entries = service.local.member_entries().await?;
     Ok(entries.into_values().map(layout_member).collect())
 }
 

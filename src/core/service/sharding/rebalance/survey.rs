@@ -82,7 +82,10 @@ impl Survey {
 
     async fn ask_all(service: &Service) -> Result<Self, ServiceError> {
         let member_list = MemberList::new(service.store().clone());
-        let list = service.long_read(move || Ok(member_list.read()?)).await?;
+        let list = service
+            .local
+            .long_read(move || Ok(member_list.read()?))
+            .await?;
         if let Some(replica) = list.unreadable.first() {
             return Err(refusal(format!(
                 "the entry of the member {replica} has not arrived in full; try again later, or \

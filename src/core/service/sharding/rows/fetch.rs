@@ -41,7 +41,7 @@ impl RowReplicas for Service {
         store: Uuid,
         call: RowsCall,
     ) -> BoxFuture<'_, Result<RowPages, CallError<ServiceError>>> {
-        Box::pin(self.call(store, call, self.call_timeout()))
+        Box::pin(self.call(store, call, self.calls.timeout))
     }
 }
 

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use grapevine_cluster::driver::Driver;
-use grapevine_model::PartitionSet;
+use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::RequiredWrites;
 use grapevine_store::Snapshot;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, interval_at};
 
-use crate::{Call, Handler, Service, ServiceCall, ServiceError};
+use crate::{
+    Call, Caller, Confirmations, Handler, LocalNode, ServiceCall, ServiceError, calls::Router,
+};
 
 /// Writes arrive by push. After this time without them, the replica asks its peers.
 const PROBE_PERIOD: Duration = Duration::from_millis(200);
@@ -36,26 +38,26 @@ impl ServiceCall for ConfirmCall {
     }
 }
 
-impl Handler<ConfirmCall> for Service {
+impl Handler<ConfirmCall> for Confirmations {
     async fn handle(&self, call: ConfirmCall) -> Result<RequiredWrites, ServiceError> {
         let partitions = call.needs.partitions().union(call.read);
-        let mut commits = self.store.changes();
+        let mut commits = self.local.store.changes();
         let mut probes = interval_at(Instant::now() + PROBE_PERIOD, PROBE_PERIOD);
         loop {
             commits.borrow_and_update();
             // A snapshot has only durable writes.
-            let snapshot = self.store.snapshot();
+            let snapshot = self.local.store.snapshot();
             snapshot.require(partitions)?;
             if call.needs.lacking(&snapshot) == 0 {
-                check_not_evicted(self)?;
-                return Ok(self.writes_to_confirm(&snapshot, call.read));
+                check_not_evicted(&self.calls.router)?;
+                return Ok(writes_to_confirm(&self.local, &snapshot, call.read));
             }
             drop(snapshot);
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
-                _ = probes.tick() => match self.store.disk_fault() {
-                    None if self.closing.is_cancelled() => return Err(ServiceError::closing()),
-                    None => self.limits.request_sync(&*self.cluster, None),
+                _ = probes.tick() => match self.local.store.disk_fault() {
+                    None if self.local.closing.is_cancelled() => return Err(ServiceError::closing()),
+                    None => self.sessions.request_sync(None),
                     // This node could not store the writes that a probe finds.
                     Some(_) => {}
                 },
@@ -64,35 +66,44 @@ impl Handler<ConfirmCall> for Service {
     }
 }
 
-impl Service {
-    /// Returns the writes that `snapshot` has in `partitions`. Each partition gets an entry.
-    ///
-    /// The long vector of an old cluster lacks the entries that every member has reported. Only its
-    /// oldest entry stays, which a new member gets together with all of them.
-    pub(crate) fn writes_to_confirm(
-        &self,
-        snapshot: &Snapshot,
-        partitions: PartitionSet,
-    ) -> RequiredWrites {
-        let stable = self.cluster.driver().map(Driver::stable);
-        let stable = stable.as_ref().map(|stable| stable.borrow());
-        let vectors = partitions.iter().map(|id| {
-            let vector = &snapshot.state().partition(id).vector;
-            match stable.as_ref().and_then(|stable| stable.get(&id)) {
-                Some(stable) if vector.len() > MAX_WHOLE_ENTRIES => {
-                    let unstable = vector.raised_above(stable);
-                    (id, unstable.chain(vector.iter().take(1)).collect())
-                }
-                Some(_) | None => (id, vector.clone()),
+/// Returns the writes that `snapshot` has in `partitions`. Each partition gets an entry.
+///
+/// The long vector of an old cluster lacks the entries that every member has reported. Only its
+/// oldest entry stays, which a new member gets together with all of them.
+pub(crate) fn writes_to_confirm(
+    local: &LocalNode,
+    snapshot: &Snapshot,
+    partitions: PartitionSet,
+) -> RequiredWrites {
+    let stable = local.cluster.driver().map(Driver::stable);
+    let stable = stable.as_ref().map(|stable| stable.borrow());
+    let vectors = partitions.iter().map(|id| {
+        let vector = &snapshot.state().partition(id).vector;
+        match stable.as_ref().and_then(|stable| stable.get(&id)) {
+            Some(stable) if vector.len() > MAX_WHOLE_ENTRIES => {
+                let unstable = vector.raised_above(stable);
+                (id, unstable.chain(vector.iter().take(1)).collect())
             }
-        });
-        RequiredWrites(vectors.collect())
+            Some(_) | None => (id, vector.clone()),
+        }
+    });
+    RequiredWrites(vectors.collect())
+}
+
+/// Makes the write concern of `caller` cover what this node has in a partition of the system.
+pub(crate) fn confirm_system_writes(local: &LocalNode, caller: &Caller, partition: PartitionId) {
+    if let Some(tracker) = caller.tracker() {
+        tracker.add_writes(&writes_to_confirm(
+            local,
+            &local.store.snapshot(),
+            partition.into(),
+        ));
     }
 }
 
 /// An evicted store confirms nothing (invariant 20).
-fn check_not_evicted(service: &Service) -> Result<(), ServiceError> {
-    let map = service.router.map();
+fn check_not_evicted(router: &Router) -> Result<(), ServiceError> {
+    let map = router.map();
     let local = map.as_ref().and_then(|map| map.nodes.get(&map.local));
     if local.is_some_and(|node| node.is_evicted) {
         let detail = "this node was evicted, and has not rejoined yet";

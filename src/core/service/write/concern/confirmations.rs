@@ -1,6 +1,6 @@
 //! The settings of write concern, and its metrics.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use grapevine_api::WriteConcern;
 use grapevine_telemetry::metrics::Exposition;
@@ -10,10 +10,13 @@ use prometheus_client::{
 };
 
 use super::replicas::ReplicaCache;
+use crate::{Calls, LocalNode, ServiceOptions, Sessions};
 
-/// The state that all confirmations of one node share.
-#[derive(Debug)]
-pub(crate) struct Confirmations {
+/// Waits until as many stores have a write as its concern requires.
+pub struct Confirmations {
+    pub(super) local: Arc<LocalNode>,
+    pub(super) calls: Arc<Calls>,
+    pub(super) sessions: Arc<Sessions>,
     pub(super) default: WriteConcern,
     pub(super) timeout: Duration,
     pub(super) replicas: ReplicaCache,
@@ -23,10 +26,18 @@ pub(crate) struct Confirmations {
 }
 
 impl Confirmations {
-    pub(crate) fn new(default: WriteConcern, timeout: Duration) -> Self {
+    pub(crate) fn new(
+        local: Arc<LocalNode>,
+        calls: Arc<Calls>,
+        sessions: Arc<Sessions>,
+        options: &ServiceOptions,
+    ) -> Self {
         Self {
-            default,
-            timeout,
+            local,
+            calls,
+            sessions,
+            default: options.write_concern,
+            timeout: options.write_concern_timeout,
             replicas: ReplicaCache::default(),
             // 14 buckets from 0.1 ms to 15 s, each 2.5 times the one before.
             seconds: Histogram::new(exponential_buckets(0.000_1, 2.5, 14)),

@@ -13,10 +13,9 @@ use grapevine_model::PartitionSet;
 use grapevine_positions::RequiredWrites;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
-use uuid::Uuid;
 
 use super::{replicas::RETRY_AFTER, tracker::TrackedWrites};
-use crate::{Call, Handler, PeerInfo, Service, ServiceCall, ServiceError};
+use crate::{Call, Confirmations, Handler, PeerInfo, ServiceCall, ServiceError};
 
 /// The longest time that a hub waits in one call.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -51,7 +50,7 @@ impl ServiceCall for ConfirmOnHubsCall {
     }
 }
 
-impl Handler<ConfirmOnHubsCall> for Service {
+impl Handler<ConfirmOnHubsCall> for Confirmations {
     async fn admit_leaf(&self, _: &PeerInfo, call: ConfirmOnHubsCall) -> Option<ConfirmOnHubsCall> {
         Some(call)
     }
@@ -78,7 +77,7 @@ impl Handler<ConfirmOnHubsCall> for Service {
     }
 }
 
-impl Service {
+impl Confirmations {
     /// On a leaf: waits until `required_hubs` have the writes `needs`, or all live hubs have them.
     /// Returns the number of hubs that have them then, or at `deadline`.
     pub(super) async fn count_hubs(
@@ -107,7 +106,7 @@ impl Service {
         required_hubs: usize,
         deadline: Instant,
     ) -> Option<HubConfirmations> {
-        let hub = self.connected_hub()?;
+        let hub = self.local.connected_hub()?;
         let time_left = deadline.saturating_duration_since(Instant::now());
         let call = ConfirmOnHubsCall {
             needs: needs.clone(),
@@ -115,20 +114,7 @@ impl Service {
             // The hub stops waiting early, so that its response arrives before the deadline.
             within: time_left / 4 * 3,
         };
-        self.call_member(hub, call, time_left).await.ok()
-    }
-
-    /// Returns the store of the only peer of this leaf.
-    pub(crate) fn connected_hub(&self) -> Option<Uuid> {
-        let our_store = self.store.identity().store_id;
-        let connected = self.cluster.driver()?.conditions();
-        connected.keys().copied().find(|store| *store != our_store)
-    }
-
-    pub(crate) fn is_leaf(&self) -> bool {
-        self.cluster
-            .driver()
-            .is_some_and(|driver| driver.local().metered)
+        self.calls.call_member(hub, call, time_left).await.ok()
     }
 
     /// Returns how many of `copies` must confirm a write. Both numbers include this node. In the
@@ -145,10 +131,10 @@ impl Service {
     /// Returns 1 if the copy on this node is no part of a majority, as on a leaf or an ephemeral
     /// node. With a layout, only the replicas of a partition have copies, so none is extra.
     fn extra_copies(&self) -> usize {
-        let Some(driver) = self.cluster.driver() else {
+        let Some(driver) = self.local.cluster.driver() else {
             return 0;
         };
         let local = driver.local();
-        usize::from(!self.is_sharded() && (local.metered || local.ephemeral))
+        usize::from(!self.calls.router.is_sharded() && (local.metered || local.ephemeral))
     }
 }

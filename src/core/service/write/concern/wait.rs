@@ -11,7 +11,6 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use grapevine_api::WriteConcern;
-use grapevine_cluster::Route;
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_positions::RequiredWrites;
@@ -22,14 +21,15 @@ use super::{
     ConfirmCall, WriteTracker,
     replicas::{RETRY_AFTER, Replicas},
     tracker::TrackedWrites,
+    writes_to_confirm,
 };
-use crate::{Caller, Handler as _, Service, ServiceError, WriteList};
+use crate::{Caller, Confirmations, Handler as _, ServiceError, WriteList};
 
-impl Service {
+impl Confirmations {
     /// Returns the write concern of requests that name none.
     #[must_use]
     pub const fn default_write_concern(&self) -> WriteConcern {
-        self.confirmations.default
+        self.default
     }
 
     /// Returns the tracker for one request; `None` if the concern is 1, which needs none. Give it
@@ -37,7 +37,7 @@ impl Service {
     #[must_use]
     pub fn write_tracker(&self, concern: Option<WriteConcern>) -> Option<WriteTracker> {
         let is_explicit = concern.is_some();
-        let concern = concern.unwrap_or(self.confirmations.default);
+        let concern = concern.unwrap_or(self.default);
         let mut tracker = (concern != WriteConcern::ONE).then(|| WriteTracker::new(concern))?;
         tracker.is_explicit = is_explicit;
         Some(tracker)
@@ -45,8 +45,8 @@ impl Service {
 
     /// Chooses the stores that confirm writes: the hubs, or with a layout the replicas.
     pub(super) fn confirming_replicas(&self) -> Result<Replicas, ServiceError> {
-        let members = || self.confirmations.replicas.members(&self.store);
-        match self.router.map() {
+        let members = || self.replicas.members(&self.local.store);
+        match self.calls.router.map() {
             Some(map) => Ok(Replicas::Shards(map)),
             None => members().map(Replicas::Members),
         }
@@ -60,18 +60,18 @@ impl Service {
         else {
             return Ok(());
         };
-        if let Some(reason) = self.cluster.unmet() {
+        if let Some(reason) = self.local.cluster.unmet() {
             return Err(ServiceError::NoReplica(reason));
         }
         let copies = self.confirming_replicas()?.copies();
         // A node that has run alone, and now has seeds, would be its own majority.
-        if let Some(reason) = self.cluster.catching_up().filter(|_| copies == 1) {
+        if let Some(reason) = self.local.cluster.catching_up().filter(|_| copies == 1) {
             let detail = format!("this node does not know the other replicas yet: {reason}");
             return Err(ServiceError::NoReplica(detail));
         }
         let required = self.required_copies(tracker.concern(), copies);
         if required > copies {
-            self.confirmations.refused.inc();
+            self.refused.inc();
             return Err(ServiceError::TooFewReplicas { required, copies });
         }
         Ok(())
@@ -83,7 +83,7 @@ impl Service {
         let tracker = caller
             .tracker()
             .filter(|tracker| tracker.is_explicit && tracker.needs_confirmation());
-        let Some((tracker, map)) = tracker.zip(self.router.map()) else {
+        let Some((tracker, map)) = tracker.zip(self.calls.router.map()) else {
             return;
         };
         let required = tracker
@@ -98,7 +98,7 @@ impl Service {
                 .ok()
                 .and_then(|write| write.partitions().find(is_short));
             if let Some(partition) = short {
-                self.confirmations.refused.inc();
+                self.refused.inc();
                 *write = Err(ServiceError::NoReplica(format!(
                     "the write concern needs {required} replicas, but the owners of partition \
                      {partition} are {}; this attempt wrote nothing",
@@ -112,12 +112,15 @@ impl Service {
     /// started, and does not know that yet.
     pub(super) fn live_stores(&self, replicas: &Replicas, writes: &TrackedWrites) -> Option<usize> {
         let driver = self
+            .local
             .cluster
             .driver()
-            .filter(|_| self.cluster.catching_up().is_none())?;
+            .filter(|_| self.local.cluster.catching_up().is_none())?;
         match replicas {
             // Only the hub of a leaf knows the other hubs.
-            Replicas::Members(_) if self.is_leaf() => (driver.conditions().len() == 1).then_some(1),
+            Replicas::Members(_) if self.local.is_leaf() => {
+                (driver.conditions().len() == 1).then_some(1)
+            }
             Replicas::Members(stores) => {
                 let conditions = driver.conditions();
                 let relayed: BTreeSet<Uuid> = driver.overlay_hubs().values().copied().collect();
@@ -149,13 +152,6 @@ impl Service {
         Ok(())
     }
 
-    /// Makes the write concern of `caller` cover what this node has in a partition of the system.
-    pub(crate) fn confirm_system_writes(&self, caller: &Caller, partition: PartitionId) {
-        if let Some(tracker) = caller.tracker() {
-            tracker.add_writes(&self.writes_to_confirm(&self.store.snapshot(), partition.into()));
-        }
-    }
-
     /// Waits until the writes of `caller` since the last call meet its write concern.
     pub async fn confirm(&self, caller: &Caller) -> Result<(), ServiceError> {
         match caller
@@ -173,19 +169,18 @@ impl Service {
             return Ok(());
         }
         let began = Instant::now();
-        let state = &self.confirmations;
         let replicas = self.confirming_replicas()?;
         let required = self.required_copies(tracker.concern(), replicas.copies());
         // The response does not wait for replicas that are known to be down.
         let awaited = self
             .live_stores(&replicas, &writes)
             .map_or(required, |live| required.min(live.max(1)));
-        let counted = self.count_stores(&mut writes, awaited, began + state.timeout);
+        let counted = self.count_stores(&mut writes, awaited, began + self.timeout);
         let confirmed = counted.await;
         tracker.put_back(&writes, confirmed);
-        state.seconds.observe(began.elapsed().as_secs_f64());
+        self.seconds.observe(began.elapsed().as_secs_f64());
         if confirmed < required {
-            state.unconfirmed.inc();
+            self.unconfirmed.inc();
             return Err(ServiceError::Unconfirmed {
                 required,
                 confirmed,
@@ -216,29 +211,11 @@ impl Service {
             writes.needs = RequiredWrites(nothing.collect());
         }
         let counted = Box::pin(self.count_stores(&mut writes, required, deadline));
-        let stores = self.unless_closing(counted).await;
+        let stores = self.local.unless_closing(counted).await;
         if has_writes {
             tracker.put_back(&writes, stores.as_ref().map_or(0, |stores| *stores));
         }
         stores.map(|stores| tracker.confirmed().unwrap_or(stores))
-    }
-
-    /// Returns true if the loss of this node would lose none of its present writes. Asks the live
-    /// members, for at most `within`.
-    pub async fn is_replicated(&self, within: Duration) -> bool {
-        let mut others = self.cluster.known_members().await;
-        others.retain(|member| member.alive && member.route != Route::Local);
-        if others.is_empty() || self.cluster.unmet().is_some() || !self.hints.is_empty() {
-            return false;
-        }
-        // A metered member cannot be asked, but it reports.
-        if !self.is_sharded() && others.iter().any(|member| member.lag == Some(0)) {
-            return true;
-        }
-        let stored = PartitionSet::USER.intersection(self.store.snapshot().state().present());
-        let tracker = WriteTracker::new(WriteConcern::ONE);
-        tracker.add_partitions(stored);
-        stored.is_empty() || matches!(self.wait_for_stores(&tracker, 2, within).await, Ok(2..))
     }
 
     /// Asks the replicas until `required` stores have confirmed each partition of `writes`. Returns
@@ -256,7 +233,7 @@ impl Service {
                     return 0;
                 }
             }
-            if self.is_leaf() {
+            if self.local.is_leaf() {
                 let hubs = self.count_hubs(&writes.needs, required.saturating_sub(1), deadline);
                 return hubs.await.saturating_add(1);
             }
@@ -274,7 +251,7 @@ impl Service {
                     .flat_map(|replicas| replicas.by_store(lacking))
                 {
                     let partitions = partitions.difference(count.confirmed_by(store));
-                    let is_paused = || self.confirmations.replicas.is_paused(store);
+                    let is_paused = || self.replicas.is_paused(store);
                     if !partitions.is_empty() && !is_paused() && called.insert(store) {
                         let needs = writes.needs.within(partitions);
                         calls.push(self.confirm_on(store, needs, deadline));
@@ -306,16 +283,20 @@ impl Service {
         writes: &mut TrackedWrites,
         deadline: Instant,
     ) -> Result<(), ServiceError> {
-        let snapshot = self.store.snapshot();
+        let snapshot = self.local.store.snapshot();
         let local = writes.unread.intersection(snapshot.state().present());
-        writes.needs.join(&self.writes_to_confirm(&snapshot, local));
+        writes
+            .needs
+            .join(&writes_to_confirm(&self.local, &snapshot, local));
         drop(snapshot);
-        if self.is_sharded() || local != writes.unread {
-            let routes = self.router.route(writes.unread)?;
+        if self.calls.router.is_sharded() || local != writes.unread {
+            let routes = self.calls.router.route(writes.unread)?;
             let calls = routes.into_iter().map(|(store, read)| async move {
                 let needs = RequiredWrites::default();
                 let within = deadline.saturating_duration_since(Instant::now());
-                self.call(store, ConfirmCall { needs, read }, within).await
+                self.calls
+                    .call(self, store, ConfirmCall { needs, read }, within)
+                    .await
             });
             for vectors in try_join_all(calls).await? {
                 writes.needs.join(&vectors);
@@ -335,17 +316,17 @@ impl Service {
         let partitions = needs.partitions();
         let read = PartitionSet::EMPTY;
         let call = ConfirmCall { needs, read };
-        let is_confirmed = if store == self.store.identity().store_id {
+        let is_confirmed = if store == self.local.store.identity().store_id {
             matches!(timeout_at(deadline, self.handle(call)).await, Ok(Ok(_)))
         } else {
             let within = deadline.saturating_duration_since(Instant::now());
-            self.call(store, call, within).await.is_ok()
+            self.calls.call(self, store, call, within).await.is_ok()
         };
         if is_confirmed {
             return (store, partitions);
         }
         if Instant::now() < deadline {
-            self.confirmations.replicas.pause(store);
+            self.replicas.pause(store);
         }
         (store, PartitionSet::EMPTY)
     }

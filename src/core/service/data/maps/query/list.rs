@@ -164,7 +164,10 @@ impl Service {
             needs: call.needs.within(partitions),
             ..call.clone()
         };
-        let pages = self.call_replicas(call.partitions, for_partitions).await?;
+        let pages = self
+            .calls
+            .call_replicas(self, call.partitions, for_partitions)
+            .await?;
         let mut matches = call.page;
         for page in pages {
             matches.merge(page);

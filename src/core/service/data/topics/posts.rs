@@ -1,15 +1,35 @@
-//! Builds the commands that need the clock or the settings of this node.
+//! Builds the commands of topics that need the clock or the settings of this node.
+
+use std::sync::{Arc, Mutex};
 
 use grapevine_api::{MessageBody, RetentionBody};
+use grapevine_crdt::raw::HybridClock;
 use grapevine_model::{Channel, EntityId, MessageDraft, MessageId, Retention, Topic};
 
-use super::{Command, Write};
 use crate::{
-    Caller, Service, ServiceError, TopicCommand, author,
+    Caller, Command, LocalNode, ServiceError, ServiceOptions, TopicCommand, Write, author,
     data::topics::commands::{message_draft, message_id},
 };
 
-impl Service {
+/// Gives each new message its id and its author.
+pub struct Posts {
+    local: Arc<LocalNode>,
+    /// The clock for the ids of messages that are posted on this node.
+    message_times: Mutex<HybridClock>,
+    pub(crate) max_retention: Retention,
+    accepts_jwts: bool,
+}
+
+impl Posts {
+    pub(crate) fn new(local: Arc<LocalNode>, options: &ServiceOptions) -> Self {
+        Self {
+            message_times: Mutex::default(),
+            max_retention: options.retention,
+            accepts_jwts: options.issuer.is_some(),
+            local,
+        }
+    }
+
     /// Returns the write that posts a message to `topic`. `request` is the digest of the
     /// idempotency key.
     pub fn post_message(
@@ -54,7 +74,7 @@ impl Service {
         {
             if !caller.is_public() {
                 draft.set_author(author(grant));
-            } else if self.issuer().is_some() {
+            } else if self.accepts_jwts {
                 draft.set_author(format!("guest: {}", draft.author));
             }
         } else if let Command::Transaction(writes) = &mut write.command {
@@ -79,11 +99,11 @@ impl Service {
 
     fn next_message_id(&self, topic: &Topic) -> Result<EntityId, ServiceError> {
         // A wrong time would stay in `message_times`, the clock for message ids.
-        self.check_clock()?;
-        let heard = self.store.snapshot().state().clock();
+        self.local.check_clock()?;
+        let heard = self.local.store.snapshot().state().clock();
         let mut times = self.message_times.lock().expect("no holder panics");
         times.observe(heard);
-        let time = times.tick(self.now_ms());
+        let time = times.tick(self.local.now_ms());
         let id = MessageId::new(time.map_err(ServiceError::internal)?, rand::random());
         Ok(topic.message_id(&id))
     }
@@ -93,8 +113,8 @@ impl Service {
         let count = body.retain_count;
         let seconds = body.retain_seconds;
         for (field, value, max) in [
-            ("retain_count", count, self.settings.retention.count),
-            ("retain_seconds", seconds, self.settings.retention.seconds),
+            ("retain_count", count, self.max_retention.count),
+            ("retain_seconds", seconds, self.max_retention.seconds),
         ] {
             let max = max.unwrap_or(u64::MAX);
             if value.is_some_and(|value| !(1..=max).contains(&value)) {
