@@ -6,8 +6,8 @@
 //!
 //! 1. When 12:00 has passed on every clock, this node writes a *sentinel* into the key's partition:
 //!    a write that changes no data.
-//! 2. Later, the sentinel is *causally stable*: every member has it, and we have all that they wrote
-//!    before. So no renewal is on its way, and this node removes what had expired by then.
+//! 2. Later, the sentinel is *causally stable*: every member has it, and we have all that they
+//!    wrote before. So no renewal is on its way, and we remove what had expired by then.
 //!
 //! An absent member stops step 2, and an evicted one delays it for the keys that it knew. If the
 //! expired values then exceed `retain_expired_mib`, the oldest are removed without waiting.
@@ -284,7 +284,7 @@ impl Expiry {
         Ok(())
     }
 
-    /// Writes a sentinel into each partition that needs one. Returns the size of the expired values.
+    /// Writes a sentinel into each partition that needs one. Returns the expired bytes.
     async fn write_sentinels(
         &self,
         state: &mut ExpiryState,

@@ -148,7 +148,7 @@ impl Service {
                     if only_live || convergence.uncompared.is_empty() {
                         return Ok(convergence);
                     }
-                    // A comparison costs bytes on every link. So the next one waits for all members.
+                    // A comparison costs bytes on every link, so the next waits for all members.
                     loop {
                         sleep_until(until.min(Instant::now() + absence_period)).await;
                         if Instant::now() >= until {

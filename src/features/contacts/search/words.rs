@@ -1,8 +1,8 @@
 //! Finds the contacts in which each word of a query begins some word, best match first.
 //!
 //! The index has a row for each word of each contact. For the query `ada lon`, the search scans the
-//! rows of only one word, the *anchor*, and checks the other word in each contact that it finds. The
-//! anchor is the word with the fewest rows.
+//! rows of only one word, the *anchor*, and checks the other word in each contact that it finds.
+//! The anchor is the word with the fewest rows.
 //!
 //! Nothing is sorted. Three nested loops give the order of the results:
 //!

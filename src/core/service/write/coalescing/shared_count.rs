@@ -5,7 +5,7 @@
 //!
 //! A request with an idempotency key still gets its own *record*, with its amount and its response,
 //! so that a retry finds it. All these records name the combined write. If another node has
-//! accepted the same request, its amount is subtracted later, unless a reset has removed it already.
+//! accepted the same request, its amount is subtracted later, unless a reset has removed it.
 //! That stays right, because a reset removes either all of the combined write or none of it.
 
 use std::collections::BTreeMap;

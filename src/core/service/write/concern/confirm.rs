@@ -56,7 +56,9 @@ impl Handler<ConfirmCall> for Confirmations {
             tokio::select! {
                 changed = commits.changed() => changed.map_err(|_| ServiceError::closing())?,
                 _ = probes.tick() => match self.local.store.disk_fault() {
-                    None if self.local.closing.is_cancelled() => return Err(ServiceError::closing()),
+                    None if self.local.closing.is_cancelled() => {
+                        return Err(ServiceError::closing());
+                    }
                     None => self.sessions.request_sync(None),
                     // This node could not store the writes that a probe finds.
                     Some(_) => {}

@@ -428,7 +428,7 @@ impl Peers {
         }
     }
 
-    /// Returns true if a pull with the id `min_pull_id`, or a later one, is complete. Then this node
+    /// Returns true if the pull `min_pull_id`, or a later one, is complete. Then this node
     /// has every cell that the peer had in the partition when that id was allocated.
     pub(crate) fn has_pulled_since(
         &self,
