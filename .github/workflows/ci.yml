@@ -57,7 +57,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install stable --profile minimal --no-self-update && rustup default stable
-      - run: cargo build --workspace --all-targets --locked
+      - run: cargo build --profile test --workspace --all-targets --locked
       - name: Test
         run: |
           # The tests run many nodes in one process, and macOS allows only 256 open files by default.
