@@ -156,7 +156,7 @@ impl From<&NodeConfig> for ServiceOptions {
 }
 
 /// Everything that a client can ask of this node. It serves reads, writes and changes itself, and
-/// has a part for each other subject. A part never knows the service.
+/// has a part for most other subjects. A part never knows the service.
 pub struct Service {
     /// Says whether this node can serve a request now.
     pub local: Arc<LocalNode>,

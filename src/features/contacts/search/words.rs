@@ -34,7 +34,7 @@ const MAX_COUNTED_ROWS: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchCursor {
     reading: u8,
-    /// Whether this is the pass of contacts that have all words in their names.
+    /// True in the first pass, which finds the contacts with all words in their names.
     in_names: bool,
     /// The index of the anchor among the words of the reading.
     anchor: u8,
@@ -55,7 +55,7 @@ impl SearchCursor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Tier {
     list: IndexList,
-    /// Whether the rows are those of the exact word, or those of longer words.
+    /// True for the rows of the exact word, and false for those of longer words.
     exact: bool,
 }
 
