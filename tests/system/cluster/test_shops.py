@@ -151,3 +151,36 @@ def test_a_shop_that_is_full_of_messages_recovers_too(hub, start_shop, small_dis
 
     retry("the recovery", has_recovered, 180)
     assert len(shop.call("GET", "/v1/topics").json()["items"]) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.needs_root
+def test_a_shop_that_is_full_of_small_records_recovers_too(hub, start_shop, small_disk):
+    shop = start_shop(hub, data=small_disk / "data")
+    line = {"sku": "4000123456789", "name": "oat milk", "cents": 123, "quantity": 2}
+    receipt = {"shop": "s7", "till": 1, "cashier": "ann", "lines": [line] * 3, "total": 738}
+    batches = []
+
+    def send(keys, **write):
+        writes = [{"collection": "maps", "key": key} | write for key in keys]
+        hub.call("POST", "/v1/batch", {"writes": writes})
+
+    def write_batch():
+        batches.append([f"others/{len(batches)}/{number}" for number in range(1000)])
+        send(batches[-1], op="put", fields=receipt)
+
+    while os.statvfs(small_disk).f_bavail * 4096 >= 16 * MIB or can_sell(shop):
+        write_batch()
+        shop.send("GET", "/v1/cluster/convergence?wait=3s")
+    # The shop never gets these, so their deletions only take space there.
+    for _ in range(len(batches) // 5):
+        write_batch()
+    for keys in batches:
+        send(keys, op="delete")
+
+    def has_recovered():
+        hub.call("PUT", f"/v1/kv/prices/{uuid.uuid4()}", "1")
+        return can_sell(shop) and shop.call("GET", "/v1/cluster/convergence?wait=1s")
+
+    retry("the recovery", has_recovered, 300)
+    assert shop.call("GET", "/v1/maps").json()["items"] == []
