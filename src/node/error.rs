@@ -29,7 +29,7 @@ pub enum NodeError {
         /// The purpose of the address, which is also the name of the setting: `http`, `redis` or
         /// `peer`.
         what: &'static str,
-        /// The address.
+        /// The IP address and the port that the node tried to bind.
         address: SocketAddr,
     },
     /// The node cannot listen on an address.
@@ -40,7 +40,7 @@ pub enum NodeError {
         /// The purpose of the address, which is also the name of the setting: `http`, `redis` or
         /// `peer`.
         what: &'static str,
-        /// The address.
+        /// The IP address and the port that the node tried to bind.
         address: SocketAddr,
         /// The error of the operating system.
         source: io::Error,
@@ -80,7 +80,7 @@ pub enum NodeError {
     /// The setting `first_token_file` cannot be used.
     #[error("cannot use the first token in {}: {reason}", path.display())]
     FirstToken {
-        /// The file.
+        /// The value of the setting `first_token_file`.
         path: PathBuf,
         /// The cause. It does not repeat the content.
         reason: String,

@@ -28,7 +28,7 @@ pub enum ClientError {
     /// The address of a node is not valid. Nothing was sent.
     #[error("{address} is not a valid node address: {why}")]
     Address {
-        /// The address.
+        /// The rejected text, as the caller gave it.
         address: String,
         /// The problem, as a sentence for the user.
         why: &'static str,
@@ -72,13 +72,13 @@ pub enum ClientError {
     Source {
         /// The name of the file.
         what: String,
-        /// The cause.
+        /// The I/O error from opening or reading the file.
         source: std::io::Error,
     },
     /// The response of a node cannot be written to its target.
     #[error("cannot write the answer of the node")]
     Target {
-        /// The cause.
+        /// The I/O error from the destination of the download, for example a full disk.
         source: std::io::Error,
     },
     /// No node could be reached. Nothing was written.
@@ -96,7 +96,7 @@ pub enum ClientError {
     NoResponse {
         /// The address of the node.
         node: String,
-        /// The reason.
+        /// The failure as text for the user, for example that the connection was closed.
         why: String,
         /// True if the request was a write.
         write: bool,

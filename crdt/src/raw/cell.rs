@@ -35,7 +35,7 @@ impl Rank {
         Self(time.as_u64())
     }
 
-    /// Returns the number.
+    /// Returns the rank as a number: a hybrid logical time or a `seq`, depending on the field.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0

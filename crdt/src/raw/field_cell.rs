@@ -7,9 +7,9 @@ use crate::raw::{CausalContext, Cell, Dot, FieldKey, Malformed, Rank, Seq, Value
 /// One cell with the field it belongs to: the unit of a delta.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FieldCell {
-    /// The field.
+    /// The key of the field within its entity. A cell does not name its own field.
     pub field: FieldKey,
-    /// The cell.
+    /// The write to that field, with the rank and the dot that order it among other writes.
     pub cell: Cell,
 }
 

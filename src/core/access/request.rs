@@ -9,7 +9,7 @@ use std::{
 /// Where a request comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestSource {
-    /// The client.
+    /// The other end of the connection, and the client's IP address if a trusted proxy named one.
     pub client: ClientAddress,
     /// The id of the request, for the log.
     pub id: RequestId,

@@ -48,7 +48,7 @@ const MAX_ATTEMPTS: usize = 8;
 /// The content of the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberListSnapshot {
-    /// The members.
+    /// The readable entries, by incarnation. There are at most `MAX_MEMBERS`.
     pub members: BTreeMap<ReplicaId, Member>,
     /// Members whose entry cannot be read, or whose tombstone is not covered by the version vector
     /// yet.

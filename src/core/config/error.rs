@@ -66,15 +66,15 @@ pub enum ConfigError {
     /// The settings file cannot be read.
     #[error("cannot read the settings file {}: {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the settings file that the node tried to read.
         path: PathBuf,
-        /// The reason.
+        /// The I/O error, for example a missing file or a missing permission.
         source: io::Error,
     },
     /// The settings file is not TOML.
     #[error("the settings file {}, line {line}: {message}", path.display())]
     Syntax {
-        /// The file.
+        /// The path of the settings file that `line` refers to.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
@@ -96,7 +96,7 @@ pub enum ConfigError {
     /// A required setting is missing.
     #[error("`{key}` is missing; set it with {flag}, {variable}, or `{key}` in the settings file")]
     Missing {
-        /// The setting.
+        /// The name of the setting, as it is written in the settings file.
         key: &'static str,
         /// The flag of the setting.
         flag: String,
@@ -106,7 +106,7 @@ pub enum ConfigError {
     /// A value is not allowed.
     #[error("`{key}` = `{value}` (from {origin}) is not allowed; allowed: {allowed}")]
     NotAllowed {
-        /// The setting.
+        /// The name of the setting as in the settings file, even if the value came from a flag.
         key: &'static str,
         /// The given value.
         value: String,
@@ -122,7 +122,7 @@ pub enum ConfigError {
         first: &'static str,
         /// The second setting.
         second: &'static str,
-        /// The address.
+        /// The address that both settings have. Its port is never 0, which means any free port.
         address: SocketAddr,
     },
     /// The node would accept peers from a network without a secret.
@@ -133,7 +133,7 @@ pub enum ConfigError {
          network may write"
     )]
     Unsealed {
-        /// The address.
+        /// The value of the setting `peer`, which is not a loopback address.
         address: SocketAddr,
     },
     /// The environment variable for the cluster secret is invalid. The message does not repeat its
@@ -154,9 +154,9 @@ pub enum ConfigError {
         path.display()
     )]
     Credential {
-        /// The file.
+        /// The path of `leaf.credential` in the data directory.
         path: PathBuf,
-        /// The reason.
+        /// The error from reading the file, which does exist.
         source: io::Error,
     },
     /// A thief of this leaf would get the cluster secret.
@@ -181,7 +181,7 @@ pub enum ConfigError {
     /// A setting does not work with the others.
     #[error("{given} needs {needed}")]
     Needs {
-        /// The setting.
+        /// The setting or the situation, as text that begins the error message.
         given: &'static str,
         /// Its condition, and how to meet it.
         needed: &'static str,
@@ -189,7 +189,7 @@ pub enum ConfigError {
     /// The command chooses this setting itself.
     #[error("`{key}` = `{value}` (from {origin}) cannot be set here: {reason}")]
     NotHere {
-        /// The setting.
+        /// The name of the setting as in the settings file, even if the value came from a flag.
         key: &'static str,
         /// The given value.
         value: String,

@@ -111,7 +111,7 @@ impl MissingFeature {
 pub struct HttpState {
     /// Everything that clients can ask for.
     pub service: Arc<Service>,
-    /// The limits.
+    /// The maximum sizes and the timeouts of requests, and the times for a shutdown.
     pub limits: HttpLimits,
     /// The directory for request bodies that are written to files. The default is the system's
     /// temporary directory.

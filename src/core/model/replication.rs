@@ -146,7 +146,7 @@ pub enum Outcome {
 /// their `seq`. A push sends this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitRecord {
-    /// The partition.
+    /// The partition of all these writes. `after` and `upto` count only writes to it.
     pub partition: PartitionId,
     /// The replica that wrote.
     pub replica: ReplicaId,
@@ -313,7 +313,7 @@ pub enum Invalid {
     /// The entity belongs to another partition.
     #[error("{id} does not belong to partition {partition}")]
     Partition {
-        /// The entity.
+        /// The entity whose key maps to a partition other than `partition`.
         id: EntityId,
         /// The partition it was sent for.
         partition: PartitionId,
@@ -321,7 +321,7 @@ pub enum Invalid {
     /// A cell breaks an invariant of its field.
     #[error("a cell of {id} is invalid: {source}")]
     Cell {
-        /// The entity.
+        /// The entity that the invalid cell was sent for.
         id: EntityId,
         /// The broken invariant.
         source: Malformed,

@@ -37,17 +37,17 @@ pub enum SecretFileError {
     /// The file cannot be read.
     #[error("the cluster secret file {} cannot be read: {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the cluster secret file that the node tried to read.
         path: PathBuf,
-        /// The cause.
+        /// The I/O error, for example a missing file or a missing permission.
         source: io::Error,
     },
     /// The content is not valid.
     #[error("the cluster secret file {} is not valid: {source}", path.display())]
     Malformed {
-        /// The file.
+        /// The path of the file. The error names it instead of showing the secret content.
         path: PathBuf,
-        /// The cause.
+        /// The defect of the content, for example a wrong checksum.
         source: SecretError,
     },
     /// The file of a running node got the word `none`.
@@ -60,9 +60,9 @@ pub enum SecretFileError {
         path.display()
     )]
     Unwritable {
-        /// The file.
+        /// The path of the file to replace. The node needs write access to its directory too.
         path: PathBuf,
-        /// The cause.
+        /// The I/O error, for example a missing permission or a read-only file system.
         source: io::Error,
     },
 }

@@ -61,15 +61,15 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the certificate file or the key file, whichever failed.
         path: PathBuf,
-        /// The reason.
+        /// The I/O error, for example a missing file or a missing permission.
         source: io::Error,
     },
     /// A file does not have the expected content.
     #[error("{} does not hold {what} in PEM; {advice}", path.display())]
     NotPem {
-        /// The file.
+        /// The path of the file that could be read, but does not contain `what`.
         path: PathBuf,
         /// The expected content.
         what: &'static str,

@@ -13,7 +13,7 @@ pub enum StoreError {
     /// A row cannot be read: the file is damaged or of another version.
     #[error("a row of table {table} cannot be read: {source}")]
     Row {
-        /// The table.
+        /// The name of the table that has the row, for the error message.
         table: &'static str,
         /// The decoding error.
         source: CodecError,
@@ -57,7 +57,7 @@ pub enum StoreError {
         "{entity} would have {bytes} bytes, but the limit is {limit}; shorten or delete values first"
     )]
     EntityTooLarge {
-        /// The entity.
+        /// The collection and the key of the entity that the refused write was for.
         entity: Box<grapevine_model::EntityId>,
         /// The number of bytes that its row would have.
         bytes: usize,
@@ -146,9 +146,9 @@ pub enum StoreError {
     /// A file has a table that this version does not know.
     #[error("{file} has the table {table}, which this version does not know")]
     UnknownTable {
-        /// The file.
+        /// The name of the file within the data directory, such as `data.redb`.
         file: &'static str,
-        /// The table.
+        /// The name of the first unknown table. The file may have more of them.
         table: String,
     },
     /// The storage returned an error. The store reopens its files without help.
@@ -171,7 +171,7 @@ pub enum StoreError {
     /// The same dot names writes to two entities. A correct replica never does that.
     #[error("the write {dot:?} cannot belong to both {} and {}", entities[0], entities[1])]
     TwoEntities {
-        /// The dot.
+        /// The replica and the `seq` that both writes claim.
         dot: grapevine_crdt::raw::Dot,
         /// The entity that the stored data gives for the dot, and the one that the peer gives.
         entities: Box<[grapevine_model::EntityId; 2]>,
@@ -183,7 +183,7 @@ pub enum StoreError {
     /// state changed.
     #[error("partition {partition} is behind the GC frontier of the peer that sent the delta")]
     BelowFrontier {
-        /// The partition.
+        /// The number of the partition that the delta was for, from 0 to 255.
         partition: u8,
     },
     /// The closure that decides a write panicked.

@@ -131,7 +131,7 @@ pub struct PageId {
     pub pull: u64,
     /// The number of requests sent before in this transfer.
     pub page: u32,
-    /// The partition.
+    /// The partition that the page is requested from. A page never spans two partitions.
     pub partition: PartitionId,
 }
 
@@ -202,7 +202,7 @@ pub enum Message {
     Pull(DeltaRequest),
     /// A page of a delta.
     Delta {
-        /// The page.
+        /// The cells that the requester's base does not cover, and where the next page starts.
         delta: CompactDelta,
         /// The request that it answers.
         id: PageId,
@@ -244,7 +244,7 @@ pub enum Message {
     },
     /// A page of the whole state of a partition.
     State {
-        /// The page.
+        /// The entities in the order of their keys, with the sender's vector and GC frontier.
         state: CompactState,
         /// The request that it answers.
         id: PageId,
@@ -261,7 +261,7 @@ pub enum Message {
     },
     /// A page of visible entities, each with its hash.
     Listing {
-        /// The page.
+        /// The ids and hashes of the entities, without their cells. [`Self::Fetch`] gets those.
         listing: ListingPage,
         /// The request that it answers.
         id: PageId,
@@ -313,7 +313,7 @@ pub enum Message {
         release: u64,
         /// The layout that names the owner. A node with another one does not respond.
         layout: LayoutId,
-        /// The partition.
+        /// The partition that the sender wants to release.
         partition: PartitionId,
         /// The sender's summary of it.
         summary: PartitionSummary,
@@ -324,7 +324,7 @@ pub enum Message {
         release: u64,
         /// The layout of both nodes.
         layout: LayoutId,
-        /// The partition.
+        /// The partition that the request asked about.
         partition: PartitionId,
         /// False if one of the two nodes has to rejoin the partition first.
         is_confirmed: bool,

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Contacts {
-    /// Returns a contact.
+    /// Returns the contact `id`, or [`ServiceError::NotFound`] if it does not exist.
     pub async fn contact(
         &self,
         caller: &Caller,

@@ -30,7 +30,7 @@ const IMPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PhotoBytes {
-    /// The media type.
+    /// The `Content-Type` of the response; `application/octet-stream` if it has none.
     pub media_type: String,
     /// The bytes of the image.
     pub bytes: Bytes,

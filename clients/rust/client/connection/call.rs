@@ -263,7 +263,7 @@ impl BufferedResponse {
 /// A value with its tag, for conditional writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tagged<T> {
-    /// The value.
+    /// The content of the response. `tag` and `version` come from its headers.
     pub value: T,
     /// Its `ETag`, for [`Condition::Unchanged`].
     pub tag: Option<String>,

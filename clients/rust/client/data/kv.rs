@@ -19,9 +19,9 @@ pub use grapevine_api::{KeyEntry, Number};
 /// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// The media type.
+    /// The `Content-Type` of the response; `application/octet-stream` if it has none.
     pub content_type: String,
-    /// The bytes.
+    /// The body of the response. The client does not parse it, whatever its media type is.
     pub bytes: Bytes,
 }
 

@@ -24,7 +24,7 @@ use crate::mutex::lock;
 /// A message and its size.
 #[derive(Debug)]
 pub struct Received {
-    /// The message.
+    /// The decoded content of one frame from the peer.
     pub message: Message,
     /// The size of its frame without the length, not compressed.
     pub bytes: usize,

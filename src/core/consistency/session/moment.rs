@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// One commit of an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// The incarnation.
+    /// The incarnation that made the commit, as the last 48 bits of its replica id.
     pub origin: Origin,
     /// The number of the commit.
     #[serde(with = "six_bytes")]

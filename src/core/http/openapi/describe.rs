@@ -27,7 +27,7 @@ use super::headers::{self, CompiledOnce};
 pub type SessionTokenHeader = CompiledOnce<headers::SessionToken>;
 /// The headers `If-Match` and `If-None-Match`.
 pub type ConditionalHeaders = CompiledOnce<headers::Conditions>;
-/// The header `Idempotency-Key`.
+/// The header `Idempotency-Key`, for a route whose repeated requests take effect only once.
 pub type IdempotencyKeyHeader = CompiledOnce<headers::IdempotencyKey>;
 /// The header `Grapevine-Skip-Damaged`.
 pub type SkipDamagedHeader = CompiledOnce<headers::SkipDamaged>;

@@ -63,7 +63,7 @@ impl<S: Sync, Q: DeserializeOwned> FromRequest<S> for ApiRequest<Q> {
 }
 
 impl<Q> ApiRequest<Q> {
-    /// Returns the headers.
+    /// Returns all headers of the request, for those that have no method of their own.
     #[must_use]
     pub const fn headers(&self) -> &HeaderMap {
         &self.parts.headers

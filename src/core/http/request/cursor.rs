@@ -16,9 +16,9 @@ pub enum ListKind {
     Tallies,
     /// The messages of a topic, the newest first.
     NewestMessages,
-    /// The topics.
+    /// The topics, in the order of their names.
     Topics,
-    /// The sets.
+    /// The sets that have members, in the order of their keys.
     Sets,
     /// The hints of a node, the oldest first.
     Hints,

@@ -67,7 +67,7 @@ pub enum InvalidGrant {
 pub struct GrantDraft {
     /// The name, of up to `MAX_GRANT_NAME_CHARS` characters.
     pub name: String,
-    /// The role.
+    /// The role decides which operations the token may use. `scope` decides on which data.
     pub role: Role,
     /// The data that the token may use.
     pub scope: Scope,
@@ -267,7 +267,7 @@ impl Grant {
         Some(hasher.finalize().into())
     }
 
-    /// Returns the id.
+    /// Returns the public id of the grant. It is a hash, so it does not reveal the secret.
     #[must_use]
     pub const fn id(&self) -> GrantId {
         self.id
@@ -285,7 +285,7 @@ impl Grant {
         self.scope.is_limited() || self.role == Role::Add
     }
 
-    /// Returns the role.
+    /// Returns the role, which decides the allowed operations. The scope can limit them further.
     #[must_use]
     pub const fn role(&self) -> Role {
         self.role

@@ -42,7 +42,7 @@ impl Role {
         }
     }
 
-    /// Returns the name.
+    /// Returns the name of the role in lower case, for example `read`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -80,7 +80,7 @@ impl Scope {
 pub struct Right {
     /// Any role except [`Role::Admin`].
     pub role: Role,
-    /// The keys.
+    /// The keys that the role applies to: one key, or all keys with a prefix.
     pub limit: Limit,
 }
 
@@ -122,7 +122,7 @@ impl Right {
 /// with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Limit {
-    /// The collection.
+    /// The collection of the allowed keys. The limit allows no key of another collection.
     pub collection: Collection,
     /// The prefix of the allowed keys. The keys of a topic begin with its name and a slash.
     pub prefix: String,

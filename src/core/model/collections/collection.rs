@@ -24,7 +24,7 @@ pub(crate) const MEMBER_SEPARATOR: char = '\0';
 pub enum Collection {
     /// The address book.
     Contacts = 1,
-    /// Counters.
+    /// Numbers that several nodes can increase and decrease at the same time.
     Counters = 2,
     /// Key-values.
     Kv = 3,

@@ -131,7 +131,7 @@ pub struct IdempotencyRecord {
 pub struct RecordedCount {
     /// The name of the counter.
     pub counter: String,
-    /// The write.
+    /// The time, the dot and the amount of the write that counted the request.
     pub acceptance: Acceptance,
     /// The `value` and the `expires_at` of the response, if it has shown the counter.
     pub response: Option<(i128, Option<String>)>,
@@ -326,7 +326,7 @@ impl<'a> RequestRow<'a> {
 pub struct DuplicateRow {
     /// The name of the counter.
     pub counter: String,
-    /// The counts.
+    /// The writes that counted the same request, each with its time and amount.
     pub acceptances: Vec<Acceptance>,
 }
 

@@ -85,7 +85,7 @@ impl SetKey {
         is_set.then(|| Self::new(id.display_key()).ok()).flatten()
     }
 
-    /// Returns the key.
+    /// Returns the key of the set, without any member. A valid key has 1 to 512 bytes.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0

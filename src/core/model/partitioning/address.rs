@@ -117,7 +117,7 @@ impl EntityId {
         }
     }
 
-    /// Returns the collection.
+    /// Returns the kind of the entity. The same key in another collection is another entity.
     #[must_use]
     pub const fn collection(&self) -> Collection {
         self.collection

@@ -51,7 +51,7 @@ impl HashedVector {
         Self { vector, hash }
     }
 
-    /// Returns the vector.
+    /// Returns the vector that was hashed. It is read-only, so that the hash stays correct.
     #[must_use]
     pub const fn vector(&self) -> &VersionVector {
         &self.vector

@@ -58,7 +58,7 @@ pub enum RewriteKind {
     /// The repair of a clock, with the earliest and the latest valid time. Cells with a time
     /// outside this range get a new one.
     ClockRepair(Timestamp, Timestamp),
-    /// A rejoin.
+    /// The normal rejoin drops collected cells, and can also rewrite cells with new dots.
     Rejoin {
         /// A time after all writes that the two nodes know.
         now: Timestamp,

@@ -164,7 +164,7 @@ pub enum BundleError {
          export again without a token, or with the token of this node"
     )]
     Frontier {
-        /// The partition.
+        /// The partition that this node has to rejoin, which needs its whole state.
         partition: PartitionId,
     },
     /// This node has to rejoin a partition, and would take omitted entities for deleted ones.
@@ -173,13 +173,13 @@ pub enum BundleError {
          export on another node, or after their repair"
     )]
     Omission {
-        /// The partition.
+        /// The partition in which the bundle leaves out damaged entities.
         partition: PartitionId,
     },
     /// A partition is too large to be rejoined. The partitions before this one are imported.
     #[error("cannot rejoin partition {partition}: it is too large")]
     TooLarge {
-        /// The partition.
+        /// The partition at which the import stopped.
         partition: PartitionId,
     },
     /// This node was evicted, and cannot rejoin from this bundle. If this is found while the bundle
@@ -392,7 +392,7 @@ impl<R: Read> BundleReader<R> {
 /// Describes the pages that follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionHead {
-    /// The partition.
+    /// The partition that the pages belong to. The vectors below cover only this partition.
     pub partition: PartitionId,
     /// The writes that the importing node must already have.
     pub base: VersionVector,

@@ -32,7 +32,7 @@ const MAX_PENDING_OPS: usize = 8;
 /// Imports bundles into a store.
 #[derive(Clone, Debug)]
 pub struct Importer {
-    /// The store.
+    /// The store of this node, into which the data of a bundle is merged.
     pub store: Store,
     /// The cluster of this node.
     pub cluster: String,

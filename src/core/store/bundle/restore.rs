@@ -59,7 +59,7 @@ pub enum RestoreError {
     /// The directory cannot be created or written.
     #[error("cannot write to {}: {source}", directory.display())]
     Directory {
-        /// The directory.
+        /// The data directory that the backup was to be restored into.
         directory: PathBuf,
         /// The error of the operating system.
         source: io::Error,

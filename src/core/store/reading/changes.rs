@@ -22,7 +22,7 @@ const MAX_SEARCH_COST: usize = 100_000;
 /// The start of the next page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangesCursor {
-    /// The partition.
+    /// The partition in which the next page starts.
     pub partition: PartitionId,
     /// The last write that was read there; `None` at the beginning of the partition.
     pub after: Option<Dot>,

@@ -31,9 +31,9 @@ impl EntityRow<'_> {
 /// The entities to list: keys of one partition from `from` to `to`.
 #[derive(Clone, Debug)]
 pub struct Range<'a> {
-    /// The partition.
+    /// The only partition that is read. Keys of the range in other partitions are not listed.
     pub partition: PartitionId,
-    /// The collection.
+    /// The collection that `from` and `to` are keys of.
     pub collection: Collection,
     /// The first key.
     pub from: &'a str,

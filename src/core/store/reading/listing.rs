@@ -12,7 +12,7 @@ use crate::{RowRange, Rows, StoreError, Table, layout, require_intact, rows::Ord
 /// The entities to list.
 #[derive(Clone, Debug)]
 pub struct Listing<'a> {
-    /// The collection.
+    /// Only entities of this collection. A listing never spans two collections.
     pub collection: Collection,
     /// Only keys that start with this prefix.
     pub prefix: &'a str,

@@ -95,9 +95,9 @@ impl BlockCause {
 /// A member that blocks garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockedBy {
-    /// The member.
+    /// The incarnation that blocks. It is this node itself for [`BlockCause::Unmet`].
     pub replica: ReplicaId,
-    /// The reason.
+    /// The state of the member that makes garbage collection wait, for example that it is away.
     pub why: BlockCause,
     /// How long it has blocked, in milliseconds. For a member that is away, how long it has been
     /// away.
@@ -123,9 +123,9 @@ pub struct GcProgress {
 /// A partition that differs from a peer's copy although both have the same writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// The peer.
+    /// The incarnation of the peer whose copy differs from ours.
     pub peer: ReplicaId,
-    /// The partition.
+    /// The partition whose digests differ although its version vectors are equal.
     pub partition: PartitionId,
     /// How long it has differed, in milliseconds.
     pub lasted_ms: u64,

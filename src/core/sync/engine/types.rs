@@ -177,7 +177,7 @@ pub enum EngineCommand {
     Apply {
         /// Identifies it in the response.
         ticket: Ticket,
-        /// The operation.
+        /// The change to one partition that the store has to commit.
         op: Op,
         /// The clock that its sender announced.
         announced: Timestamp,
@@ -200,7 +200,7 @@ pub enum EngineCommand {
     /// Garbage-collect this partition, with operations of
     /// [`Claim::Collect`](grapevine_model::Claim::Collect). Respond with `Collected`.
     Collect {
-        /// The partition.
+        /// The partition to collect. `stable` covers only the writes to this partition.
         partition: PartitionId,
         /// The writes that every member has.
         stable: VersionVector,

@@ -16,7 +16,7 @@ use super::{ImportedCard, OtherContact, contact_id, steps::ContactStep};
 pub enum ContactCommand {
     /// Creates the contact.
     Create {
-        /// The contact.
+        /// The fields that the client has given for the new contact.
         draft: Box<ContactDraft>,
         /// A hash of the request, if it has an idempotency key. Repeating such a request has no
         /// further effect.

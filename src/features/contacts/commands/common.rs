@@ -16,7 +16,7 @@ pub(super) type EditResult = Result<(Vec<FieldCell>, Reply), ServiceError>;
 pub enum ContactReply {
     /// The contact after the write.
     Contact {
-        /// The contact.
+        /// The contact as readers now see it. It becomes the body of the response.
         contact: Box<Contact>,
         /// True if the write created it.
         is_new: bool,
@@ -42,9 +42,9 @@ pub enum ContactReply {
     },
     /// The photo of a contact after the write.
     Photo {
-        /// The photo.
+        /// The description of the photo, with its address but without its bytes.
         photo: Photo,
-        /// Its tag.
+        /// The `ETag` of the photo. It depends on the photo alone, not on the rest of the contact.
         tag: Tag,
         /// True if the contact had none before.
         is_new: bool,

@@ -70,7 +70,7 @@ pub struct Card {
     pub uid: Option<String>,
     /// The format that the card was read from.
     pub form: CardForm,
-    /// The fields.
+    /// The properties that became fields of the contact, such as its name and phone numbers.
     pub draft: ContactDraft,
     /// The properties that are kept for export.
     pub raw: Vec<RawProperty>,

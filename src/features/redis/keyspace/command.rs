@@ -66,7 +66,7 @@ pub enum KeyOperation {
     },
     /// Stores a value that expires when the one before would have expired.
     Replace {
-        /// The value.
+        /// The new value as the client sent it. Unlike in [`Self::Set`], it is not encoded yet.
         bytes: Bytes,
         /// Whether the key must exist, or must not.
         exists: Option<bool>,

@@ -10,7 +10,7 @@ pub enum KeyType {
     String,
     /// A map.
     Hash,
-    /// A set.
+    /// Members without duplicates, as `SADD` adds them. `TYPE` replies with `set`.
     Set,
 }
 
@@ -21,9 +21,9 @@ pub enum KeyReply {
     Nothing,
     /// The operation took effect.
     Done,
-    /// A value.
+    /// The bytes of the value, or of the requested range. They need not be UTF-8.
     Value(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// A number.
+    /// A count, a length in bytes, the result of an addition, or 1 for yes and 0 for no.
     Number(i64),
     /// The values of some fields, in the order in which the command named them.
     Values(Vec<Option<Vec<u8>>>),
@@ -41,7 +41,7 @@ pub enum KeyReply {
     Ttl(Option<u64>),
     /// The time at which the key expires, in milliseconds since 1970; `None` for never.
     Deadline(Option<u64>),
-    /// A type.
+    /// The type of a key that exists. A missing key gives [`Self::Nothing`].
     Type(KeyType),
 }
 

@@ -272,7 +272,7 @@ impl<'a> MapConflicts<'a> {
         cells.map(|cell| cell.rank.time())
     }
 
-    /// Returns the conflicts.
+    /// Returns the values that lost, and then the hidden increments. Redundant writes are left out.
     pub fn iter(&self) -> impl Iterator<Item = LostValue<'_>> {
         let values = self
             .writes

@@ -83,7 +83,7 @@ impl<'a> Map<'a> {
         self.state.whole().updated(self.now_ms)
     }
 
-    /// Returns its conflicts.
+    /// Returns the values that lost a conflict, as of the time at which the map was read.
     #[must_use]
     pub fn conflicts(&self) -> MapConflicts<'a> {
         MapConflicts::from_view(self.state.whole(), self.now_ms)

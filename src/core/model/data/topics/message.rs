@@ -152,7 +152,7 @@ fn check_author(author: &str) -> Result<(), InvalidMessage> {
 /// The message that was posted under an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PostRecord {
-    /// The message.
+    /// The id that the message got when it was first posted with this idempotency key.
     pub id: MessageId,
     /// The [`MessageDraft::digest`] of its content.
     pub digest: [u8; 16],

@@ -50,7 +50,7 @@ impl Topic {
         good.then_some(Self(name)).ok_or(InvalidTopic)
     }
 
-    /// Returns the name.
+    /// Returns the name: 1 to 128 bytes, without a slash or a control character.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.0
@@ -98,7 +98,7 @@ impl Topic {
 pub enum TopicEntity {
     /// The settings of the topic.
     Settings,
-    /// A message.
+    /// One message of the topic, with the id that its key contains.
     Message(MessageId),
     /// The record of the message that was posted under an idempotency key.
     Request,

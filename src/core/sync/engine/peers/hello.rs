@@ -44,7 +44,7 @@ pub enum Refusal {
         "its wall clock differs from ours by {off_ms} ms; at most {max_clock_skew_ms} ms are allowed"
     )]
     WallClock {
-        /// The difference.
+        /// The difference in milliseconds. It does not say which clock is ahead.
         off_ms: u64,
         /// The greatest difference allowed.
         max_clock_skew_ms: u64,

@@ -62,7 +62,7 @@ pub struct StateRequest {
 pub struct Comparison {
     /// Repeated in the response.
     pub repair: u64,
-    /// The partition.
+    /// The partition that the peer has listed. `after` and `upto` are bounds within it.
     pub partition: PartitionId,
     /// The page begins after this entity; `None` for the beginning of the partition.
     pub after: Option<EntityId>,

@@ -152,7 +152,7 @@ impl SentGroupCard {
 pub struct GroupCardWrite {
     /// The name of the card; `None` if the card was sent under the name of a contact.
     pub name: Option<String>,
-    /// The card.
+    /// The parsed vCard of the group, as the address book program sent it.
     pub sent: SentGroupCard,
     /// The result of [`SentGroupCard::content`].
     pub content: CardTag,
@@ -304,7 +304,7 @@ pub fn uid_of_card(id: &str, entity: &Entity) -> String {
 /// A group that exists.
 #[derive(Clone, Debug)]
 pub struct ContactGroup {
-    /// The name.
+    /// The name that people see. The card of the group has it as `FN`.
     pub name: String,
     /// The ids of the contacts in it.
     pub members: BTreeSet<String>,

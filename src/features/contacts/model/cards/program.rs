@@ -129,9 +129,9 @@ pub enum CardCondition {
 /// The writer of a card, and all that it says about the version that it edited.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CardSender {
-    /// The program.
+    /// The address book program that sent the card, known by its `User-Agent`, login and token.
     pub program: Program,
-    /// The precondition.
+    /// The precondition says whether the program adds a card or replaces a certain version.
     pub condition: CardCondition,
     /// The tag in the text of the card.
     pub returned: Option<CardTag>,

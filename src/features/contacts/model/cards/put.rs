@@ -41,7 +41,7 @@ const APPLE: &str = "Apple";
 pub struct CardWrite {
     /// The name of the card; `None` if the card was sent under the name of another contact.
     pub name: Option<String>,
-    /// The card.
+    /// The parsed vCard that the program sent, with the version it had read if the card says it.
     pub sent: SentCard,
     /// The program, and what it says about the version that it edited.
     pub sender: CardSender,

@@ -240,7 +240,7 @@ pub(crate) fn milliseconds(duration: Duration) -> u64 {
 /// A lease that a client has got.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Acquisition {
-    /// The lease.
+    /// The lease with the client's fencing token, and the time that is left until it expires.
     pub lease: HeldLease,
     /// The session token that the last release has recorded.
     pub last_release: Option<String>,

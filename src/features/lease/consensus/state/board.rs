@@ -15,9 +15,9 @@ use crate::state::token::FencingToken;
 /// A lease, as the leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldLease {
-    /// The name.
+    /// The name by which clients ask for the lease. One name has at most one holder at a time.
     pub name: String,
-    /// The lease.
+    /// The state that all voters agree on, such as the holder and its fencing token.
     pub lease: Lease,
     /// How long it lasts without a renewal, from now on, in milliseconds.
     pub left_ms: u64,

@@ -35,7 +35,8 @@ const FORMER_HOLDER: &str = "(a holder from former voters)";
 /// A lease that somebody holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// The holder.
+    /// The name that the client gave itself, such as `worker-1`.
+    /// A lease that is blocked because former voters gave it out has a placeholder.
     pub holder: String,
     /// The fencing token of the holder.
     pub token: FencingToken,

@@ -19,7 +19,7 @@ impl FencingToken {
         Self(number)
     }
 
-    /// Returns the number.
+    /// Returns the token as a number. A later holder has a greater one.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0

@@ -16,9 +16,9 @@ pub(crate) const FIELD: &str = "photo";
 pub enum PhotoContent {
     /// The server has the photo.
     Inline {
-        /// The media type.
+        /// The format of the image, such as `image/jpeg`.
         media_type: String,
-        /// The image.
+        /// The image file itself, already decoded from the base64 in the card.
         bytes: Vec<u8>,
     },
     /// The photo is on the web, at this http or https URI.
