@@ -7,7 +7,6 @@ pub(crate) mod following;
 pub(crate) mod input;
 mod list_limit;
 mod output;
-mod pinned_path;
 pub(crate) mod progress;
 pub(crate) mod prompt;
 mod stop;

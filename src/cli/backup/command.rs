@@ -10,6 +10,7 @@ use indicatif::ProgressBar;
 
 use crate::{
     backup::{bundle::save_verified, series::Series, skip_damaged::SkipDamaged},
+    local_node::switch_to_owner,
     nodes::OneNode,
     terminal::{Destination, Sink, Summary, printable},
 };
@@ -136,6 +137,7 @@ impl Backup {
         if let Some(problem) = &status.problem {
             bail!("a backup of {} would be incomplete: {problem}", status.node);
         }
+        switch_to_owner(directory)?;
         let series = Series::open(directory, &status)
             .with_context(|| format!("cannot write to {}", directory.display()))?;
         let path = series.next_path();

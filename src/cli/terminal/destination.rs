@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use grapevine_platform::{create_private_file, is_planted, is_stdout, stdout};
 use tempfile::{Builder, TempPath};
 
-use super::pinned_path::PinnedPath;
+use crate::local_node::switch_to_owner;
 
 /// Maximum length of a chain of symbolic links, as in Linux.
 const MAX_LINKS: usize = 40;
@@ -24,8 +24,6 @@ pub(crate) struct Destination {
     name: String,
     file: File,
     kind: Kind,
-    /// The directory of the output. The paths in `kind` lead through it, so it is dropped last.
-    _parent: Option<PinnedPath>,
 }
 
 enum Kind {
@@ -40,8 +38,12 @@ enum Kind {
 }
 
 impl Destination {
-    /// Opens an output that replaces an existing file.
+    /// Opens an output that replaces an existing file. Under `sudo`, the process first becomes the
+    /// user who owns the directory. So read the files that only root can open before this call.
     pub(crate) fn create(path: &Path) -> anyhow::Result<Self> {
+        if path.as_os_str() != "-" {
+            switch_to_owner(directory(path))?;
+        }
         let opened = Self::open(path, |target| {
             let mut prefix = target.file_name().unwrap_or_default().to_owned();
             prefix.push(".");
@@ -93,14 +95,8 @@ impl Destination {
                 name: "to standard output".to_owned(),
                 file: stdout()?,
                 kind: Kind::Stdout,
-                _parent: None,
             });
         }
-        let parent = PinnedPath::new(directory(path))?;
-        let path = &match path.file_name() {
-            Some(file_name) if parent.path() != directory(path) => parent.path().join(file_name),
-            _ => path.to_owned(),
-        };
         let (file, kind) = if let Some(target) = regular_file(path)? {
             create(target)?
         } else if is_stdout(path)? {
@@ -113,12 +109,7 @@ impl Destination {
                 .open(path)?;
             (file, Kind::Stream)
         };
-        Ok(Self {
-            name,
-            file,
-            kind,
-            _parent: Some(parent),
-        })
+        Ok(Self { name, file, kind })
     }
 
     pub(crate) const fn file(&self) -> &File {

@@ -3,15 +3,13 @@
 use std::{
     fs::File,
     io::{self, BufReader, Read, Write as _},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, bail};
 use grapevine_secret::{is_stream, open_input};
 use tempfile::{NamedTempFile, TempPath};
 use tokio::task::spawn_blocking;
-
-use super::pinned_path::PinnedPath;
 
 /// Maximum number of bytes that are read from a file or standard input. The limit of a node is
 /// lower.
@@ -23,7 +21,9 @@ pub(crate) struct Input {
     /// The name for messages.
     pub(crate) name: String,
     /// A regular file with the content.
-    path: PinnedPath,
+    path: PathBuf,
+    /// The copy of a stream. `path` may be the name of this descriptor.
+    _copy: Option<File>,
     _temporary: Option<TempPath>,
 }
 
@@ -37,36 +37,37 @@ impl Input {
         let name = name(path);
         let path = path.to_owned();
         if !is_stream(&path) {
-            let path = PinnedPath::new(&path).with_context(|| format!("cannot read {name}"))?;
             return Ok(Self {
                 name,
                 path,
+                _copy: None,
                 _temporary: None,
             });
         }
         let copying = spawn_blocking(move || {
             let source = open_input(&path)?;
             let (copy, temporary) = NamedTempFile::new().context(NO_COPY)?.into_parts();
-            let path = PinnedPath::of_open_file(copy.try_clone()?, &temporary);
+            let path = descriptor_path(&copy).unwrap_or_else(|| temporary.to_path_buf());
             // This deletes the name, unless `path` needs it. A file without a name disappears even
             // if the process is killed.
-            let temporary = Some(temporary).filter(|name| **name == *path.path());
+            let temporary = Some(temporary).filter(|name| **name == *path);
             let mut tee = Tee { source, copy };
             check(&mut tee)?;
-            anyhow::Ok((path, temporary))
+            anyhow::Ok((path, tee.copy, temporary))
         });
-        let (path, temporary) = copying
+        let (path, copy, temporary) = copying
             .await?
             .with_context(|| format!("cannot read {name}"))?;
         Ok(Self {
             name,
             path,
+            _copy: Some(copy),
             _temporary: temporary,
         })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.path.path()
+        &self.path
     }
 
     /// Opens the content at its beginning.
@@ -74,6 +75,18 @@ impl Input {
         let opened = File::open(self.path()).map(BufReader::new);
         opened.with_context(|| format!("cannot read {}", self.name))
     }
+}
+
+/// Returns a path that leads to an open file even after its name is deleted. Only Linux has one.
+#[cfg(target_os = "linux")]
+fn descriptor_path(file: &File) -> Option<PathBuf> {
+    let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
+    Some(PathBuf::from(format!("/proc/self/fd/{descriptor}"))).filter(|path| path.exists())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn descriptor_path(_file: &File) -> Option<PathBuf> {
+    None
 }
 
 struct Tee {

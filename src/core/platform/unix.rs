@@ -2,7 +2,6 @@
 
 pub use std::os::unix::fs::FileExt;
 use std::{
-    ffi::OsString,
     fs::{self, DirBuilder, File, Metadata},
     io,
     os::{
@@ -30,10 +29,6 @@ pub const NEEDS_REUSE_ADDRESS: bool = true;
 
 /// The offset of the byte to lock in place of a whole file, if a lock also keeps readers out.
 pub const LOCK_OFFSET: Option<u64> = None;
-
-const READ_NO_FOLLOW: OFlags = OFlags::RDONLY
-    .union(OFlags::NOFOLLOW)
-    .union(OFlags::CLOEXEC);
 
 /// Syncs the entries of a directory, so that a power failure does not lose a new name.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
@@ -142,32 +137,9 @@ pub fn is_planted(entry: &Metadata, directory: &Metadata) -> bool {
 }
 
 /// Opens a file for reading. Fails if it is a symbolic link.
-///
-/// A user who owns a directory on the way can replace the rest of the path by a link too. So under
-/// root, the file must belong to that user.
 pub fn open_no_follow(path: &Path) -> io::Result<File> {
-    let file = File::from(rustix::fs::open(path, READ_NO_FOLLOW, Mode::empty())?);
-    if let Some(foreign) = foreign_part_under_root(path)? {
-        foreign.check_owner(&file)?;
-    }
-    Ok(file)
-}
-
-/// Opens a file or a directory for reading, if this process runs as root and another user can change
-/// the path. Otherwise returns `None`, and the path is safe to use.
-///
-/// Fails if the path has a link and does not end at a file of that user, who could otherwise choose
-/// any file of the machine.
-pub fn open_if_foreign(path: &Path) -> io::Result<Option<File>> {
-    let Some(foreign) = foreign_part_under_root(path)? else {
-        return Ok(None);
-    };
-    if let Ok(file) = foreign.open_without_links() {
-        return Ok(Some(file));
-    }
-    let file = File::open(path)?;
-    foreign.check_owner(&file)?;
-    Ok(Some(file))
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
 /// Returns standard output without its buffer.
@@ -230,15 +202,18 @@ pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> io::Result<T> {
 ///
 /// Returns that part. Fails if `path` itself belongs to somebody else than that user.
 pub fn switch_to_owner(path: &Path) -> io::Result<Option<PathBuf>> {
-    let Some(foreign) = foreign_part_under_root(path)? else {
+    if !process::geteuid().is_root() {
+        return Ok(None);
+    }
+    // A relative path depends on the current directory, but not on its parents.
+    let Some((part, owner)) = first_foreign_part(&Path::new(".").join(path))? else {
         return Ok(None);
     };
-    let owner = foreign.metadata;
     if path.metadata().is_ok_and(|last| last.uid() != owner.uid()) {
         return Err(io::Error::other(format!(
             "another user owns '{}', and can redirect this path; if you mean {}, change into that \
              directory, and name it '.'",
-            foreign.path.display(),
+            part.display(),
             path.canonicalize()?.display()
         )));
     }
@@ -248,71 +223,28 @@ pub fn switch_to_owner(path: &Path) -> io::Result<Option<PathBuf>> {
     unistd::setgroups(&[])?;
     unistd::setgid(user.map_or(owner.gid().into(), |user| user.gid))?;
     unistd::setuid(owner.uid().into())?;
-    Ok(Some(foreign.path))
+    Ok(Some(part))
 }
 
-/// The first part of a path that does not belong to root. Its owner can replace the rest.
-struct ForeignPart {
-    path: PathBuf,
-    metadata: Metadata,
-    /// The components that follow the part.
-    rest: Vec<OsString>,
-}
-
-impl ForeignPart {
-    fn check_owner(&self, file: &File) -> io::Result<()> {
-        if file.metadata()?.uid() == self.metadata.uid() {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "another user owns '{}', and can redirect this path; name the file without a link",
-            self.path.display()
-        )))
-    }
-
-    /// Opens one component after the other, so that none can become a link meanwhile.
-    fn open_without_links(&self) -> io::Result<File> {
-        let mut entry = rustix::fs::open(&self.path, READ_NO_FOLLOW, Mode::empty())?;
-        for name in &self.rest {
-            entry = rustix::fs::openat(&entry, name, READ_NO_FOLLOW, Mode::empty())?;
-        }
-        Ok(entry.into())
-    }
-}
-
-/// Like [`first_foreign_part`], but returns `None` if this process does not run as root.
-fn foreign_part_under_root(path: &Path) -> io::Result<Option<ForeignPart>> {
-    if !process::geteuid().is_root() {
-        return Ok(None);
-    }
-    // A relative path depends on the current directory, but not on its parents.
-    first_foreign_part(&Path::new(".").join(path))
-}
-
-/// Returns the first part of `path` that does not belong to root. It follows the links of root.
-fn first_foreign_part(path: &Path) -> io::Result<Option<ForeignPart>> {
+/// Returns the first part of `path` that does not belong to root, with its metadata. It follows the
+/// links of root.
+fn first_foreign_part(path: &Path) -> io::Result<Option<(PathBuf, Metadata)>> {
     // In a user namespace, as after `unshare -r`, the machine's root can have another id.
     let roots = [0, Path::new("/").metadata()?.uid()];
     let mut directory = PathBuf::new();
-    let mut components = path.iter();
-    while let Some(component) = components.next() {
+    for component in path {
         let part = directory.join(component);
         let entry = match part.symlink_metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             entry => entry?,
         };
         if !roots.contains(&entry.uid()) {
-            return Ok(Some(ForeignPart {
-                path: part,
-                metadata: entry,
-                rest: components.map(OsString::from).collect(),
-            }));
+            return Ok(Some((part, entry)));
         }
         if entry.is_symlink() {
             // This fails for a circle of links.
             part.try_exists()?;
-            if let Some(mut found) = first_foreign_part(&directory.join(part.read_link()?))? {
-                found.rest.extend(components.map(OsString::from));
+            if let Some(found) = first_foreign_part(&directory.join(part.read_link()?))? {
                 return Ok(Some(found));
             }
         }

@@ -206,11 +206,6 @@ pub fn open_no_follow(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// No path is foreign, because only administrators can create a link.
-pub fn open_if_foreign(_path: &Path) -> io::Result<Option<File>> {
-    Ok(None)
-}
-
 /// The bytes are not converted for a console.
 pub fn stdout() -> io::Result<File> {
     Ok(io::stdout().as_handle().try_clone_to_owned()?.into())

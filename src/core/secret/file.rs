@@ -12,9 +12,7 @@ use std::{
     },
 };
 
-use grapevine_platform::{
-    create_private_directory, create_private_file, open_if_foreign, sync_directory,
-};
+use grapevine_platform::{create_private_directory, create_private_file, sync_directory};
 use zeroize::Zeroizing;
 
 fn is_stdin(path: &Path) -> bool {
@@ -32,8 +30,7 @@ pub fn is_stream(path: &Path) -> bool {
 pub fn open_input(path: &Path) -> io::Result<Box<dyn Read>> {
     static IS_STDIN_USED: AtomicBool = AtomicBool::new(false);
     if !is_stdin(path) {
-        let file = open_if_foreign(path)?.map_or_else(|| File::open(path), Ok)?;
-        return Ok(Box::new(file));
+        return Ok(Box::new(File::open(path)?));
     }
     if IS_STDIN_USED.swap(true, Ordering::Relaxed) {
         return Err(io::Error::other(

@@ -176,41 +176,35 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
     for path in ("home/link", "home/link/", "home/link/below", "hidden", "circle"):
         assert shell(f"grapevine restore backup --data {path}", check=False).returncode == 1
     shell("ln -s ../sbin/program home/output && chown --no-dereference 1234 home/output")
-    assert "another user" in shell("grapevine backup -o home/output", node, check=False).stderr
+    assert "denied" in shell("grapevine backup -o home/output", node, check=False).stderr
     assert not any((tmp_path / "sbin").iterdir())
 
 
 @pytest.mark.needs_root
-def test_root_neither_reads_nor_writes_its_files_through_the_link_of_a_user(
-    start_node, secret, shell, tmp_path
-):
+def test_root_replaces_no_file_through_the_link_of_a_user(start_node, secret, shell, tmp_path):
     hub = start_node("hub", cluster_secret_file=secret)
     shell("chmod 755 . && install -d -o 1234 -g 1234 home home/below && ln -s home shortcut")
     shell("install -d -m 700 vault && grapevine backup -o vault/backup", hub)
-    shell(f"cp {secret} vault/secret && ln -s ../vault ../vault/backup ../vault/secret home")
+    shell(f"cp {secret} vault/secret && ln -s ../vault ../vault/secret home")
     shell("chown --no-dereference 1234 home/*")
-    restore = "grapevine restore --data home/data"
     for command in (
-        f"{restore} home/backup --secret-file vault/secret",
-        f"{restore} shortcut/vault/backup --secret-file vault/secret",
-        f"{restore} vault/backup --secret-file home/secret",
-        "grapevine bundle import home/backup",
-        "grapevine contacts import home/secret",
-        "grapevine kv put key --file home/secret",
+        "grapevine dump -o home/secret",
         "grapevine dump -o home/vault/secret",
+        "grapevine backup -o shortcut/vault/secret",
         "grapevine backup --dir home/vault",
-        "grapevine secret new --out shortcut/vault/new",
     ):
-        assert "another user owns" in shell(command, hub, check=False).stderr, command
+        assert shell(command, hub, check=False).returncode == 1, command
     assert sorted(os.listdir(tmp_path / "vault")) == ["backup", "secret"]
+    shell(f"cmp {secret} vault/secret")
 
+    restore = "grapevine restore --data home/data"
     shell("""echo "cluster_secret_file = '$PWD/vault/secret'" >home/below/settings.toml""")
     refusal = shell(f"GRAPEVINE_SETUP_DIR=home/below {restore} vault/backup", check=False)
     assert "secret" in refusal.stderr
     assert not (tmp_path / "home/data").exists()
 
-    # A file that root has put there, and a link to a file of the user, are fine.
     shell("grapevine backup -o home/below/monday && grapevine bundle import home/below/monday", hub)
+    assert (tmp_path / "home/below/monday").stat().st_uid == 1234
     shell("install -o 1234 vault/secret home/below/own && ln -s below/own home/current")
     shell(f"{restore} shortcut/below/monday --secret-file home/current")
 
@@ -231,9 +225,8 @@ def test_root_neither_writes_nor_sends_its_files_through_the_setup_directory_of_
 
     shell(f"echo http://{node.http} >etc/url && chown 1234 etc/url && echo password >etc/token")
     shell("cp -p etc/url home && ln -s $PWD/etc/token home/token")
-    for setup in ("home", "home/setup"):
-        refusal = shell(f"GRAPEVINE_SETUP_DIR={setup} grapevine health", check=False)
-        assert "use --token-file" in refusal.stderr
+    refusal = shell("GRAPEVINE_SETUP_DIR=home grapevine health", check=False)
+    assert "use --token-file" in refusal.stderr
 
 
 @pytest.mark.needs_root
