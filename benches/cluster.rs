@@ -22,6 +22,7 @@ use grapevine_config::NodeConfig;
 use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
+use grapevine_store::WriteMode;
 use reqwest::Client;
 use tempfile::TempDir;
 
@@ -156,7 +157,7 @@ async fn fill(node: &Node, name: &str, count: usize) -> Anyhow<()> {
         )?;
         tasks.spawn(async move {
             store
-                .write(id, |edit| {
+                .write(WriteMode::Queued, id, |edit| {
                     let cell = Cell {
                         rank: Rank::at(edit.time),
                         dot: edit.dot,

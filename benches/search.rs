@@ -10,7 +10,7 @@ use grapevine_contacts::{
     search::{list_contacts, list_duplicates, search},
 };
 use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Snapshot, Store, StoreOptions};
+use grapevine_store::{Snapshot, Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
 use tokio::runtime::Runtime;
@@ -62,7 +62,7 @@ async fn put(store: Store, number: u64) {
         .expect("the key is valid");
     let draft = draft(number);
     store
-        .write(id, move |edit| {
+        .write(WriteMode::Queued, id, move |edit| {
             let stamp = WriteStamp {
                 dot: edit.dot,
                 time: edit.time,

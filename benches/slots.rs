@@ -12,7 +12,7 @@ use grapevine_model::{
     map::{Map, MapEdit},
     short_hash,
 };
-use grapevine_store::{Edit, Store, StoreOptions};
+use grapevine_store::{Edit, Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 
 const FIELDS: u64 = 1_000;
@@ -78,7 +78,7 @@ async fn count_us(store: &Store, id: &EntityId, fields: u64, counts: u64) -> Res
         let add = move |edit: Edit<'_>| {
             MapEdit::new(edit.entity, edit.dot, edit.time, 0).add(&field(number % fields), 1)
         };
-        store.write(id.clone(), add).await?;
+        store.write(WriteMode::Queued, id.clone(), add).await?;
     }
     Ok((cpu_us()? - before) / counts)
 }

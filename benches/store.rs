@@ -11,7 +11,7 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_m
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Edit, Store, StoreOptions};
+use grapevine_store::{Edit, Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 use tokio::runtime::Runtime;
 
@@ -43,7 +43,7 @@ fn register(edit: &Edit<'_>) -> Vec<FieldCell> {
 
 async fn put(store: &Store, number: u64) {
     store
-        .write(key(number), |edit| {
+        .write(WriteMode::Queued, key(number), |edit| {
             Ok::<_, core::convert::Infallible>((register(&edit), ()))
         })
         .await

@@ -20,7 +20,7 @@ use grapevine_contacts::{
 use grapevine_crdt::raw::PnCounterView;
 use grapevine_model::{Collection, Direction, EntityId};
 use grapevine_node::Node;
-use grapevine_store::{Edit, Listing};
+use grapevine_store::{Edit, Listing, WriteMode};
 use serde_json::json;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -104,7 +104,7 @@ async fn import(node: &Node) -> Result<(), Failure> {
         let card = card.map_err(|rejected| rejected.problem)?;
         let id = EntityId::new(Collection::Contacts, card.identity.id.clone())?;
         node.store()
-            .write(id, move |edit| {
+            .write(WriteMode::Queued, id, move |edit| {
                 edit::import_alone(edit.entity, &card, stamp(&edit))
             })
             .await?;
@@ -116,12 +116,16 @@ async fn import(node: &Node) -> Result<(), Failure> {
 async fn edit(node: &Node, id: &str, patch: serde_json::Value) -> Result<(), Failure> {
     let key = id.to_owned();
     node.store()
-        .write(EntityId::new(Collection::Contacts, id)?, move |edit| {
-            let current = read_contact(&key, edit.entity).ok_or("there is no such contact")?;
-            let draft =
-                ContactDraft::patched(&current, &patch).map_err(|error| error.to_string())?;
-            Ok::<_, String>(edits::put(edit.entity, &draft, stamp(&edit)))
-        })
+        .write(
+            WriteMode::Queued,
+            EntityId::new(Collection::Contacts, id)?,
+            move |edit| {
+                let current = read_contact(&key, edit.entity).ok_or("there is no such contact")?;
+                let draft =
+                    ContactDraft::patched(&current, &patch).map_err(|error| error.to_string())?;
+                Ok::<_, String>(edits::put(edit.entity, &draft, stamp(&edit)))
+            },
+        )
         .await?;
     Ok(())
 }
@@ -129,7 +133,7 @@ async fn edit(node: &Node, id: &str, patch: serde_json::Value) -> Result<(), Fai
 async fn remove(node: &Node, id: &str) -> Result<(), Failure> {
     let id = EntityId::new(Collection::Contacts, id)?;
     node.store()
-        .write(id, |edit| {
+        .write(WriteMode::Queued, id, |edit| {
             Ok::<_, String>((edits::delete(edit.entity, stamp(&edit)), ()))
         })
         .await?;
@@ -139,7 +143,7 @@ async fn remove(node: &Node, id: &str) -> Result<(), Failure> {
 async fn count(node: &Node, direction: Direction, by: u64) -> Result<(), Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     node.store()
-        .write(id, move |edit| {
+        .write(WriteMode::Queued, id, move |edit| {
             PnCounterView::new(edit.entity, edit.time.unix_ms())
                 .add(direction.signed(by), None, edit.dot, edit.time)
                 .map(|cells| (cells, ()))
@@ -177,7 +181,7 @@ fn book(node: &Node) -> Result<BTreeMap<String, Contact>, Failure> {
 fn counter(node: &Node) -> Result<i128, Failure> {
     let id = EntityId::new(Collection::Counters, "cargo")?;
     let entity = node.store().snapshot().entity(&id)?.unwrap_or_default();
-    Ok(PnCounterView::new(&entity, node.service().now_ms()).value())
+    Ok(PnCounterView::new(&entity, node.service().local.now_ms()).value())
 }
 
 /// Returns all data of a node as bytes.

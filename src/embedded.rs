@@ -47,8 +47,8 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> =
 pub struct Node {
     parts: Parts,
     task: NodeTask,
-    /// The last commit with data of users that another node is known to have, plus 1.
-    synced_commit: Arc<AtomicU64>,
+    /// The last count of writes that another node is known to have, plus 1.
+    synced_count: Arc<AtomicU64>,
 }
 
 /// The handles and addresses of a running node.
@@ -110,7 +110,7 @@ impl Node {
         Ok(Self {
             parts,
             task,
-            synced_commit: Arc::default(),
+            synced_count: Arc::default(),
         })
     }
 
@@ -188,7 +188,7 @@ impl Node {
         let began = std::time::Instant::now();
         let service = Arc::clone(&self.parts.service);
         let download = async move {
-            while !service.cluster().has_downloaded().await {
+            while !service.control.has_downloaded().await {
                 if began.elapsed() >= timeout {
                     return false;
                 }
@@ -202,17 +202,16 @@ impl Node {
     /// Asks the other nodes until `timeout`. They have at least `response_time` to confirm.
     async fn check_synced(&self, timeout: Duration, response_time: Duration) -> bool {
         let service = Arc::clone(&self.parts.service);
-        let synced = Arc::clone(&self.synced_commit);
+        let synced = Arc::clone(&self.synced_count);
         self.on_runtime(async move {
             let began = Instant::now();
-            let commit = service.store().snapshot().changed();
-            // With a layout, a write through this node need not change its own store.
-            while synced.load(Ordering::Relaxed) <= commit || service.is_sharded() {
+            let count = service.cluster.write_count();
+            while count.is_none_or(|count| synced.load(Ordering::Relaxed) <= count) {
                 let within = timeout
                     .saturating_sub(began.elapsed())
                     .clamp(response_time, HANDOVER_TIME);
-                if service.is_replicated(within).await {
-                    synced.fetch_max(commit + 1, Ordering::Relaxed);
+                if service.cluster.is_replicated(within).await {
+                    synced.fetch_max(count.map_or(0, |count| count + 1), Ordering::Relaxed);
                     break;
                 }
                 if began.elapsed() >= timeout {

@@ -36,8 +36,8 @@ MAX_RISE = 1.05
 BACKGROUND = [
     "grapevine_store::files::data::Data::apply",
     "grapevine_store::reading::census::count_entities",
-    "grapevine_service::write::idempotency::keys::IdempotencyKeys::excess_bytes",
-    "grapevine_service::write::idempotency::plan::RecordPlan::new",
+    "grapevine_requests::idempotency::IdempotencyKeys::excess_bytes",
+    "grapevine_data::idempotency::plan::RecordPlan::new",
 ]
 
 

@@ -30,7 +30,7 @@ mod running;
 
 pub use checks::BUILT_FEATURES;
 pub(crate) use checks::{check_layout, select};
-pub(crate) use conflicts::{contact_has_conflicts, trim_contact};
+pub(crate) use conflicts::contact_has_conflicts;
 pub(crate) use routes::missing_features;
 pub use running::schema;
 pub(crate) use running::{RunningFeatures, StartingFeatures};

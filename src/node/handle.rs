@@ -16,7 +16,7 @@ impl NodeCore {
     #[must_use]
     pub fn handle(&self) -> Client {
         let api = Arc::downgrade(self.api());
-        let closing = self.service.closing();
+        let closing = self.service.local.closing.clone();
         Client::in_process(
             Handle::current(),
             Arc::new(move |request| {

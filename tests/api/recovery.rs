@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use grapevine_crdt::raw::{Entity, Fence};
 use grapevine_model::{Collection, EntityId, kv};
+use grapevine_store::WriteMode;
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -287,12 +288,17 @@ async fn only_the_selected_collections_and_prefix_are_recovered() {
 
 /// Stores a value without the checks of the service.
 async fn write_directly(server: &TestNode, id: EntityId, fence: Option<Fence>) {
-    let written = server.store_of(&id).write_batch(move |batch| {
-        batch.write_under(fence.as_ref(), &id, |edit| {
-            let value = kv::encode("text/plain", b"x", None)?;
-            Ok::<_, kv::InvalidValue>((kv::put(&Entity::default(), value, edit.dot, edit.time), ()))
-        })
-    });
+    let written = server
+        .store_of(&id)
+        .write_batch(WriteMode::Queued, move |batch| {
+            batch.write_under(fence.as_ref(), &id, |edit| {
+                let value = kv::encode("text/plain", b"x", None)?;
+                Ok::<_, kv::InvalidValue>((
+                    kv::put(&Entity::default(), value, edit.dot, edit.time),
+                    (),
+                ))
+            })
+        });
     written.await.expect("durable").expect("accepted");
 }
 

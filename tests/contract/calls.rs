@@ -6,8 +6,8 @@ use grapevine_contacts::{ContactCommand, ContactReply};
 use grapevine_model::{Collection, EntityId};
 use grapevine_redis::keyspace::{KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, Features, KvCommand, Lifetime, Preconditions, Reply, Write, cbor,
-    write::{EncodedReply, EncodedWrite},
+    Command, EncodedReply, EncodedWrite, Features, KvCommand, Lifetime, Preconditions, Reply,
+    Write, cbor,
 };
 use serde::Serialize;
 

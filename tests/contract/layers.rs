@@ -39,6 +39,7 @@ fn no_crate_depends_on_what_it_must_not_know() {
         ("grapevine-contacts-model", "99", &["tokio", "redb"]),
         ("grapevine-config", "99", &["clap"]),
         ("grapevine-client", "99", &["grapevine-model", "axum"]),
+        ("grapevine-data", "99", &data[1..]),
         ("grapevine-service", "99", &["axum", "hyper"]),
         ("grapevine-http", "1", &data),
         ("grapevine-redis", "1", &data[1..]),

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use grapevine_model::{Condition, Layout, LayoutMember, PartitionId, PartitionSet};
+use grapevine_store::WriteMode;
 
 use super::{
     nodes::TestNode,
@@ -53,9 +54,11 @@ pub async fn apply(owners: &[&TestNode], others: &[&TestNode], copies: u8) {
     })
     .await;
     let stored = layout.clone();
-    let write = owners[0].store().write(Layout::entity_id(), move |edit| {
-        Ok::<_, Infallible>((vec![stored.to_cell(edit.dot, edit.time)], ()))
-    });
+    let write = owners[0]
+        .store()
+        .write(WriteMode::Queued, Layout::entity_id(), move |edit| {
+            Ok::<_, Infallible>((vec![stored.to_cell(edit.dot, edit.time)], ()))
+        });
     write.await.expect("the layout is stored");
     for node in owners.iter().chain(others) {
         let shards = node.cluster().driver().expect("a node has one").shards();

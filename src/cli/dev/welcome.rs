@@ -70,7 +70,12 @@ pub(super) async fn welcome(
 /// Returns the flag that curl needs once the cluster has access tokens. It names a file with a
 /// valid token, which this function creates if necessary.
 async fn login_flag(cluster: &DevCluster, node: &Node) -> anyhow::Result<String> {
-    let admits = |token: Option<&str>| node.service().admit(token, RequestSource::local()).is_ok();
+    let admits = |token: Option<&str>| {
+        node.service()
+            .clients
+            .admit(token, RequestSource::local())
+            .is_ok()
+    };
     if admits(None) {
         return Ok(String::new());
     }

@@ -67,6 +67,7 @@ fn status(service: &Service) -> String {
 
 fn failed_checks(service: &Service) -> Vec<&'static str> {
     service
+        .health
         .readiness()
         .into_iter()
         .filter_map(|(name, reason)| reason.map(|_| name))

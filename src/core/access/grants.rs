@@ -18,7 +18,7 @@ use grapevine_model::{
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
-    BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, run_blocking,
+    BatchWriter, Edit, Listing, Snapshot, Store, StoreError, WriteError, WriteMode, run_blocking,
 };
 use grapevine_util::clock::WallClock as _;
 use rand::{TryRng as _, rngs::SysRng};
@@ -229,7 +229,7 @@ impl Grants {
             let is_guarded = peers.is_none_or(|peers| !peers.accepts(None));
             writer.atomically(|writer| build(writer, is_guarded))
         };
-        self.store.write_batch(write).await?
+        self.store.write_batch(WriteMode::Queued, write).await?
     }
 
     /// Refuses a new grant if `max_grants` are valid. At that limit, it deletes expired grants, the

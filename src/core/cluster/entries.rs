@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use grapevine_crdt::raw::{FieldCell, FieldKey, ReplicaId, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_store::{Edit, Store, StoreError, WriteError};
+use grapevine_store::{Edit, Store, StoreError, WriteError, WriteMode};
 
 pub(crate) fn entry_id(key: impl std::fmt::Display) -> EntityId {
     EntityId::new(Collection::Members, key.to_string()).expect("the key is short")
@@ -22,6 +22,6 @@ pub(crate) async fn write_entry(
     cells: impl FnOnce(&Edit<'_>) -> Vec<FieldCell> + Send + 'static,
 ) -> Result<ReplicaId, StoreError> {
     let write = |edit: Edit<'_>| Ok::<_, Infallible>((cells(&edit), edit.dot.replica));
-    let written = store.write_background(id, write).await;
+    let written = store.write(WriteMode::Background, id, write).await;
     written.map_err(|WriteError::Store(error)| error)
 }

@@ -12,7 +12,7 @@ use grapevine_model::{
     Collection, EntityId, IdempotencyRecord, RecordPool, RequestRow, register_cell,
 };
 use grapevine_store::{
-    Edit, Rows, Store, StoreError, Table, WriteError, read_entity, run_blocking,
+    Edit, Rows, Store, StoreError, Table, WriteError, WriteMode, read_entity, run_blocking,
 };
 
 /// Maximum number of records in one commit. Other writes wait meanwhile.
@@ -34,7 +34,7 @@ async fn try_undate(store: &Store, since_ms: u64) -> Result<usize, WriteError<In
         .await
         .unwrap_or(Err(StoreError::Closed))?;
     for ids in ids.chunks(RECORDS_PER_COMMIT).map(<[_]>::to_vec) {
-        let commit = store.write_background_batch(move |batch| {
+        let commit = store.write_batch(WriteMode::Background, move |batch| {
             ids.iter().try_for_each(|id| {
                 batch.write(id, |edit| {
                     Ok::<_, Infallible>((undated_cells(&edit, since_ms), ()))

@@ -88,7 +88,7 @@ pub fn serve(
         tls: state.tls.clone(),
         times: state.limits.drain,
         draining: state.draining.clone(),
-        closing: state.closing(),
+        closing: state.local.closing.clone(),
     };
     Box::pin(async move {
         let close = || state.close();

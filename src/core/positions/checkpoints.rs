@@ -37,7 +37,7 @@ use grapevine_model::{
     Checkpoint, CheckpointKey, Collection, EntityId, Moment, Origin, PartitionId, PartitionSet,
     Position,
 };
-use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError};
+use grapevine_store::{Edit, Snapshot, State, Store, StoreError, WriteError, WriteMode};
 use grapevine_util::clock::WallClock;
 use tokio::{
     sync::{Mutex, Notify},
@@ -407,7 +407,7 @@ impl Checkpoints {
         edit: impl FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), Infallible> + Send + 'static,
     ) -> Result<T, StoreError> {
         self.store
-            .write_background(id, edit)
+            .write(WriteMode::Background, id, edit)
             .await
             .map_err(store_error)
     }

@@ -43,7 +43,6 @@ mod known_cut;
 mod moment_cache;
 mod positions;
 mod reading;
-mod required_writes;
 mod tombstone_retention;
 
 pub use activity::Activity;
@@ -51,8 +50,8 @@ pub use checkpoint_reader::CheckpointReader;
 pub use checkpoint_rows::{PrunePlan, horizon, missing_preimages, retains_deletions_in};
 pub use checkpoints::{Checkpoints, CutRefresher};
 pub use cut_view::CutView;
+pub use grapevine_store::PositionError;
 pub use known_cut::{FollowGuard, KnownCut, LOWER_AFTER};
 pub use positions::{Positions, loss_count_of};
-pub use reading::{ChangesRead, PositionError, base_hash, begin_page, last_position, read_since};
-pub use required_writes::{CompactWrites, RequiredWrites};
+pub use reading::{ChangesRead, base_hash, begin_page, last_position, read_since};
 pub use tombstone_retention::TombstoneRetention;

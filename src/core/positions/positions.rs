@@ -17,10 +17,12 @@ use grapevine_model::{
     Collection, Cut, Horizon, KeyRanges, Moment, Origin, PartitionId, PartitionSet, PartitionState,
     Position, Since,
 };
-use grapevine_store::{DeltaBudget, Rows, Snapshot, State, Store, StoreError, visit_changed};
+use grapevine_store::{
+    DeltaBudget, RequiredWrites, Rows, Snapshot, State, Store, StoreError, visit_changed,
+};
 
 use crate::{
-    ChangesRead, CheckpointReader, CutView, KnownCut, PositionError, RequiredWrites,
+    ChangesRead, CheckpointReader, CutView, KnownCut, PositionError,
     checkpoint_rows::{
         has_checkpoint_upto, horizon, pruned_incarnation, retains_deletions, with_parts,
     },

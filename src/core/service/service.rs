@@ -1,425 +1,424 @@
-//! The service of one node.
+//! Puts the parts of a node's service together.
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
-    sync::{Arc, OnceLock, Weak},
-    time::Duration,
+use std::sync::Arc;
+
+use grapevine_access::{Grants, Guard, Users};
+use grapevine_admin::{
+    Backups, Bundles, ClusterAdmin, DumpMetadata, Invitations, Jobs, Layouts, NodeHealth, Purges,
+    Recoveries, SchemaAdmin, SecretRotation, Tokens, Unbinding, UnusedFiles, UserRules,
 };
-
-use grapevine_cluster::{ClusterControl, NodeStatus};
-use grapevine_config::{AuditLog, NodeConfig};
-use grapevine_crdt::raw::Fence;
-use grapevine_model::{PartitionSet, Retention, WriteConcern};
-use grapevine_secret::{Keyring, SecretFile};
+use grapevine_cluster::{ClusterControl, calls::Endpoint};
+use grapevine_data::{
+    Caller, ChangeRenderer, Clients, Features, SchemaCache, ServiceError, VersionSigner,
+};
+use grapevine_positions::{Checkpoints, TombstoneRetention};
+use grapevine_requests::{
+    Calls, ChangeReads, CommitFeed, Confirmations, Conflicts, CounterReads, Feed, Holders,
+    IdempotencyKeys, LargeDeletions, LocalNode, LocalReplicas, LocalSearch, MapQueries,
+    OfflineEdits, Posts, Preparation, QuotaUsage, Quotas, Reads, ReplicaSwitch, Sessions, Writes,
+};
+use grapevine_secret::Keyring;
+use grapevine_sharding::{
+    Capacities, CapacityCall, Coordinator, Followers, Forwarder, Handoff, ReadServer, Router,
+    ShardedReplicas, WriteServer,
+};
 use grapevine_store::Store;
 use grapevine_telemetry::metrics::Exposition;
-use grapevine_util::{
-    clock::{SystemClock, WallClock},
-    future::BoxFuture,
-};
-use prometheus_client::metrics::counter::Counter;
+use grapevine_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Backups, Bundles, Caller, Calls, Checkpoints, Confirmations, Feature, Features, Feed, Hints,
-    IdempotencyKeys, Invitations, LocalNode, Posts, QuotaLimits, Quotas, RequestSource,
-    SchemaAdmin, SecretRotation, ServiceError, Sessions, SharedCommits, Tokens, TombstoneRetention,
-    UserRules,
-    access::{Grants, Guard, Issuer, Principal, Refusal, UserLimits, Users},
-    audit,
-    calls::Router,
-    data::maps::query::stats::QueryStats,
-    offline::signer::VersionSigner,
-    request::limits::Limits,
-    schemas::cache::SchemaCache,
-};
+use crate::ServiceOptions;
 
-/// The interface of the service to the feature `lease`.
-pub trait LeaseHook: Send + Sync {
-    /// Asks the voters whether the lease of `holder` has its token now.
-    fn is_holder<'a>(&'a self, holder: &'a Fence) -> BoxFuture<'a, Result<bool, ServiceError>>;
-
-    /// Waits until this node has what earlier holders wrote to `partitions`: all that its
-    /// neighbours have, and what the last release of `lease` has recorded.
-    fn wait_for_earlier_holders<'a>(
-        &'a self,
-        service: &'a Service,
-        caller: &'a Caller,
-        lease: Option<String>,
-        partitions: PartitionSet,
-    ) -> BoxFuture<'a, Result<(), ServiceError>>;
-
-    /// Adds the metrics of the leases.
-    fn measure(&self, out: &mut Exposition);
-}
-
-/// The settings of a service, and the parts that a node shares with it.
-pub struct ServiceOptions {
-    /// The features that have commands or a collection.
-    pub features: Vec<&'static dyn Feature>,
-    /// The time of day, which decides when values and access tokens expire.
-    pub clock: Arc<dyn WallClock>,
-    /// The checkpoints, if the caller keeps them up to date.
-    pub checkpoints: Option<Arc<Checkpoints>>,
-    /// The leases, if the program keeps any.
-    pub lease_hook: Option<Arc<dyn LeaseHook>>,
-    /// The cluster secrets, of which peers must have one. If peers need no secret, nobody can
-    /// create the first access token.
-    pub peers: Option<Keyring>,
-    /// The file of these secrets, which a rotation changes.
-    pub secret_file: Option<Arc<SecretFile>>,
-    /// Whether requests need no token until the first one is created.
-    pub is_open: bool,
-    /// The issuer whose JWTs are accepted. With one, every request needs a token.
-    pub issuer: Option<Arc<Issuer>>,
-    /// The other nodes to which clients may send their access tokens.
-    pub failover_urls: Vec<String>,
-    /// The changes that the audit log records.
-    pub audit: AuditLog,
-    /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
-    pub region: Option<Arc<str>>,
-    /// How many messages a topic keeps at most, and for how long.
-    pub retention: Retention,
-    /// How long a request waits for the writes that its session token names.
-    pub token_wait: Duration,
-    /// How far the clocks of two members may differ, in milliseconds.
-    pub max_clock_skew_ms: u64,
-    /// The maximum number of clients that listen to changes.
-    pub max_listeners: usize,
-    /// The time between two heartbeats to them.
-    pub heartbeat: Duration,
-    /// The rate of each user, and the budgets that users share.
-    pub user_limits: UserLimits,
-    /// The write concern of requests that name none.
-    pub write_concern: WriteConcern,
-    /// The time that a write waits for the replicas that its concern needs.
-    pub write_concern_timeout: Duration,
-    /// The hints of the node. The default stores none.
-    pub hints: Hints,
-    /// The idempotency keys of counters.
-    pub idempotency: IdempotencyKeys,
-    /// The default limits of a prefix.
-    pub quota: QuotaLimits,
-    /// The setting `jwt_write`, in the form in which calls carry it.
-    pub user_templates: Vec<String>,
-    /// The file in which a join by bundle saves the access token of this leaf.
-    pub token_file: PathBuf,
-}
-
-impl Default for ServiceOptions {
-    /// The default settings, with the system clock and without cluster secrets.
-    fn default() -> Self {
-        let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        Self::from(&NodeConfig::new("", PathBuf::new(), nowhere, nowhere))
-    }
-}
-
-impl From<&NodeConfig> for ServiceOptions {
-    fn from(config: &NodeConfig) -> Self {
-        Self {
-            clock: Arc::new(SystemClock),
-            features: Vec::new(),
-            checkpoints: None,
-            lease_hook: None,
-            peers: None,
-            secret_file: None,
-            issuer: None,
-            is_open: (config.is_local() || config.insecure)
-                && config.first_token_file.is_none()
-                && !config.require_token,
-            failover_urls: config.failover_urls.clone(),
-            audit: config.audit_log,
-            region: config.default_region.as_deref().map(Arc::from),
-            retention: config.topic_retention(),
-            token_wait: Duration::from_millis(config.token_wait_ms),
-            max_clock_skew_ms: config.max_clock_skew_ms,
-            max_listeners: config.max_listeners,
-            user_limits: UserLimits {
-                requests_per_s: config.user_requests_per_s,
-                max_connections: usize::MAX,
-                max_body_bytes: config.max_body_bytes,
-            },
-            heartbeat: Duration::from_millis(config.heartbeat_ms),
-            write_concern: config.write_concern,
-            write_concern_timeout: Duration::from_millis(config.write_concern_timeout_ms),
-            hints: Hints::default(),
-            quota: config.into(),
-            token_file: config.setup().token(),
-            user_templates: config.jwt_write.iter().map(ToString::to_string).collect(),
-            idempotency: IdempotencyKeys::new(
-                config.idempotency_keys_s,
-                config.idempotency_keys_mib,
-            ),
-        }
-    }
-}
-
-/// Everything that a client can ask of this node. It serves reads, writes and changes itself, and
-/// has a part for most other subjects. A part never knows the service.
+/// Everything that a client can ask of this node. A protocol reaches each part as a field, as in
+/// `service.writes.write(…)`. No part knows the service.
 pub struct Service {
-    /// Says whether this node can serve a request now.
+    /// The store and the clock, and whether this node can serve a request now.
     pub local: Arc<LocalNode>,
+    /// Admits clients.
+    pub clients: Arc<Clients>,
     /// Sends requests to other nodes.
     pub calls: Arc<Calls>,
     /// Lets a client read its own writes on every node.
     pub sessions: Arc<Sessions>,
+    /// Signs the versions that reads return.
+    pub signer: VersionSigner,
+    /// The region of this node, as a code of ISO 3166-1, for values that depend on one.
+    pub region: Option<Arc<str>>,
+    /// Builds the writes of new messages.
+    pub posts: Arc<Posts>,
+    /// Verifies the holders of leases.
+    pub holders: Arc<Holders>,
+    /// Corrects the counts that two nodes have accepted. The node runs its rounds.
+    pub idempotency: Arc<IdempotencyKeys>,
+    /// Has the shard map, and refuses what a cluster with a layout cannot do.
+    pub router: Arc<Router>,
+    /// Asks the replicas of a cluster with a layout for their writes.
+    pub coordinator: Arc<Coordinator>,
+    /// Keeps the writes for which no replica can be reached.
+    pub handoff: Arc<Handoff>,
+    /// Gives a request its view of the data.
+    pub reads: Arc<Reads>,
+    /// Reads single counters.
+    pub counters: CounterReads,
+    /// Lists and counts maps.
+    pub maps: MapQueries,
+    /// Lists conflicts.
+    pub conflicts: Conflicts,
+    /// Serves pages of changes, and live streams.
+    pub changes: Arc<ChangeReads>,
+    /// Makes writes.
+    pub writes: Arc<Writes>,
+    /// Deletes whole sets and topics.
+    pub large_deletions: LargeDeletions,
+    /// Merges the edits of offline clients.
+    pub offline_edits: OfflineEdits,
     /// Waits for the copies that a write concern requires.
     pub confirmations: Arc<Confirmations>,
-    /// Limits the space of each user.
-    pub quotas: Arc<Quotas>,
-    /// Builds the writes of new messages.
-    pub posts: Posts,
+    /// Measures what users store.
+    pub quota_usage: Arc<QuotaUsage>,
     /// Creates and revokes access tokens.
     pub tokens: Tokens,
     /// Blocks users, and sets their quotas.
-    pub user_rules: UserRules,
+    pub user_rules: Arc<UserRules>,
     /// Lets machines join, and locks leaves out.
     pub invitations: Invitations,
     /// Stores the JSON Schemas of records.
-    pub schema_admin: SchemaAdmin,
+    pub schemas: SchemaAdmin,
+    /// Changes the cluster secret on all hubs.
+    pub secret_rotation: Arc<SecretRotation>,
+    /// Shows and removes members.
+    pub cluster: Arc<ClusterAdmin>,
+    /// Shows and changes where the partitions are.
+    pub layouts: Layouts,
+    /// Says whether this node works.
+    pub health: NodeHealth,
     /// Exchanges writes by files.
     pub bundles: Arc<Bundles>,
     /// Makes backups, and remembers the last one.
     pub backups: Backups,
-    /// Changes the cluster secret on all hubs.
-    pub secret_rotation: Arc<SecretRotation>,
-
-    pub(crate) store: Store,
-    pub(crate) shared_commits: SharedCommits,
-    pub(crate) features: Features,
-    pub(crate) cluster: Arc<dyn ClusterControl>,
-    /// The checkpoints, to which the positions of clients refer.
-    pub(crate) checkpoints: Arc<Checkpoints>,
-    guard: Arc<Guard>,
-    pub(crate) signer: VersionSigner,
-    pub(crate) query_stats: QueryStats,
-    /// The changes that the audit log records.
-    audit: AuditLog,
-    pub(crate) region: Option<Arc<str>>,
-    pub(crate) failover_urls: Vec<String>,
-    pub(crate) limits: Limits,
-    users: Arc<Users>,
-    /// Chooses the replicas of partitions.
-    pub(crate) router: Arc<Router>,
-    /// The writes that wait for a replica.
-    pub(crate) hints: Hints,
-    pub(crate) idempotency: Arc<IdempotencyKeys>,
-    pub(crate) schemas: Arc<SchemaCache>,
-    pub(crate) schema_refusals: Counter,
-    /// The leases, if the program keeps any.
-    pub(super) lease_hook: Option<Arc<dyn LeaseHook>>,
-    /// Sends changes to the clients that listen.
-    pub(crate) feed: Feed,
-    /// This service, for work that outlives a request. It is set when the node serves calls.
-    pub(crate) this: OnceLock<Weak<Self>>,
+    /// Writes the data of backups again.
+    pub recoveries: Recoveries,
+    /// Reads and writes what a dump needs beside the values.
+    pub metadata: DumpMetadata,
+    /// Erases the data under a prefix.
+    pub purges: Purges,
+    /// Deletes the files that no record names.
+    pub unused_files: UnusedFiles,
+    /// Frees the keys that are bound to a lease.
+    pub unbinding: Unbinding,
+    /// Changes the members, and waits for them. It checks no access rights.
+    pub control: Arc<dyn ClusterControl>,
+    search: Arc<LocalSearch>,
+    write_server: Arc<WriteServer>,
+    capacities: Arc<Capacities>,
 }
 
 impl Service {
     /// Puts the parts together, from the bottom up.
     #[must_use]
-    pub fn new(store: Store, cluster: Arc<dyn ClusterControl>, options: ServiceOptions) -> Self {
-        let local = Arc::new(LocalNode::new(store.clone(), cluster.clone(), &options));
-        let checkpoints = options.checkpoints.clone().unwrap_or_else(|| {
-            let retention = TombstoneRetention::default();
+    #[expect(
+        clippy::too_many_lines,
+        reason = "it has one statement for each part, and no logic"
+    )]
+    pub fn new(store: Store, control: Arc<dyn ClusterControl>, options: ServiceOptions) -> Self {
+        // The base, which works on this node alone.
+        let clock = options.clock;
+        let checkpoints = options.checkpoints.unwrap_or_else(|| {
             Arc::new(Checkpoints::new(
                 store.clone(),
-                local.clock.clone(),
-                retention,
+                clock.clone(),
+                TombstoneRetention::default(),
             ))
         });
-        options.hints.resume_clock(&store);
-        let guard = Guard::new(store.clone(), local.keyring.clone(), options.is_open)
-            .with_issuer(options.issuer.clone());
-        let known_cut = checkpoints.positions().known().clone();
-        let router = Arc::new(Router::new(cluster.driver(), known_cut));
-        let calls = Arc::new(Calls::new(
-            local.clone(),
-            router.clone(),
-            options.token_wait,
-        ));
-        let sessions = Sessions::new(local.clone(), router.clone(), checkpoints.clone(), &options);
-        let sessions = Arc::new(sessions);
-        let confirmations =
-            Confirmations::new(local.clone(), calls.clone(), sessions.clone(), &options);
-        let quotas = Arc::new(Quotas::new(local.clone(), calls.clone(), &options));
-        let posts = Posts::new(local.clone(), &options);
-        let users = Arc::new(Users::new(
+        let features = Features::new(&options.features);
+        let keyring = options
+            .peers
+            .clone()
+            .unwrap_or_else(Keyring::without_secret);
+        let signer = VersionSigner::new(keyring.clone());
+        let renderer = ChangeRenderer {
+            features: features.clone(),
+            signer: signer.clone(),
+        };
+        let guard =
+            Guard::new(store.clone(), keyring.clone(), options.is_open).with_issuer(options.issuer);
+        let local = LocalNode::new(
+            store.clone(),
+            control.clone(),
+            checkpoints,
+            features,
+            keyring,
+            clock.clone(),
+        );
+        let local = Arc::new(local);
+        let users = Users::new(
             options.user_limits,
             options.max_listeners,
             guard.refusals().clone(),
+        );
+        let clients = Arc::new(Clients::new(
+            guard,
+            users,
+            local.long_reads.clone(),
+            clock,
+            options.audit,
         ));
-        let grants = Grants::for_node(store.clone(), options.peers);
+        let calls = Arc::new(Calls::new(local.clone(), options.token_wait));
+        let sessions = Sessions::new(local.clone(), options.token_wait, options.max_clock_skew_ms);
+        let sessions = Arc::new(sessions);
+        let feed = Arc::new(Feed::new(options.max_listeners, options.heartbeat));
+        let quotas = Arc::new(Quotas::new(
+            local.clone(),
+            options.quota,
+            options.user_templates,
+        ));
+        let posts = Arc::new(Posts::new(
+            local.clone(),
+            options.retention,
+            clients.issuer().is_some(),
+        ));
+        let holders = Arc::new(Holders::new(local.clone(), calls.clone()));
+        let idempotency = Arc::new(options.idempotency);
         let schemas = Arc::new(SchemaCache::default());
+        let search = Arc::new(LocalSearch::new(
+            store.clone(),
+            schemas.clone(),
+            signer.clone(),
+        ));
+        let preparation = Arc::new(Preparation::new(
+            local.clone(),
+            holders.clone(),
+            posts.clone(),
+            schemas.clone(),
+            options.region.clone(),
+            idempotency.lifetime_ms,
+        ));
+
+        // The two kinds of replicas.
+        options.hints.resume_clock(&store);
+        let router = Arc::new(Router::new(&local));
+        let read_server = Arc::new(ReadServer::new(
+            local.clone(),
+            clients.clone(),
+            sessions.clone(),
+            calls.clone(),
+            renderer.clone(),
+            search.clone(),
+        ));
+        let write_server = Arc::new(WriteServer::new(
+            local.clone(),
+            read_server.clone(),
+            router.clone(),
+            preparation.clone(),
+            quotas.clone(),
+        ));
+        let coordinator =
+            Coordinator::new(local.clone(), sessions.clone(), router.clone(), read_server);
+        let coordinator = Arc::new(coordinator);
+        let forwarder = Arc::new(Forwarder::new(
+            local.clone(),
+            router.clone(),
+            write_server.clone(),
+            options.region.clone(),
+        ));
+        let handoff = Arc::new(Handoff::new(
+            local.clone(),
+            clients.clone(),
+            router.clone(),
+            forwarder.clone(),
+            options.hints,
+        ));
+        let followers = Followers::new(coordinator.clone(), feed.clone());
+        let sharded = ShardedReplicas::new(
+            router.clone(),
+            coordinator.clone(),
+            forwarder,
+            handoff.clone(),
+            followers.clone(),
+        );
+        let commit_feed = CommitFeed::new(
+            local.clone(),
+            feed.clone(),
+            renderer.clone(),
+            router.shard_maps(),
+            Arc::new(move |subject, listeners, sent| followers.adopt(subject, listeners, sent)),
+        );
+        let unsharded = LocalReplicas::new(
+            local.clone(),
+            sessions.clone(),
+            preparation,
+            quotas.clone(),
+            search.clone(),
+            commit_feed,
+            router.shard_maps(),
+        );
+        let replicas =
+            ReplicaSwitch::new(Arc::new(unsharded), Arc::new(sharded), router.shard_maps());
+        let replicas = Arc::new(replicas);
+
+        // The requests of clients.
+        let reads = Arc::new(Reads::new(replicas.clone(), calls.clone()));
+        let confirmations = Arc::new(Confirmations::new(
+            local.clone(),
+            replicas.clone(),
+            calls.clone(),
+            sessions.clone(),
+            options.write_concern,
+            options.write_concern_timeout,
+        ));
+        let writes = Arc::new(Writes::new(
+            local.clone(),
+            replicas.clone(),
+            sessions.clone(),
+            confirmations.clone(),
+            posts.clone(),
+        ));
+        let quota_usage = Arc::new(QuotaUsage::new(quotas, reads.clone()));
+
+        // The operations of admins.
+        let grants = Grants::for_node(store.clone(), options.peers);
+        let jobs = Jobs::new(
+            local.clone(),
+            reads.clone(),
+            writes.clone(),
+            sessions.clone(),
+        );
         let bundles = Arc::new(Bundles::new(local.clone(), options.token_file));
-        let rotation = SecretRotation::new(local.clone(), calls.clone(), options.secret_file);
+        let capacities = Arc::new(Capacities::new(
+            store.clone(),
+            control.clone(),
+            calls.clone(),
+        ));
+        let user_rules = Arc::new(UserRules::new(
+            local.clone(),
+            grants.clone(),
+            clients.users().clone(),
+            quota_usage.clone(),
+        ));
+        let cluster = Arc::new(ClusterAdmin::new(
+            local.clone(),
+            control.clone(),
+            router.clone(),
+            handoff.clone(),
+            confirmations.clone(),
+            idempotency.clone(),
+            options.failover_urls,
+        ));
         Self {
-            confirmations: Arc::new(confirmations),
-            tokens: Tokens::new(local.clone(), grants.clone()),
-            user_rules: UserRules::new(
+            counters: CounterReads::new(local.clone(), reads.clone()),
+            maps: MapQueries::new(
                 local.clone(),
-                grants.clone(),
-                users.clone(),
-                quotas.clone(),
+                reads.clone(),
+                schemas.clone(),
+                signer.clone(),
             ),
+            conflicts: Conflicts::new(local.clone(), reads.clone()),
+            changes: Arc::new(ChangeReads::new(local.clone(), replicas, renderer, feed)),
+            large_deletions: LargeDeletions::new(reads.clone(), writes.clone()),
+            offline_edits: OfflineEdits::new(
+                local.clone(),
+                sessions.clone(),
+                writes.clone(),
+                signer.clone(),
+            ),
+            tokens: Tokens::new(local.clone(), grants.clone()),
             invitations: Invitations::new(local.clone(), grants.clone(), router.clone()),
-            schema_admin: SchemaAdmin::new(local.clone(), grants, schemas.clone()),
+            schemas: SchemaAdmin::new(local.clone(), grants, schemas),
+            secret_rotation: Arc::new(SecretRotation::new(
+                local.clone(),
+                calls.clone(),
+                options.secret_file,
+            )),
+            layouts: Layouts::new(
+                local.clone(),
+                router.clone(),
+                capacities.clone(),
+                cluster.clone(),
+            ),
+            health: NodeHealth::new(store, control.clone(), clients.clone(), router.clone()),
             backups: Backups::new(local.clone(), bundles.clone()),
-            secret_rotation: Arc::new(rotation),
-            shared_commits: SharedCommits::new(store.clone()),
-            features: Features::new(&options.features),
-            guard: Arc::new(guard),
-            signer: VersionSigner::new(local.keyring.clone()),
-            query_stats: QueryStats::default(),
-            audit: options.audit,
+            recoveries: Recoveries::new(
+                jobs.clone(),
+                confirmations.clone(),
+                bundles.clone(),
+                options.retention,
+            ),
+            metadata: DumpMetadata::new(jobs.clone(), confirmations.clone()),
+            purges: Purges::new(jobs.clone(), clients.clone(), user_rules.clone()),
+            unused_files: UnusedFiles::new(jobs.clone(), cluster.clone()),
+            unbinding: Unbinding::new(jobs, confirmations.clone()),
             region: options.region,
-            failover_urls: options.failover_urls,
-            limits: Limits::default(),
-            hints: options.hints,
-            idempotency: Arc::new(options.idempotency),
-            schema_refusals: Counter::default(),
-            lease_hook: options.lease_hook,
-            feed: Feed::new(options.max_listeners, options.heartbeat),
-            this: OnceLock::new(),
             local,
+            clients,
             calls,
             sessions,
-            quotas,
+            signer,
             posts,
-            bundles,
-            store,
-            cluster,
-            checkpoints,
-            users,
+            holders,
+            idempotency,
             router,
-            schemas,
+            coordinator,
+            handoff,
+            reads,
+            writes,
+            confirmations,
+            quota_usage,
+            user_rules,
+            cluster,
+            bundles,
+            control,
+            search,
+            write_server,
+            capacities,
         }
     }
 
-    /// Returns the data of the node. It checks no access rights.
-    #[must_use]
-    pub const fn store(&self) -> &Store {
-        &self.store
-    }
-
-    /// Returns the state of the cluster. It checks no access rights.
-    #[must_use]
-    pub fn cluster(&self) -> &dyn ClusterControl {
-        &*self.cluster
-    }
-
-    /// Returns the checkpoints, to which the positions of clients refer.
-    #[must_use]
-    pub const fn checkpoints(&self) -> &Arc<Checkpoints> {
-        &self.checkpoints
-    }
-
-    /// Returns the idempotency keys of counters. The node runs their rounds.
-    #[must_use]
-    pub const fn idempotency_keys(&self) -> &Arc<IdempotencyKeys> {
-        &self.idempotency
-    }
-
-    /// Returns the time on the clock of the node, in milliseconds since 1970.
-    #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        self.local.clock.unix_ms()
-    }
-
-    /// Returns the name, the addresses and the uptime of the node.
-    #[must_use]
-    pub fn node(&self) -> NodeStatus {
-        self.cluster.node()
-    }
-
-    /// Returns the region of this node, for values that depend on one.
-    #[must_use]
-    pub fn region(&self) -> Option<&str> {
-        self.region.as_deref()
-    }
-
-    /// Returns true if the cluster has a layout.
-    #[must_use]
-    pub fn is_sharded(&self) -> bool {
-        self.router.is_sharded()
-    }
-
-    /// Returns the accounts of the recent users. It checks no access rights.
-    #[must_use]
-    pub fn users(&self) -> &Users {
-        &self.users
-    }
-
-    /// Returns the feed, which counts the listeners.
-    #[must_use]
-    pub const fn feed(&self) -> &Feed {
-        &self.feed
-    }
-
-    /// Returns a token that [`Self::close`] cancels.
-    #[must_use]
-    pub fn closing(&self) -> CancellationToken {
-        self.local.closing.clone()
-    }
-
-    /// Returns the issuer whose JWTs this node accepts.
-    #[must_use]
-    pub fn issuer(&self) -> Option<&Arc<Issuer>> {
-        self.guard.issuer()
-    }
-
-    /// Admits the program that embeds the node. It owns the files, so it needs no access token.
-    #[must_use]
-    pub fn admit_owner(&self) -> Caller {
-        self.caller(Ok(Principal::Owner), RequestSource::local())
-            .expect("only a refusal is an error")
-    }
-
-    /// Admits a client with the token `token`, or with none.
-    pub fn admit(&self, token: Option<&str>, source: RequestSource) -> Result<Caller, Refusal> {
-        let now_ms = self.local.clock.unix_ms();
-        let principal = self.guard.admit(token, source.client.ip(), now_ms);
-        self.caller(principal, source)
-    }
-
-    /// Admits a client that opens a live stream with a ticket.
-    pub fn admit_ticket(&self, ticket: &str, source: RequestSource) -> Result<Caller, Refusal> {
-        let now_ms = self.local.clock.unix_ms();
-        let principal = self.guard.admit_ticket(ticket, source.client.ip(), now_ms);
-        self.caller(principal, source)
-    }
-
-    fn caller(
+    /// Serves the calls of other nodes and delivers hints, until `stopping` is cancelled. A node
+    /// without this future cannot take part in sharding, and confirms no writes. `endpoint` has the
+    /// calls of the features.
+    pub fn serve_calls(
         &self,
-        principal: Result<Principal, Refusal>,
-        source: RequestSource,
-    ) -> Result<Caller, Refusal> {
-        if let Err(Refusal::BadToken | Refusal::BadJwt(_) | Refusal::Expired) = principal
-            && self
-                .users
-                .address_account(source.client.ip())
-                .may_audit_refusal()
-        {
-            audit::refused(self.audit, &source, None, None);
-        }
-        let principal = principal?;
-        Ok(Caller {
-            account: self.users.account(&principal, &source),
-            connection: None,
-            principal,
-            source,
-            guard: self.guard.clone(),
-            long_reads: self.local.long_reads.clone(),
-            clock: self.local.clock.clone(),
-            audit: self.audit,
-            tracker: None,
-            skips_damaged: false,
+        mut endpoint: Endpoint,
+        stopping: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        self.write_server.register_calls(&mut endpoint);
+        self.confirmations.register_calls(&mut endpoint);
+        self.holders.register_calls(&mut endpoint);
+        self.secret_rotation.register_calls(&mut endpoint);
+        self.quota_usage.register_calls(&self.calls, &mut endpoint);
+        self.calls
+            .register::<CapacityCall>(&mut endpoint, self.capacities.clone());
+        let calls = self.calls.serve(endpoint, stopping.clone());
+        let coordinator = Arc::clone(&self.coordinator);
+        let handoff = Arc::clone(&self.handoff);
+        self.local
+            .checkpoints
+            .set_refresher(Arc::<Coordinator>::downgrade(&coordinator));
+        Box::pin(async move {
+            let known_cut = stopping.run_until_cancelled(coordinator.maintain_known_cut());
+            tokio::join!(calls, known_cut, handoff.deliver_hints(&stopping));
         })
+    }
+
+    /// Adds the metrics of all parts, the store, sync and gossip.
+    pub async fn measure(&self, caller: &Caller, out: &mut Exposition) -> Result<(), ServiceError> {
+        caller.check_sees_cluster()?;
+        self.control.measure(out).await;
+        self.invitations.measure(out).await;
+        self.backups.measure(out);
+        self.router.measure(out);
+        self.confirmations.measure(out);
+        self.handoff.hints.measure(out, self.local.now_ms());
+        self.idempotency.measure(out);
+        self.search.stats.measure(out);
+        self.calls.measure(out);
+        self.writes.measure(out);
+        self.holders.measure(out);
+        Ok(())
     }
 
     /// Ends everything that may take long: listeners, and requests that wait.
     pub fn close(&self) {
-        self.feed.close();
         self.local.closing.cancel();
     }
 }

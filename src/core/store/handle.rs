@@ -46,15 +46,18 @@ use crate::{
     runtime::Erased, scan_usage,
 };
 
-/// The thread that decides and commits a write.
+/// How a batch is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommitThread {
-    /// The writer thread. The calling thread is free meanwhile.
-    Writer,
-    /// The calling thread, if the writer thread is idle, the disk is fast and the memtable has
-    /// space. Otherwise the writer thread. This is faster, but the calling thread waits for the
-    /// disk: it must not be one that serves peers.
-    Caller,
+pub enum WriteMode {
+    /// On the writer thread. The calling thread is free meanwhile.
+    Queued,
+    /// On the calling thread, if the writer thread is idle, the disk is fast and the memtable has
+    /// space. Otherwise like `Queued`. This is faster, but the calling thread waits for the disk:
+    /// it must not be one that serves peers.
+    Inline,
+    /// Like `Queued`, for writes that no client has asked for. They do not move the logical clock
+    /// beyond confirmed time, so a wall clock that is ahead has no lasting effect.
+    Background,
 }
 
 /// An open store. Cheap to clone; all clones are one store. The store closes soon after the last
@@ -310,13 +313,18 @@ impl Store {
     /// it happens, even if the future is dropped.
     ///
     /// Returns [`StoreError::Overloaded`] if the writer's queue stays full for too long.
-    pub async fn write<T, E, F>(&self, id: EntityId, edit: F) -> Result<T, WriteError<E>>
+    pub async fn write<T, E, F>(
+        &self,
+        mode: WriteMode,
+        id: EntityId,
+        edit: F,
+    ) -> Result<T, WriteError<E>>
     where
         T: Send + 'static,
         E: Send + 'static,
         F: FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E> + Send + 'static,
     {
-        self.write_batch(move |batch| batch.write(&id, edit))
+        self.write_batch(mode, move |batch| batch.write(&id, edit))
             .await?
     }
 
@@ -326,74 +334,44 @@ impl Store {
     /// returns goes to the caller.
     ///
     /// As with [`Self::write`], the writes happen even if the future is dropped.
-    pub async fn write_batch<T, F>(&self, build: F) -> Result<T, StoreError>
+    pub async fn write_batch<T, F>(&self, mode: WriteMode, build: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
     {
-        let written = self.write_erased(Box::new(|batch| Erased::new(build(batch))));
+        let written = self.write_erased(mode, Box::new(|batch| Erased::new(build(batch))));
         written.await.map(Erased::into_inner)
     }
 
-    /// Like [`Self::write`], with the time of [`Self::write_background_batch`].
-    pub async fn write_background<T, E, F>(&self, id: EntityId, edit: F) -> Result<T, WriteError<E>>
-    where
-        T: Send + 'static,
-        E: Send + 'static,
-        F: FnOnce(Edit<'_>) -> Result<(Vec<FieldCell>, T), E> + Send + 'static,
-    {
-        self.write_background_batch(move |batch| batch.write(&id, edit))
-            .await?
-    }
-
-    /// Like [`Self::write_batch`], for writes that no client has asked for. They do not move the
-    /// logical clock beyond confirmed time, so a wall clock that is ahead leaves no trace.
-    pub async fn write_background_batch<T, F>(&self, build: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
-    {
-        let now_ms = self.confirmed_clock().background_ms();
-        self.write_batch(move |batch| {
-            batch.now = now_ms;
-            build(batch)
-        })
-        .await
-    }
-
+    /// The result has no type here, so that this function is compiled only once.
     fn write_erased(
         &self,
+        mode: WriteMode,
         build: Box<dyn FnOnce(&mut BatchWriter<'_, '_>) -> Erased + Send>,
     ) -> BoxFuture<'_, Result<Erased, StoreError>> {
-        Box::pin(self.write_batch_on(CommitThread::Writer, build))
-    }
-
-    /// Like [`Self::write_batch`], on the given thread. It allocates less, but is compiled for
-    /// each caller.
-    pub async fn write_batch_on<T, F>(
-        &self,
-        thread: CommitThread,
-        build: F,
-    ) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: FnOnce(&mut BatchWriter<'_, '_>) -> T + Send + 'static,
-    {
-        let (reply, receiver) = oneshot::channel();
-        let spans = WriteSpans::begin();
-        let batch: Box<dyn QueuedWrite> = Box::new(Batch::new(build, reply, spans.clone()));
-        let committed =
-            if thread == CommitThread::Caller && self.queue().0 == 0 && !self.has_ended() {
+        let background_ms =
+            (mode == WriteMode::Background).then(|| self.confirmed_clock().background_ms());
+        let build = move |batch: &mut BatchWriter<'_, '_>| {
+            batch.now = background_ms.unwrap_or(batch.now);
+            build(batch)
+        };
+        Box::pin(async move {
+            let (reply, receiver) = oneshot::channel();
+            let spans = WriteSpans::begin();
+            let batch: Box<dyn QueuedWrite> = Box::new(Batch::new(build, reply, spans.clone()));
+            let committed = if mode == WriteMode::Inline && self.queue().0 == 0 && !self.has_ended()
+            {
                 self.inner.writer.try_commit(batch)
             } else {
                 Err(batch)
             };
-        if let Err(batch) = committed {
-            self.enqueue_local(batch).await?;
-        }
-        let value = receiver.await.map_err(|_gone| StoreError::Closed)??;
-        spans.durable();
-        Ok(value)
+            if let Err(batch) = committed {
+                self.enqueue_local(batch).await?;
+            }
+            let value = receiver.await.map_err(|_gone| StoreError::Closed)??;
+            spans.durable();
+            Ok(value)
+        })
     }
 
     /// Puts a local write into the writer's queue, and waits for a slot for a limited time.
@@ -471,7 +449,7 @@ impl Store {
                 return Ok(meter);
             }
             // A commit that began before the first meter does not report its changes.
-            self.write_batch(|_| ()).await?;
+            self.write_batch(WriteMode::Queued, |_| ()).await?;
             let publication = Arc::clone(&self.inner.publication);
             // The scan completes even if its request is cancelled, so a client cannot repeat it.
             let scan = run_blocking(move || -> Result<_, StoreError> {

@@ -46,7 +46,7 @@ pub use field_index::reader::IndexReader;
 pub use files::opener::STORE_FILES;
 pub use files::small_file;
 pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
-pub use handle::{CommitThread, Store};
+pub use handle::{Store, WriteMode};
 pub(crate) use kernel::MAX_MERGED_BYTES;
 pub use kernel::{Changes, Edit, GcStats, HistoryLimits, WalEntry, WriteBatch, has_key};
 pub use layout::StoredEntity;
@@ -64,7 +64,7 @@ pub use maintenance::scrub::{ScrubCursor, scrub};
 pub use options::{Identity, StoreOptions};
 pub use prefetch::PrefetchedEntity;
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
-pub use reading::changes::{ChangesCursor, ChangesPage, read_changes};
+pub use reading::changes::{ChangesCursor, ChangesPage, PositionError, read_changes};
 pub use reading::delta::{DeltaBudget, read_delta, read_delta_without, visit_changed};
 pub use reading::families::{
     EntityRow, Range, family_size, list_families, list_range, list_range_reversed,
@@ -73,6 +73,7 @@ pub use reading::history::read_history;
 pub use reading::index::indexed;
 pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
+pub use reading::required_writes::{CompactWrites, RequiredWrites};
 pub use replica_id::has_store_mark;
 pub use row_value::RowValue;
 pub use rows::{

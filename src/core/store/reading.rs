@@ -10,4 +10,5 @@ pub(crate) mod history;
 pub(crate) mod index;
 pub(crate) mod listing;
 pub(crate) mod partition_pages;
+pub(crate) mod required_writes;
 pub(super) mod selected_log;

@@ -11,7 +11,7 @@ use grapevine_contacts::{
 };
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, KeyRanges, PartitionSet, Position, Since};
-use grapevine_service::{DataView, Filter, ServiceError, Session, ViewSource};
+use grapevine_service::{DataView, Filter, RequiredWrites, ServiceError, Session, ViewSource};
 use grapevine_store::{DeltaBudget, Listing, break_if};
 use tokio::runtime::Handle;
 
@@ -261,7 +261,7 @@ impl Output {
             bytes: MAX_BYTES_AT_ONCE,
         };
         let page = (changes.position, changes.since);
-        let page = self.client.read_changes_blocking(
+        let page = self.client.changes.read_page_blocking(
             &changes.runtime,
             page,
             budget,
@@ -318,7 +318,7 @@ impl Client {
         begin: String,
         render: RenderCard,
     ) -> Result<Cards, ServiceError> {
-        self.read(&self.caller, &Session::default()).await?;
+        self.reads.read(&self.caller, &Session::default()).await?;
         // For several ranges, it reads all cards and leaves out the others.
         let prefix = match self
             .caller
@@ -340,13 +340,10 @@ impl Client {
                     ..Filter::default()
                 };
                 let selection = contacts.selection(&self.caller);
-                self.prepare_changes(
-                    &self.caller,
-                    since.as_ref(),
-                    (PartitionSet::USER, &selection),
-                )
-                .await?;
-                let (_, position) = self.checkpoints().now().await?;
+                self.changes
+                    .prepare(&self.caller, since.as_ref(), PartitionSet::USER, &selection)
+                    .await?;
+                let (_, position) = self.local.checkpoints.now().await?;
                 CardSource::Changed(Changes {
                     runtime: Handle::current(),
                     selection,
@@ -359,7 +356,7 @@ impl Client {
             }
         };
         let mut cards = Cards {
-            views: self.view_source(None),
+            views: self.reads.view_source(RequiredWrites::default()),
             source,
             output: Output {
                 client: self.clone(),

@@ -45,9 +45,11 @@ impl Client {
         // With a layout, the vectors and the name arrive in one round of calls.
         let id = book_id();
         let all = Filter::default().selection(&self.caller);
-        let current = self.prepare_changes(&self.caller, None, (PartitionSet::USER, &all));
-        let ((), (_, book)) = tokio::try_join!(current, self.view_entity(&id))?;
-        let (view, position) = self.checkpoints().now().await?;
+        let current = self
+            .changes
+            .prepare(&self.caller, None, PartitionSet::USER, &all);
+        let ((), (_, book)) = tokio::try_join!(current, self.reads.view_entity(&id))?;
+        let (view, position) = self.local.checkpoints.now().await?;
         let digests = PartitionId::user_partitions().map(|id| view.state.partition(id).digest);
         let state = digests.fold(0, u128::wrapping_add);
         let name = book_name(&book);
@@ -80,7 +82,7 @@ impl Client {
         self.caller.require(Role::Read)?;
         let id = card_id(name)?;
         self.caller.check(&id)?;
-        let (data, entity) = self.view_entity(&id).await?;
+        let (data, entity) = self.reads.view_entity(&id).await?;
         data.resolve(|| {
             let card = ServedCard::read(&data, self, id.key(), &entity)?.ok_or_else(no_card)?;
             Ok((card.tag(), card.text(version)))
@@ -139,15 +141,11 @@ impl Client {
     /// Waits for the version that the program had read, which may still be on its way to this node.
     /// If it does not arrive, the program's own edit may be shown as a conflict.
     async fn wait_for_read(&self, id: &EntityId, sender: &CardSender) {
-        if self.is_sharded() {
-            // The replica waits.
-            return;
-        }
         let lacking = |snapshot: &Snapshot| {
             let vector = &snapshot.state().partition(id.partition()).vector;
             sender.lacking(vector)
         };
-        let _not_here = self.sessions.wait_until(&self.caller, lacking).await;
+        self.writes.wait_for_versions(&self.caller, &lacking).await;
     }
 
     async fn put_contact_card(
@@ -157,7 +155,7 @@ impl Client {
         preconditions: Preconditions,
     ) -> Result<CardWritten, ServiceError> {
         self.wait_for_read(&named, &write.sender).await;
-        let (data, entity) = self.view_entity(&named).await?;
+        let (data, entity) = self.reads.view_entity(&named).await?;
         let target = data.resolve(|| {
             let mut write = write.clone();
             let now = CardTag::from_entity(&*self.contact_view(&data, &entity)?);
@@ -175,7 +173,7 @@ impl Client {
             written => written?,
         };
         let is_new = reply.as_feature() == Some(&ContactReply::Card { is_new: true });
-        let data = self.view()?;
+        let data = self.reads.view()?;
         let tag = data.resolve(|| {
             let stored = data.entity(&id)?.unwrap_or_default();
             let stored = self.contact_view(&data, &stored)?;

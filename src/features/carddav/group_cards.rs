@@ -102,7 +102,7 @@ impl Client {
             preconditions.check_write(|| Ok(now.as_ref().map(header_tag)))?;
         }
         sender.expand(&entity, now.unwrap_or_default());
-        let data = self.view()?;
+        let data = self.reads.view()?;
         let changes = data.resolve(|| {
             let members = MemberChanges::new(&data, (&entity, group.as_ref()), &sent, &sender)?;
             // A new card takes over the group that contacts have under its name.
@@ -168,7 +168,7 @@ impl Client {
         }
         let deleted = ContactGroupName {
             text: None,
-            since: Timestamp::from_u64(self.store().clock().as_u64() + 1),
+            since: Timestamp::from_u64(self.local.store.clock().as_u64() + 1),
         };
         self.rename_members(id.key(), deleted).await?;
         self.run(&id, CardCommand::DeleteCard, Preconditions::default())
@@ -184,7 +184,7 @@ impl Client {
     ) -> Result<ContactGroupName, ServiceError> {
         let command = CardCommand::PutGroup(Box::new(write));
         self.run(id, command, Preconditions::default()).await?;
-        let (_, entity) = self.view_entity(id).await?;
+        let (_, entity) = self.reads.view_entity(id).await?;
         group_of_card(&entity).ok_or_else(|| {
             let detail = "somebody has just deleted the group; send the card again";
             ServiceError::Unavailable(detail.to_owned())
@@ -196,7 +196,7 @@ impl Client {
         group: &str,
         name: ContactGroupName,
     ) -> Result<(), ServiceError> {
-        let data = self.view()?;
+        let data = self.reads.view()?;
         let members = data.resolve(|| Ok(outdated_members(&data, group, &name)?));
         let members = members.await?;
         drop(data);
@@ -211,6 +211,6 @@ impl Client {
         change: &MembershipChange,
     ) -> Result<(), ServiceError> {
         let writes = membership_writes(group, contacts, change)?;
-        self.write_in_chunks(&self.caller, writes).await
+        self.writes.write_in_chunks(&self.caller, writes).await
     }
 }

@@ -77,7 +77,11 @@ impl Client {
     ) -> Result<Reply, ServiceError> {
         let mut write = Write::new(id.clone(), command);
         write.preconditions = preconditions;
-        Ok(self.write(&self.caller, Session::default(), write).await?.0)
+        Ok(self
+            .writes
+            .write(&self.caller, Session::default(), write)
+            .await?
+            .0)
     }
 
     /// Returns the entity `id`, and its group if it stands for one.
@@ -85,7 +89,7 @@ impl Client {
         &self,
         id: &EntityId,
     ) -> Result<(Entity, Option<ContactGroup>), ServiceError> {
-        let (data, entity) = self.view_entity(id).await?;
+        let (data, entity) = self.reads.view_entity(id).await?;
         let group = data.resolve(|| Ok(load_group(&data, id.key(), &entity)?));
         let group = group.await?;
         Ok((entity, group))

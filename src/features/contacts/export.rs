@@ -55,10 +55,11 @@ impl Contacts {
         caller.check_all(Collection::Contacts, "")?;
         let query = read_query(search)?;
         let needs = self
+            .reads
             .begin_reading(caller, session, PartitionSet::USER)
             .await?;
         Ok(Export {
-            source: self.view_source(needs).for_caller(caller),
+            source: self.reads.view_source(needs).for_caller(caller),
             format,
             query,
             group,

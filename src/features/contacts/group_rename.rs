@@ -4,7 +4,7 @@
 
 use grapevine_api::GroupRename;
 use grapevine_model::{Collection, PartitionSet, Role};
-use grapevine_service::{Caller, ServiceError, Session, Write, Writes};
+use grapevine_service::{Caller, Receipts, ServiceError, Session, Write};
 use grapevine_store::Rows;
 
 use crate::{
@@ -26,18 +26,21 @@ impl Contacts {
         // The background loop may update some members before this request does.
         self.confirmations
             .confirm_later(caller, PartitionSet::USER)?;
-        let reader = self.read(caller, &session).await?;
+        let reader = self.reads.read(caller, &session).await?;
         let writes = caller
             .long_read(move || card_writes(&reader.view, &rename))
             .await?;
-        let mut written = Writes::default();
+        let mut written = Receipts::default();
         for reply in self
+            .writes
             .write_all(caller, &session, writes, &mut written)
             .await?
         {
             reply?;
         }
-        self.update_copies(caller, Collection::Contacts).await?;
+        self.recoveries
+            .update_copies(caller, Collection::Contacts)
+            .await?;
         self.sessions.token_after(caller, session, written).await
     }
 }

@@ -1,20 +1,21 @@
 //! The hooks that the core calls for contacts.
 
-use std::{ops::ControlFlow, sync::Arc};
+use std::sync::Arc;
 
-use grapevine_api::EditBody;
+use grapevine_api::{Change, EditBody};
 use grapevine_contacts_model::{
     Conflict, IndexList, conflicts::conflicts, membership::MembershipChange, offline, read_contact,
     recovery,
 };
-use grapevine_crdt::raw::Entity;
-use grapevine_model::{Attributes, Collection, EntityId, FeatureName, OfflineOperation};
+use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
+use grapevine_model::{Collection, EntityId, FeatureName, OfflineOperation};
 use grapevine_service::{
-    CommandWriter, EntityOperation, Feature, FeatureCollection, FeatureCommand, HintedChange,
-    OfflineCommand, RecoverCommand, Reply, ServiceError, Write, cbor,
+    ChangeFormat, CollectionType, CommandWriter, Comparison, EntityOperation, Feature,
+    FeatureCollection, FeatureCommand, HintedChange, Metadata, OfflineCommand, Reader,
+    RecoverCommand, Reply, ServiceError, Write, cbor,
 };
-use grapevine_store::{Rows, StoreError};
-use serde_json::{Value, json};
+use grapevine_store::{Rows, Snapshot, StoreError};
+use serde_json::json;
 use uuid::Uuid;
 
 use crate::{
@@ -54,11 +55,79 @@ impl Feature for Hooks {
     }
 }
 
-impl FeatureCollection for Hooks {
-    fn to_json(&self, key: &str, entity: &Entity) -> Option<Value> {
-        read_contact(key, entity).map(|contact| json!(contact))
+impl CollectionType for Hooks {
+    fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError> {
+        writes::read_edit(id, body)
     }
 
+    fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<Change> {
+        let value = read_contact(id.key(), entity).map(|contact| json!(contact));
+        Some(Change::new(id.collection().name(), id.key(), value))
+    }
+
+    fn compare(
+        &self,
+        _: &EntityId,
+        backup: &Entity,
+        current: &Entity,
+        _: u64,
+    ) -> Option<Comparison> {
+        Comparison::without_deadlines(backup, current, recovery::shows_same(backup, current))
+    }
+
+    fn recover(
+        &self,
+        id: &EntityId,
+        command: &RecoverCommand,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Result<(), ServiceError> {
+        let written = ContactWriter::scope(writer, |writer| {
+            // The trash may have a newer version. This puts it into the history of the contact.
+            writer.restore(id)?;
+            writer.write(id, |edit| {
+                let mut cells = recovery::recover(edit.entity, &command.backup, stamp(edit, None));
+                assign_stale_groups(edit, &mut cells)?;
+                Ok((cells, Reply::Done))
+            })
+        });
+        written.map(drop)
+    }
+
+    fn metadata(
+        &self,
+        _: &EntityId,
+        entity: &Entity,
+        _: &Reader,
+        _: &Snapshot,
+    ) -> Result<Option<Metadata>, ServiceError> {
+        Ok(entity
+            .is_visible()
+            .then(|| Metadata::from_attributes(recovery::metadata(entity))))
+    }
+
+    fn load_metadata(
+        &self,
+        id: &EntityId,
+        metadata: Metadata,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Result<(), ServiceError> {
+        let attributes = metadata.into_attributes()?;
+        writer.write(id, |edit| {
+            Ok((
+                recovery::load_metadata(edit.entity, attributes, stamp(edit, None)),
+                (),
+            ))
+        })
+    }
+
+    /// Concurrent cells of a contact are not always a conflict: the address book combines edits of
+    /// different parts of an entry.
+    fn trim(&self, entity: &Entity, dot: Dot, _: Timestamp, now: Timestamp) -> Vec<FieldCell> {
+        crate::trim_conflicts(entity, dot, now)
+    }
+}
+
+impl FeatureCollection for Hooks {
     fn conflicts(&self, entity: &Entity) -> Option<Vec<Conflict>> {
         entity.is_visible().then(|| conflicts(entity))
     }
@@ -87,10 +156,6 @@ impl FeatureCollection for Hooks {
         })
     }
 
-    fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError> {
-        writes::read_edit(id, body)
-    }
-
     fn read_hint(
         &self,
         id: Uuid,
@@ -109,10 +174,6 @@ impl FeatureCollection for Hooks {
         operation.ok_or_else(|| "the change of the contact cannot be read".to_owned())
     }
 
-    fn shows_same(&self, backup: &Entity, current: &Entity) -> bool {
-        recovery::shows_same(backup, current)
-    }
-
     /// A person who was merged into another contact is not missing, and would become a duplicate
     /// again.
     fn is_replaced(&self, rows: &dyn Rows, id: &EntityId) -> Result<bool, StoreError> {
@@ -121,45 +182,6 @@ impl FeatureCollection for Hooks {
 
     fn read_ahead(&self, rows: &dyn Rows) {
         let _speculative = has_rows(rows, IndexList::Merged);
-    }
-
-    fn recover(
-        &self,
-        command: &RecoverCommand,
-        id: &EntityId,
-        writer: &mut CommandWriter<'_, '_>,
-    ) -> Result<Reply, ServiceError> {
-        let outcome = match command.plan(id, writer, recovery::shows_same)? {
-            ControlFlow::Continue(outcome) => outcome,
-            ControlFlow::Break(outcome) => return Ok(Reply::Recovered(outcome)),
-        };
-        ContactWriter::scope(writer, |writer| {
-            // The trash may have a newer version. This puts it into the history of the contact.
-            writer.restore(id)?;
-            writer.write(id, |edit| {
-                let mut cells = recovery::recover(edit.entity, &command.backup, stamp(edit, None));
-                assign_stale_groups(edit, &mut cells)?;
-                Ok((cells, Reply::Recovered(outcome)))
-            })
-        })
-    }
-
-    fn metadata(&self, entity: &Entity) -> Attributes {
-        recovery::metadata(entity)
-    }
-
-    fn load_metadata(
-        &self,
-        id: &EntityId,
-        metadata: Attributes,
-        writer: &mut CommandWriter<'_, '_>,
-    ) -> Result<(), ServiceError> {
-        writer.write(id, |edit| {
-            Ok((
-                recovery::load_metadata(edit.entity, metadata, stamp(edit, None)),
-                (),
-            ))
-        })
     }
 
     /// Each member keeps the name of its group. These writes give all members of renamed and

@@ -22,8 +22,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, Seq, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role};
 use grapevine_service::{
-    AuditEntry, Caller, DataView, Reply, RequiredWrites, Service, ServiceError, Session, Write,
-    WriteReceipt, Writes,
+    AuditEntry, Caller, DataView, Receipts, Reply, RequiredWrites, Service, ServiceError, Session,
+    Write, WriteReceipt,
 };
 use grapevine_store::run_blocking;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -84,9 +84,9 @@ pub struct Import {
     service: Arc<Service>,
     session: Session,
     /// The writes of the session, if the cluster has a layout.
-    needs: Option<RequiredWrites>,
+    needs: RequiredWrites,
     counts: ImportCounts,
-    written: Writes,
+    written: Receipts,
     sources: Sources,
     batches: mpsc::Receiver<Result<Batch, ImportError>>,
     permit: ImportPermit,
@@ -139,6 +139,7 @@ impl Contacts {
     ) -> Result<Import, ImportError> {
         // The contacts in the file are not known yet, so every partition must be up to date.
         let needs = self
+            .reads
             .begin_reading(&permit.caller, &session, PartitionSet::USER)
             .await?;
         let is_dry_run = permit.options.is_dry_run;
@@ -162,7 +163,7 @@ impl Contacts {
             session,
             needs,
             counts,
-            written: Writes::default(),
+            written: Receipts::default(),
             sources: Sources::default(),
             batches,
             permit,
@@ -238,7 +239,7 @@ impl Import {
             {
                 let changed = self.write(std::mem::take(&mut pending), &mut reports);
                 let changed = changed.await?;
-                let refreshed = data.refresh(self.service.store(), &changed);
+                let refreshed = data.refresh(&self.service.local.store, &changed);
                 refreshed.map_err(ServiceError::from)?;
                 ids.clear();
                 found = self.find_card_owner(&data, &card).await?;
@@ -274,7 +275,7 @@ impl Import {
         &self,
         cards: &[Result<Card, RejectedCard>],
     ) -> Result<DataView, ServiceError> {
-        let data = self.service.view_with(self.needs.clone())?;
+        let data = self.service.reads.view_with(&self.needs)?;
         data.prefetch(1, || has_rows(&data, IndexList::Merged))
             .await?;
         let rows = self.overlay.over(&data);
@@ -313,9 +314,10 @@ impl Import {
         let report = report(index, &card.owner, &card.card);
         let stamp = WriteStamp {
             dot: Dot::new(PLANNER, Seq::new(index as u64 + 1)),
-            time: Timestamp::from_unix_ms(self.service.now_ms()).max(self.service.store().clock()),
+            time: Timestamp::from_unix_ms(self.service.local.now_ms())
+                .max(self.service.local.store.clock()),
             collected: None,
-            region: self.service.region().and_then(Region::from_name),
+            region: self.service.region.as_deref().and_then(Region::from_name),
         };
         let (cells, effect) = match card.edit(&entity, stamp, |_| Ok(())) {
             Ok(edit) => edit,
@@ -368,9 +370,10 @@ impl Import {
         }
         let ids = writes.iter().map(|write| write.id.clone()).collect();
         let caller = &self.permit.caller;
-        let replies = self
-            .service
-            .write_all(caller, &self.session, writes, &mut self.written);
+        let replies =
+            self.service
+                .writes
+                .write_all(caller, &self.session, writes, &mut self.written);
         for (report, reply) in drafts.into_iter().zip(replies.await?) {
             let effect = reply.map(Reply::into_feature).map(|reply| match reply {
                 Some(ContactReply::Imported(effect)) => effect,

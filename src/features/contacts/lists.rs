@@ -88,7 +88,7 @@ impl Contacts {
             cursor => cursor.map(|cursor| cursor.at),
         };
 
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         let show = move |id: &str, entity: &Entity| {
             read_contact(id, entity).as_ref().map(&show).transpose()
         };
@@ -131,7 +131,7 @@ impl Contacts {
         session: &Session,
     ) -> Result<ContactsSummary, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         caller.long_read(move || Ok(summarize(&reader.view)?)).await
     }
 
@@ -145,7 +145,7 @@ impl Contacts {
     ) -> Result<Page<Vec<u8>>, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let after = decode_cursor(after.as_deref())?;
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         reader
             .page(limit, move |reader| {
                 let mut page = PageBuilder::new(limit);

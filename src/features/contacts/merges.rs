@@ -26,8 +26,8 @@ impl Contacts {
             let detail = format!("with must have the ids of 1 to {MAX_PREVIEWED} other contacts");
             return Err(ServiceError::malformed("with", detail));
         }
-        let reader = self.read(caller, session).await?;
-        let region = self.region().and_then(Region::from_name);
+        let reader = self.reads.read(caller, session).await?;
+        let region = self.region.as_deref().and_then(Region::from_name);
         caller
             .long_read(move || {
                 let mut entity = reader.entity(&id)?;
@@ -82,7 +82,7 @@ impl Contacts {
             command: command.into(),
             preconditions,
         };
-        let result = self.write(caller, session, write).await;
+        let result = self.writes.write(caller, session, write).await;
         audited.record(result)
     }
 }

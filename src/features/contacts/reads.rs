@@ -23,7 +23,11 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<Contact, ServiceError> {
-        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
+        let entity = self
+            .reads
+            .read_entity(caller, session, id)
+            .await?
+            .entity(id)?;
         read_contact(id.key(), &entity).ok_or_else(no_contact)
     }
 
@@ -34,7 +38,11 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<CardData, ServiceError> {
-        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
+        let entity = self
+            .reads
+            .read_entity(caller, session, id)
+            .await?
+            .entity(id)?;
         read_contact(id.key(), &entity).ok_or_else(no_contact)?;
         Ok(card_data::read(&entity))
     }
@@ -46,7 +54,11 @@ impl Contacts {
         session: &Session,
         id: &EntityId,
     ) -> Result<PhotoContent, ServiceError> {
-        let entity = self.read_entity(caller, session, id).await?.entity(id)?;
+        let entity = self
+            .reads
+            .read_entity(caller, session, id)
+            .await?
+            .entity(id)?;
         if !entity.is_visible() {
             return Err(no_contact());
         }
@@ -64,10 +76,10 @@ impl Contacts {
         let before = request.after.as_deref().map(str::parse).transpose();
         let before = before.map_err(|_not_a_time| ServiceError::foreign_cursor())?;
         let before = before.map(Timestamp::from_u64);
-        let reader = self.read_entity(caller, session, &id).await?;
-        let names = NodeNames::read(self, caller).await?;
+        let reader = self.reads.read_entity(caller, session, &id).await?;
+        let names = NodeNames::read(&self.local, caller).await?;
         let now = Timestamp::from_unix_ms(reader.now_ms);
-        let forgotten = self.store().history_limits().forgotten_before(now);
+        let forgotten = self.local.store.history_limits().forgotten_before(now);
         caller
             .long_read(move || {
                 let entity = reader.entity(&id)?;

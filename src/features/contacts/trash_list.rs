@@ -8,8 +8,8 @@ use grapevine_contacts_model::{
 use grapevine_crdt::raw::{Entity, Timestamp};
 use grapevine_model::{Collection, EntityId, PartitionSet, Role, rfc3339};
 use grapevine_service::{
-    Caller, MAX_PAGE_LIMIT, NodeNames, Page, PageBuilder, PageRequest, ServiceError, Session,
-    Write, Writes,
+    Caller, MAX_PAGE_LIMIT, NodeNames, Page, PageBuilder, PageRequest, Receipts, ServiceError,
+    Session, Write,
 };
 
 use crate::{
@@ -40,8 +40,9 @@ impl Contacts {
     /// Returns how long deletions are remembered now, in seconds.
     #[must_use]
     pub fn trash_retention_s(&self) -> u64 {
-        let view = self.checkpoints().positions().view();
-        self.checkpoints()
+        let view = self.local.checkpoints.positions().view();
+        self.local
+            .checkpoints
             .effective_retention(&view.state)
             .position_ttl_ms
             / 1_000
@@ -57,8 +58,8 @@ impl Contacts {
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
         let query = read_query(search)?;
-        let reader = self.read(caller, session).await?;
-        let names = NodeNames::read(self, caller).await?;
+        let reader = self.reads.read(caller, session).await?;
+        let names = NodeNames::read(&self.local, caller).await?;
         let item = move |id: &str, entity: &Entity, deletion: Deletion| {
             let entity = before_deletion(entity);
             if !matches(&query, &entity, &deletion.name) {
@@ -102,8 +103,9 @@ impl Contacts {
             .confirm_later(caller, PartitionSet::USER)?;
         let (ids, next) = self.select_deleted(caller, &session, selection).await?;
         let writes = ids.into_iter().map(|id| Write::new(id, command.clone()));
-        let mut written = Writes::default();
+        let mut written = Receipts::default();
         let replies = self
+            .writes
             .write_all(caller, &session, writes.collect(), &mut written)
             .await?;
         let mut result = RestoreResult {
@@ -116,7 +118,9 @@ impl Contacts {
                 result.groups += groups;
             }
         }
-        self.update_copies(caller, Collection::Contacts).await?;
+        self.recoveries
+            .update_copies(caller, Collection::Contacts)
+            .await?;
         Ok((
             result,
             self.sessions.token_after(caller, session, written).await?,
@@ -131,7 +135,7 @@ impl Contacts {
         selection: TrashSelection,
     ) -> Result<(Vec<EntityId>, Option<String>), ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         reader
             .page(MAX_RESTORED_PER_REQUEST, move |reader| match &selection {
                 TrashSelection::Ids(ids) => {

@@ -13,7 +13,7 @@ use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_lease_consensus::{Fences, FencingToken};
 use grapevine_model::{ClusterMark, Collection, EntityId, LeafId, PartitionId, register_cell};
-use grapevine_store::{Edit, Listing, Store, WriteError};
+use grapevine_store::{Edit, Listing, Store, WriteError, WriteMode};
 
 /// No lease has a name with this prefix, because it has a control character.
 const PREFIX: &str = "\tfloor/";
@@ -78,5 +78,5 @@ pub(crate) async fn write(
         let value = Value::Bytes(Vec::new());
         Ok((vec![register_cell(field, value, edit.dot, edit.time)], ()))
     };
-    store.write(id, put).await
+    store.write(WriteMode::Queued, id, put).await
 }

@@ -28,4 +28,3 @@ pub use grapevine_lease_consensus::{
 };
 pub use requests::{LeaseEvent, LeaseListener, Leases, MAX_LEASE_WAIT};
 pub use start::start;
-pub use succession::service_hook;

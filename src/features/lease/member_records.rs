@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_store::{Edit, Store};
+use grapevine_store::{Edit, Store, WriteMode};
 use uuid::Uuid;
 
 /// A kind of record, identified by the key of its entity. The key has a control character, so it
@@ -47,7 +47,7 @@ impl MemberRecords {
             });
             Ok::<_, Infallible>((cells.collect(), ()))
         };
-        let result = store.write_background(self.id(), put).await;
+        let result = store.write(WriteMode::Background, self.id(), put).await;
         result.map_err(|error| error.to_string())
     }
 

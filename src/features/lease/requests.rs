@@ -16,7 +16,11 @@ use grapevine_service::{
 };
 use tokio::time::sleep;
 
-use crate::{last_release, stored_data::StoredData, succession::Succession};
+use crate::{
+    last_release,
+    stored_data::StoredData,
+    succession::{ServiceHook, Succession},
+};
 
 /// The longest time that a request waits for a lease.
 pub const MAX_LEASE_WAIT: Duration = Duration::from_secs(60);
@@ -62,14 +66,18 @@ pub(crate) struct AcquireResponse {
 }
 
 impl Leases {
-    /// The options of `service` must have the [`service_hook`](crate::service_hook) of `leasing`.
+    /// Connects `service` and `leasing` with each other.
     #[must_use]
     pub fn new(service: Arc<Service>, leasing: Leasing) -> Self {
         leasing.set_data(StoredData {
-            store: service.store().clone(),
-            checkpoints: Arc::clone(service.checkpoints()),
+            store: service.local.store.clone(),
+            checkpoints: Arc::clone(&service.local.checkpoints),
             service: Arc::downgrade(&service),
         });
+        service.holders.set_hook(Box::new(ServiceHook {
+            leasing: leasing.clone(),
+            service: Arc::downgrade(&service),
+        }));
         Self { service, leasing }
     }
 
@@ -105,7 +113,7 @@ impl Leases {
             return Err(ServiceError::invalid("wait", detail));
         }
         let audit = caller.begin(Role::Write, "leases acquire");
-        let last = read_holder(&*self.service.store().snapshot(), &name)?;
+        let last = read_holder(&*self.service.local.store.snapshot(), &name)?;
         let acquisition = AcquireRequest {
             // The voters continue above this fence, with one counter for all leases.
             fence: FencingToken::new(last.token()),
@@ -241,7 +249,7 @@ impl Leases {
     ) -> Result<LeaseListener, ServiceError> {
         check_lease(&caller, Role::Read, &name)?;
         Ok(LeaseListener {
-            _permit: self.service.feed().try_acquire(&caller)?,
+            _permit: self.service.changes.feed.try_acquire(&caller)?,
             leases: self,
             caller,
             name,
@@ -312,7 +320,7 @@ impl Leases {
             token: lease.token.get(),
             ttl: lease.ttl_ms / 1_000,
             since: time(lease.since_ms),
-            until: time(self.service.now_ms().saturating_add(left_ms)),
+            until: time(self.service.local.now_ms().saturating_add(left_ms)),
             left_ms,
         }
     }

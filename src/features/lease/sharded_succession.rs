@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use grapevine_crdt::raw::{Dot, Origin};
 use grapevine_lease_consensus::Leasing;
 use grapevine_model::{PartitionSet, SessionToken};
-use grapevine_service::{Caller, Coordinator, RequiredWrites, Service, ServiceError};
+use grapevine_service::{Caller, RequiredWrites, Service, ServiceError};
 use tokio::time::timeout;
 
 use crate::last_release::{self, ARRIVAL_WAIT};
@@ -48,9 +48,7 @@ pub(crate) async fn writes_of_earlier_holders(
     lease: Option<String>,
     partitions: PartitionSet,
 ) -> Result<RequiredWrites, ServiceError> {
-    let (mut writes, responders) = Coordinator::new(service)
-        .writes_of_all_replicas(partitions)
-        .await;
+    let (mut writes, responders) = service.coordinator.writes_of_all_replicas(partitions).await;
     let members = LiveMembers::new(service, &responders).await;
     if !members.silent.is_empty() {
         let token = members.unreported_part(&last_release::fetch(leasing, lease).await?);
@@ -69,7 +67,7 @@ struct LiveMembers {
 
 impl LiveMembers {
     async fn new(service: &Service, responders: &BTreeSet<String>) -> Self {
-        let mut members = service.cluster().possibly_live_members().await;
+        let mut members = service.control.possibly_live_members().await;
         let all = members.iter().map(|member| member.replica.into()).collect();
         members.retain(|member| !responders.contains(&member.name));
         let silent = members.iter().map(|member| member.replica.into()).collect();
@@ -104,7 +102,7 @@ impl LiveMembers {
         token: &SessionToken,
         partitions: PartitionSet,
     ) -> Result<SessionToken, ServiceError> {
-        let coordinator = Coordinator::new(service);
+        let coordinator = &service.coordinator;
         let writes = Box::pin(coordinator.resolve_token(caller, token, partitions)).await?;
         let mut token = SessionToken::default();
         for (partition, vector) in writes.0 {

@@ -81,7 +81,7 @@ impl LocalData for StoredData {
     fn converge(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             match self.service.upgrade() {
-                Some(service) => service.cluster().converged(CONVERGENCE_WAIT).await.is_ok(),
+                Some(service) => service.control.converged(CONVERGENCE_WAIT).await.is_ok(),
                 None => false,
             }
         })

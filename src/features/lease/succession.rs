@@ -8,14 +8,14 @@
 //! Invariant: nothing waits for a write that exists only on dead members. So a lost member
 //! blocks no lease, and its last writes may be lost to the next holder.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Weak};
 
 use futures_util::future::{BoxFuture, join_all};
 use grapevine_cluster::Route;
 use grapevine_crdt::raw::{Fence, ReplicaId};
 use grapevine_lease_consensus::{Leasing, Voter};
 use grapevine_model::{Origin, PartitionId, PartitionSet, SessionToken};
-use grapevine_service::{Caller, Coordinator, LeaseHook, Service, ServiceError, Session, behind};
+use grapevine_service::{Caller, LeaseHook, Service, ServiceError, Session, behind};
 use grapevine_store::Snapshot;
 use grapevine_telemetry::metrics::Exposition;
 use tokio::time::timeout;
@@ -52,19 +52,17 @@ impl EarlierWrites {
     }
 }
 
-/// Returns the hook through which the service verifies fencing tokens and waits for the writes of
-/// earlier holders. Put it into the options of the service.
-#[must_use]
-pub fn service_hook(leasing: Leasing) -> Arc<dyn LeaseHook> {
-    Arc::new(ServiceHook(leasing))
+/// Lets the service verify fencing tokens, and wait for the writes of earlier holders.
+pub(super) struct ServiceHook {
+    pub(super) leasing: Leasing,
+    /// The service owns this hook.
+    pub(super) service: Weak<Service>,
 }
-
-struct ServiceHook(Leasing);
 
 impl LeaseHook for ServiceHook {
     fn is_holder<'a>(&'a self, holder: &'a Fence) -> BoxFuture<'a, Result<bool, ServiceError>> {
         Box::pin(async move {
-            let active = self.0.get(holder.lease.clone()).await;
+            let active = self.leasing.get(holder.lease.clone()).await;
             let active = active.map_err(|error| no_majority("verify the fencing token", error))?;
             Ok(active.is_some_and(|active| active.lease.token.get() == holder.token))
         })
@@ -72,14 +70,14 @@ impl LeaseHook for ServiceHook {
 
     fn wait_for_earlier_holders<'a>(
         &'a self,
-        service: &'a Service,
         caller: &'a Caller,
         lease: Option<String>,
         partitions: PartitionSet,
     ) -> BoxFuture<'a, Result<(), ServiceError>> {
         Box::pin(async move {
-            let leasing = &self.0;
-            if service.is_sharded() {
+            let leasing = &self.leasing;
+            let service = &*self.service.upgrade().ok_or_else(ServiceError::closing)?;
+            if service.router.is_sharded() {
                 let earlier =
                     writes_of_earlier_holders(service, caller, leasing, lease, partitions);
                 let earlier = Box::pin(earlier).await?;
@@ -107,7 +105,7 @@ impl LeaseHook for ServiceHook {
     }
 
     fn measure(&self, out: &mut Exposition) {
-        self.0.measure(out);
+        self.leasing.measure(out);
     }
 }
 
@@ -140,8 +138,8 @@ impl Succession<'_> {
         released: &'a SessionToken,
     ) -> BoxFuture<'a, (SessionToken, BTreeSet<String>)> {
         Box::pin(async move {
-            if self.service.is_sharded() {
-                let coordinator = Coordinator::new(self.service);
+            if self.service.router.is_sharded() {
+                let coordinator = &self.service.coordinator;
                 let responders = Box::pin(coordinator.raise_known_cut()).await;
                 let writes = unreported_writes(self.service, caller, released, &responders);
                 let mut token = Box::pin(writes).await;
@@ -197,7 +195,7 @@ impl Succession<'_> {
         if !self.has_arrived(caller, session).await {
             let released = last_release::fetch(self.leasing, Some(lease.to_owned())).await?;
             // `verified` may not cover the writes that arrive after this snapshot.
-            let snapshot = self.service.store().snapshot();
+            let snapshot = self.service.local.store.snapshot();
             let gathering = self.gather(caller, SessionToken::default(), &released);
             let (verified, responders) = Box::pin(gathering).await;
             self.refuse_unverifiable_writes(session.clone(), &released, &responders, &snapshot)
@@ -217,7 +215,7 @@ impl Succession<'_> {
     /// Removes a moment that this node has not reached. Only an invented session has one. This node
     /// accepts all its own moments, but other nodes would wait for the checkpoint.
     fn without_future_moment(&self, mut session: SessionToken) -> SessionToken {
-        let positions = self.service.checkpoints().positions();
+        let positions = self.service.local.checkpoints.positions();
         let current = positions.view().number;
         if let Some(ours) = positions.incarnation().map(Origin::from)
             && session
@@ -243,8 +241,8 @@ impl Succession<'_> {
         if self.service.sessions.lacking(&session, snapshot) == 0 {
             return Ok(());
         }
-        let ours = self.service.store().replica();
-        let mut silent = self.service.cluster().possibly_live_members().await;
+        let ours = self.service.local.store.replica();
+        let mut silent = self.service.control.possibly_live_members().await;
         silent.retain(|member| !responders.contains(&member.name) && Some(member.replica) != ours);
         session.retain(|origin| silent.iter().any(|member| origin == member.replica.into()));
         session.forget(|partition| &snapshot.state().partition(partition).vector);
@@ -263,17 +261,18 @@ impl Succession<'_> {
         let session = Session::from(session.clone());
         let needs = self
             .service
+            .reads
             .begin_reading(caller, &session, PartitionSet::USER);
         let Ok(Ok(needs)) = timeout(ARRIVAL_WAIT, needs).await else {
             return false;
         };
-        let positions = self.service.checkpoints().positions();
-        needs.is_none_or(|needs| needs.lacking_in(&positions.view().state) == 0)
+        let positions = self.service.local.checkpoints.positions();
+        needs.lacking_in(&positions.view().state) == 0
     }
 
     /// Returns true if this node lacks a write of `token`.
     fn lacks(&self, token: &SessionToken) -> bool {
-        let snapshot = self.service.store().snapshot();
+        let snapshot = self.service.local.store.snapshot();
         self.service.sessions.lacking(token, &snapshot) > 0
     }
 
@@ -282,7 +281,8 @@ impl Succession<'_> {
         let mut covering = token.clone();
         match self
             .service
-            .checkpoints()
+            .local
+            .checkpoints
             .cover_current_cut(&mut covering)
             .await
         {
@@ -300,7 +300,7 @@ impl Succession<'_> {
         Box::pin(async move {
             let leasing = self.leasing;
             let (neighbours, connected) = tokio::join!(leasing.neighbours(), leasing.connected());
-            let snapshot = self.service.store().snapshot();
+            let snapshot = self.service.local.store.snapshot();
             let partition_hash = |partition: PartitionId| {
                 (
                     partition,
@@ -334,7 +334,7 @@ impl Succession<'_> {
     /// Returns true if a live member may not be among the neighbours in `earlier`. Only the last
     /// release can name its writes.
     async fn has_other_members(&self, earlier: &EarlierWrites) -> bool {
-        let members = self.service.cluster().known_members().await;
+        let members = self.service.control.known_members().await;
         let responders = earlier.responders();
         members.iter().any(|member| {
             if member.route == Route::Local {
@@ -355,7 +355,7 @@ impl Succession<'_> {
         silent: &BTreeSet<ReplicaId>,
     ) -> SessionToken {
         if self.lacks(&token) {
-            let members = self.service.cluster().possibly_live_members().await;
+            let members = self.service.control.possibly_live_members().await;
             let alive = members
                 .iter()
                 .filter(|member| !silent.contains(&member.replica));

@@ -137,7 +137,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Notes that a budget of the whole node is used up.
     fn note_refusal(&self, kind: LimitKind) {
-        self.client.service.users().refusals().note(kind, None);
+        self.client
+            .service
+            .clients
+            .users()
+            .refusals()
+            .note(kind, None);
     }
 
     /// Ends the connection with an error.
@@ -198,9 +203,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let account = self.client.account();
             if let Some(account) = &account {
                 account.wait_for_rate().await;
-            } else if self.client.service.issuer().is_some() && self.client.caller().is_err() {
+            } else if self.client.service.clients.issuer().is_some()
+                && self.client.caller().is_err()
+            {
                 // The command may have a JWT.
-                let users = self.client.service.users();
+                let users = self.client.service.clients.users();
                 users
                     .wait_for_signature_check(self.client.address.ip())
                     .await;

@@ -36,7 +36,7 @@ pub fn serve(
         tls,
         times: DrainTimes::from_ms(config.drain_notice_ms, config.drain_timeout_ms),
         draining: CancellationToken::new(),
-        closing: service.closing(),
+        closing: service.local.closing.clone(),
     };
     runtime.spawn(async move {
         let close = || service.close();

@@ -50,7 +50,7 @@ impl RedisService {
     #[must_use]
     pub(crate) fn new(service: Arc<Service>, config: &NodeConfig, meter: Meter) -> Self {
         Self {
-            commits: SharedCommits::new(service.store().clone()).on_own_thread(),
+            commits: SharedCommits::new(service.local.store.clone()).on_own_thread(),
             service,
             subscribers: Subscribers::default(),
             config: config.clone(),
@@ -90,7 +90,8 @@ impl RedisService {
         writes: WriteList,
     ) -> Result<(Replies, WriteList), ServiceError> {
         let mut pending = self
-            .begin_writes(caller, &Session::default(), writes)
+            .writes
+            .begin(caller, &Session::default(), writes)
             .await?
             .sharing(&self.commits);
         let result = pending.commit().await?;

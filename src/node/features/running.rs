@@ -75,10 +75,6 @@ impl StartingFeatures {
         if features.contains(FeatureName::Redis) {
             options.features.push(grapevine_redis::FEATURE);
         }
-        #[cfg(feature = "lease")]
-        if let Some(leasing) = self.leasing.clone() {
-            options.lease_hook = Some(grapevine_lease::service_hook(leasing));
-        }
     }
 
     /// Starts the parts that use the service.

@@ -15,7 +15,7 @@ use std::{
 use grapevine_api::{RebalanceBody, Replacement};
 use grapevine_cluster::ShardMap;
 use grapevine_model::{PartitionId, PartitionSet};
-use grapevine_service::{Service, rebalance};
+use grapevine_service::Service;
 use grapevine_util::{backoff::Backoff, mutex::lock};
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +55,7 @@ impl Takeover {
 
     /// Follows the shard map until the driver stops.
     pub(crate) async fn run(self: Arc<Self>, service: Arc<Service>) {
-        let mut maps = service.shard_maps();
+        let mut maps = service.router.shard_maps();
         let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let map = maps.borrow_and_update().clone();
@@ -68,7 +68,10 @@ impl Takeover {
                     replace,
                     ..RebalanceBody::default()
                 };
-                let result = rebalance::rebalance(&service, &service.admit_owner(), &body).await;
+                let result = service
+                    .layouts
+                    .rebalance(&service.clients.admit_owner(), &body)
+                    .await;
                 if let Err(error) = result {
                     tracing::warn!(%error, "cannot take over the partitions of the replaced member yet");
                     lock(&self.progress).refusal = Some(error.to_string());

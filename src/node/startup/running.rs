@@ -14,7 +14,7 @@ use grapevine_config::{NodeConfig, SettingValues};
 use grapevine_http::InProcessApi;
 use grapevine_model::{ClusterMark, Condition};
 use grapevine_service::{
-    Hints, Service, ServiceOptions,
+    Features, Hints, Service, ServiceOptions,
     access::{GrantError, Grants},
 };
 use grapevine_store::{RequestClock, Store, StoreError, run_blocking};
@@ -50,10 +50,6 @@ use crate::{
         worker::Worker as _,
     },
 };
-
-/// The time that coordinators get to hear that a replica stops, before it refuses their
-/// connections.
-const STOP_NOTICE: Duration = Duration::from_millis(100);
 
 /// How long an ephemeral node tries to leave its cluster when it stops.
 const EPHEMERAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -180,9 +176,7 @@ impl NodeCore {
     /// files, and a hub gets the replica id for the next start.
     pub async fn shutdown(self) {
         self.announce_stop();
-        if self.service.is_sharded() {
-            tokio::time::sleep(STOP_NOTICE).await;
-        }
+        self.service.router.wait_before_stop().await;
         self.service.close();
         // Workers end at once, while calls may still finish. So no call may wait for a worker.
         self.node.stopping.cancel();
@@ -256,7 +250,6 @@ impl NodeCore {
             seeds: SeedCheck::start(&node),
             catching_up: catch_up.start(),
         });
-        start_workers(&node, &cluster, metrics);
         hub_server::start(&node, cluster.clone());
 
         let mut options = ServiceOptions {
@@ -273,6 +266,7 @@ impl NodeCore {
             .features
             .add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
+        start_workers(&node, &cluster, &service.local.features, metrics);
         node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));
         node.spawn_worker(DeletionSpaceWorker::new(
             &service,
@@ -286,7 +280,7 @@ impl NodeCore {
         if let Some(audit) = &peering.audit {
             node.spawn_worker(audit.clone());
         }
-        let calls = Arc::clone(&service).serve_calls(features.endpoint(), node.stopping.clone());
+        let calls = service.serve_calls(features.endpoint(), node.stopping.clone());
         node.tasks.spawn(calls);
         Ok(Self {
             node,
@@ -334,9 +328,11 @@ pub(crate) async fn prepare(config: &mut NodeConfig) -> Result<(), NodeError> {
 fn start_workers(
     node: &Arc<NodeContext>,
     cluster: &Arc<dyn ClusterControl>,
+    features: &Features,
     metrics: WorkerMetrics,
 ) {
     node.spawn_worker(TrimWorker {
+        features: features.clone(),
         store: node.store.clone(),
         cluster: cluster.clone(),
         clock: node.store.confirmed_clock().clone(),

@@ -25,7 +25,7 @@ pub(crate) struct DeletionSpaceWorker {
 impl DeletionSpaceWorker {
     pub(crate) fn new(service: &Arc<Service>, retention: TombstoneRetention) -> Self {
         // Forgetting cannot be undone, so it waits for the first measurement.
-        service.checkpoints().set_shared_bytes(0);
+        service.local.checkpoints.set_shared_bytes(0);
         Self {
             service: Arc::clone(service),
             retention,
@@ -44,7 +44,7 @@ impl Worker for DeletionSpaceWorker {
     }
 
     async fn round(&self) -> Result<(), StoreError> {
-        let checkpoints = self.service.checkpoints();
+        let checkpoints = &self.service.local.checkpoints;
         let total = checkpoints.positions().view().state.remembered_bytes();
         let max_bytes = self.retention.max_bytes;
         let mut last = self.last.lock().await;
@@ -60,7 +60,7 @@ impl Worker for DeletionSpaceWorker {
         if is_current {
             return Ok(());
         }
-        match Box::pin(self.service.quotas.shared_deletion_bytes()).await {
+        match Box::pin(self.service.quota_usage.shared_deletion_bytes()).await {
             Ok(bytes) => {
                 checkpoints.set_shared_bytes(bytes.unwrap_or(total));
                 *last = Some((total, Instant::now()));

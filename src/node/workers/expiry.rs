@@ -28,10 +28,10 @@ use std::{
 };
 
 use grapevine_cluster::MemberView;
-use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, PnCounterView, VersionVector};
-use grapevine_model::{Collection, ExpiryRow, PartitionId, set::SetKey};
-use grapevine_service::SetCleanUp;
-use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError};
+use grapevine_crdt::raw::{Dot, FieldCell, OrMapView, VersionVector};
+use grapevine_model::{ExpiryRow, PartitionId, set::SetKey};
+use grapevine_service::{SetCleanUp, core_collection};
+use grapevine_store::{Edit, Rows as _, Store, StoreError, Table, WriteError, WriteMode};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::sync::{Mutex, watch};
@@ -265,7 +265,7 @@ impl Expiry {
 
     async fn clean_up_sets(&self, mut sets: Vec<SetCleanUp>) -> Result<(), StoreError> {
         while !sets.is_empty() {
-            let commit = self.store.write_background_batch(move |batch| {
+            let commit = self.store.write_batch(WriteMode::Background, move |batch| {
                 let mut budget = MEMBERS_PER_COMMIT;
                 while budget > 0
                     && let Some(mut set) = sets.pop()
@@ -370,7 +370,7 @@ impl Expiry {
     ) -> Result<Vec<(ExpiryRow, Dot)>, StoreError> {
         let mut written = Vec::new();
         while !rows.is_empty() {
-            let commit = self.store.write_background_batch(move |batch| {
+            let commit = self.store.write_batch(WriteMode::Background, move |batch| {
                 let mut bytes = 0;
                 while bytes < BYTES_PER_COMMIT
                     && let Some(row) = rows.pop()
@@ -410,17 +410,10 @@ fn clean_up_entity(
     cutoff_ms: u64,
     remember_ms: u64,
 ) -> Vec<FieldCell> {
-    if row.id.collection() == Collection::Counters {
-        let forgotten_ms = cutoff_ms.saturating_sub(remember_ms);
-        PnCounterView::new(edit.entity, cutoff_ms).clean_up(
-            stable,
-            forgotten_ms,
-            edit.dot,
-            edit.time,
-        )
-    } else {
-        OrMapView::new(edit.entity).clean_up(stable, cutoff_ms, edit.dot, edit.time)
-    }
+    let forgotten_ms = cutoff_ms.saturating_sub(remember_ms);
+    core_collection(row.id.collection()).map_or_else(Vec::new, |rules| {
+        rules.clean_up(edit, stable, cutoff_ms, forgotten_ms)
+    })
 }
 
 /// Reads the index rows that are due, the oldest first. It has the ranges that are left.

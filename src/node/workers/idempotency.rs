@@ -39,7 +39,7 @@ impl IdempotencyWorker {
         Self {
             service: Arc::clone(service),
             schedule: Mutex::new(Schedule {
-                commits: service.store().changes(),
+                commits: service.local.store.changes(),
                 stable,
                 pause: MIN_PAUSE,
                 due_ms: Some(0),
@@ -48,7 +48,7 @@ impl IdempotencyWorker {
     }
 
     fn now_ms(&self) -> u64 {
-        self.service.store().confirmed_clock().unix_ms()
+        self.service.local.store.confirmed_clock().unix_ms()
     }
 }
 
@@ -80,8 +80,10 @@ impl Worker for IdempotencyWorker {
         schedule.due_ms = Some(0);
         let stable = schedule.stable.borrow().clone();
         let now_ms = self.now_ms();
-        let keys: &Arc<IdempotencyKeys> = self.service.idempotency_keys();
-        let (elapsed, due_ms) = keys.round(self.service.store(), stable, now_ms).await?;
+        let keys: &Arc<IdempotencyKeys> = &self.service.idempotency;
+        let (elapsed, due_ms) = keys
+            .round(&self.service.local.store, stable, now_ms)
+            .await?;
         let is_behind = due_ms.is_some_and(|due_ms| due_ms <= now_ms);
         let least = if keys.is_empty() {
             UNUSED_PAUSE

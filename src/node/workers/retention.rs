@@ -310,6 +310,7 @@ async fn remove(store: &Store, ids: &[EntityId]) -> Result<(), StoreError> {
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::raw::ReplicaId;
+    use grapevine_store::WriteMode;
     use std::convert::Infallible;
 
     use grapevine_store::StoreOptions;
@@ -326,12 +327,12 @@ mod tests {
                 id,
                 digest: draft.digest(),
             };
-            let written = store.write(topic.request_id(&request), move |edit| {
+            let written = store.write(WriteMode::Queued, topic.request_id(&request), move |edit| {
                 Ok::<_, Infallible>((vec![posted.put(edit.dot, edit.time)], ()))
             });
             written.await.expect("the record is written");
         }
-        let written = store.write(topic.message_id(&id), move |edit| {
+        let written = store.write(WriteMode::Queued, topic.message_id(&id), move |edit| {
             Ok::<_, Infallible>((vec![draft.post(edit.dot, edit.time)], ()))
         });
         written.await.expect("the message is written");
@@ -378,7 +379,7 @@ mod tests {
             count: Some(2),
             seconds: None,
         };
-        let set = store.write(by_count.settings_id(), move |edit| {
+        let set = store.write(WriteMode::Queued, by_count.settings_id(), move |edit| {
             Ok::<_, Infallible>((vec![own.put(edit.dot, edit.time)], ()))
         });
         set.await.expect("the setting is written");

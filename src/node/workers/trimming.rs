@@ -11,11 +11,9 @@
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use grapevine_cluster::MemberView;
-use grapevine_crdt::raw::{Dot, Entity, FieldCell, SINGLE_VALUE_PREFIX, Seq, Timestamp};
-use grapevine_model::{
-    Collection, EntityId, MAX_CONFLICT_AGE_MS, generations,
-    map::{MapConflicts, MapEdit},
-};
+use grapevine_crdt::raw::{Dot, Entity, Seq, Timestamp};
+use grapevine_model::{Collection, EntityId, MAX_CONFLICT_AGE_MS};
+use grapevine_service::{CollectionType, Features};
 use grapevine_store::{Listing, Store, StoreError};
 use grapevine_util::clock::WallClock;
 use tokio::sync::Mutex;
@@ -34,6 +32,7 @@ pub(crate) struct TrimWorker {
     pub(crate) store: Store,
     pub(crate) cluster: Arc<dyn MemberView>,
     pub(crate) clock: Arc<dyn WallClock>,
+    pub(crate) features: Features,
     pub(crate) last_scans: Mutex<BTreeMap<Collection, Scan>>,
 }
 
@@ -76,7 +75,7 @@ impl Worker for TrimWorker {
                 }
                 None => WorkShare::new(&self.store, &*self.cluster).await,
             };
-            let Some(share) = share else {
+            let Some((share, rules)) = share.zip(self.features.collection_type(collection)) else {
                 continue;
             };
             let commit = self.store.snapshot().changed();
@@ -85,7 +84,7 @@ impl Worker for TrimWorker {
                 scan.commit == commit && scan.share.is_same(&share) && now_ms < scan.due_ms
             };
             if !last_scans.get(&collection).is_some_and(is_current) {
-                let due_ms = self.scan(collection, &share).await?;
+                let due_ms = self.scan(collection, rules, &share).await?;
                 last_scans.insert(
                     collection,
                     Scan {
@@ -100,41 +99,10 @@ impl Worker for TrimWorker {
     }
 }
 
-/// Returns the cells of the write `dot` that trims conflicts. Concurrent counts and deadlines of a
-/// map or a set are not conflicts, so they stay. So do additions that expire at different times.
-fn trim(
-    collection: Collection,
-    entity: &Entity,
-    (dot, time): (Dot, Timestamp),
-    now: Timestamp,
-) -> Vec<FieldCell> {
-    if collection == Collection::Maps {
-        MapEdit::new(entity, dot, time, now.unix_ms()).trim()
-    } else if collection == Collection::Contacts {
-        crate::features::trim_contact(entity, dot, now)
-    } else if collection == Collection::Sets && generations(entity).len() != 1 {
-        Vec::new()
-    } else {
-        grapevine_model::trim(entity, dot, now)
-    }
-}
-
 /// Returns the next time from `now` on at which a conflict of `entity` becomes too old.
-fn next_due_ms(collection: Collection, entity: &Entity, now: Timestamp) -> Option<u64> {
-    let times: Vec<_> = if collection == Collection::Maps {
-        MapConflicts::new(entity, now.unix_ms()).times().collect()
-    } else {
-        let conflicts = entity.fields().flat_map(|(_, field)| field.conflicts());
-        let moved = entity
-            .attributes(SINGLE_VALUE_PREFIX)
-            .map(|(_, field)| field.winner());
-        conflicts
-            .chain(moved)
-            .map(|cell| cell.rank.time())
-            .collect()
-    };
+fn next_due_ms(rules: &dyn CollectionType, entity: &Entity, now: Timestamp) -> Option<u64> {
+    let times = rules.conflict_times(entity, now.unix_ms()).into_iter();
     times
-        .into_iter()
         .map(|time| time.unix_ms() + MAX_CONFLICT_AGE_MS)
         .filter(|due_ms| *due_ms >= now.unix_ms())
         .min()
@@ -142,16 +110,21 @@ fn next_due_ms(collection: Collection, entity: &Entity, now: Timestamp) -> Optio
 
 impl TrimWorker {
     /// Trims a collection. Returns the time at which its next conflict becomes too old.
-    async fn scan(&self, collection: Collection, share: &WorkShare) -> Result<u64, StoreError> {
+    async fn scan(
+        &self,
+        collection: Collection,
+        rules: &'static dyn CollectionType,
+        share: &WorkShare,
+    ) -> Result<u64, StoreError> {
         let mut after = None;
         let mut due_ms = u64::MAX;
         loop {
-            let found = self.step(collection, after, share.clone()).await?;
+            let found = self.step(collection, rules, after, share.clone()).await?;
             let now = Timestamp::from_unix_ms(self.clock.unix_ms());
             for id in found.to_trim {
                 tracing::debug!(%id, "trimming conflicts");
                 let trimmed = write(&self.store, id, move |edit| {
-                    trim(collection, edit.entity, (edit.dot, edit.time), now)
+                    rules.trim(edit.entity, edit.dot, edit.time, now)
                 });
                 trimmed.await?;
             }
@@ -167,6 +140,7 @@ impl TrimWorker {
     async fn step(
         &self,
         collection: Collection,
+        rules: &'static dyn CollectionType,
         after: Option<String>,
         share: WorkShare,
     ) -> Result<TrimCandidates, StoreError> {
@@ -179,12 +153,12 @@ impl TrimWorker {
             snapshot.list_conflicting(&listing, &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
-                if !trim(collection, &entity, (any_dot, now), now).is_empty()
+                if !rules.trim(&entity, any_dot, now, now).is_empty()
                     && share.includes(id.partition(), &key)
                 {
                     found.to_trim.push(id);
                 }
-                found.due_ms = next_due_ms(collection, &entity, now)
+                found.due_ms = next_due_ms(rules, &entity, now)
                     .into_iter()
                     .chain(found.due_ms)
                     .min();
@@ -201,11 +175,12 @@ impl TrimWorker {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "contacts"))]
 mod tests {
-    use grapevine_crdt::raw::{CausalContext, LwwMapView, ReplicaId};
+    use grapevine_crdt::raw::{CausalContext, FieldCell, LwwMapView, ReplicaId};
     use grapevine_model::{Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, Schema};
     use grapevine_store::StoreOptions;
+    use grapevine_store::WriteMode;
     use grapevine_util::clock::SystemClock;
 
     use super::*;
@@ -268,7 +243,7 @@ mod tests {
         };
         // A write of this node's own gives this incarnation its replica id.
         let other = EntityId::new(Collection::Contacts, "own").expect("a valid key");
-        let own = store.write(other, |edit| {
+        let own = store.write(WriteMode::Queued, other, |edit| {
             let cells = LwwMapView::new(edit.entity).set("name", b"Own", edit.dot, edit.time);
             Ok::<_, std::convert::Infallible>((cells, ()))
         });
@@ -279,6 +254,7 @@ mod tests {
             store: store.clone(),
             cluster: cluster.clone(),
             clock: Arc::new(SystemClock),
+            features: Features::new(&[grapevine_contacts::FEATURE]),
             last_scans: Mutex::default(),
         };
         let chosen_before_us = (1..=255)

@@ -5,7 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use grapevine_cluster::{MemberStatus, MemberView, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
 use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
-use grapevine_store::{Edit, Store, StoreError, WriteError};
+use grapevine_store::{Edit, Store, StoreError, WriteError, WriteMode};
 use uuid::Uuid;
 
 pub(crate) use grapevine_service::worker::{Worker, blocking};
@@ -29,7 +29,9 @@ pub(crate) async fn write(
     id: EntityId,
     decide: impl FnOnce(Edit<'_>) -> Vec<FieldCell> + Send + 'static,
 ) -> Result<(), StoreError> {
-    let written = store.write_background(id, |edit| Ok::<_, Infallible>((decide(edit), ())));
+    let written = store.write(WriteMode::Background, id, |edit| {
+        Ok::<_, Infallible>((decide(edit), ()))
+    });
     match written.await {
         // A partition that was released meanwhile is the work of its owners.
         Ok(()) | Err(WriteError::Store(StoreError::NotReplica(_))) => Ok(()),

@@ -5,7 +5,7 @@ mod groups;
 use std::collections::BTreeMap;
 
 use grapevine_config::NodeConfig;
-use grapevine_store::scan_usage;
+use grapevine_store::{WriteMode, scan_usage};
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -83,7 +83,7 @@ impl Site {
 
     /// Sends offline edits, and returns their statuses.
     async fn merge(&self, edits: &[Value]) -> Vec<Value> {
-        let body = json!({"now": self.node.service().now_ms(), "edits": edits});
+        let body = json!({"now": self.node.service().local.now_ms(), "edits": edits});
         let response = expect(
             send(self.request("POST", "/v1/merge").json(&body)).await,
             200,
@@ -98,7 +98,7 @@ impl Site {
 
     fn edit(&self, collection: &str, op: &str, key: &str) -> Value {
         let id = Uuid::now_v7().to_string();
-        let at = self.node.service().now_ms();
+        let at = self.node.service().local.now_ms();
         json!({"id": id, "at": at, "collection": collection, "op": op, "key": key})
     }
 
@@ -112,8 +112,9 @@ impl Site {
         for prefix in ["ann/", "contacts:"] {
             let meter = store.usage_meter(prefix).await.expect("the store reads");
             // No clean-up can come between the two on the writer thread.
-            let both = store
-                .write_batch(move |batch| (batch.usage(&meter), scan_usage(batch.rows(), prefix)));
+            let both = store.write_batch(WriteMode::Queued, move |batch| {
+                (batch.usage(&meter), scan_usage(batch.rows(), prefix))
+            });
             let (usage, expected) = both.await.expect("the store is open");
             assert_eq!(usage, expected.expect("the store reads"));
         }
@@ -334,7 +335,7 @@ async fn a_prefix_with_too_many_idempotency_keys_refuses_only_further_ones() {
     assert_eq!(last_status("ann/short").await, "over_quota");
     let service = site.node.service();
     let round = service
-        .idempotency_keys()
+        .idempotency
         .round(site.node.store(), BTreeMap::new(), 0);
     round.await.expect("the store is open");
     let keyed = |path: &str| site.request("POST", path).header("idempotency-key", "1");
@@ -384,7 +385,7 @@ async fn a_busy_limited_token_forgets_its_own_oldest_keys_and_is_not_refused() {
         let request = site.request("POST", "/v1/batch").json(&batch);
         assert!(fits(request.header("idempotency-key", number.to_string())).await);
         let round = service
-            .idempotency_keys()
+            .idempotency
             .round(site.node.store(), BTreeMap::new(), 0);
         round.await.expect("the store is open");
     }

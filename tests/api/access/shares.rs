@@ -34,6 +34,7 @@ async fn tokens(world: &World) -> [String; 3] {
 fn admit(world: &World, token: &str) -> Caller {
     let caller = world.nodes[0]
         .service()
+        .clients
         .admit(Some(token), RequestSource::local());
     caller.expect("the token is valid")
 }
@@ -102,7 +103,7 @@ async fn only_the_user_that_exceeds_its_rate_is_refused_and_the_node_counts_that
     for token in [&admin; 20].into_iter().chain([&bob]) {
         assert_eq!(world.status(token, "GET", "/v1/counters/bob-a").await, 200);
     }
-    let users = world.nodes[0].service().users().requests();
+    let users = world.nodes[0].service().clients.users().requests();
     let mut counts: Vec<_> = users
         .iter()
         .map(|user| (user.requests, user.refused))
@@ -208,7 +209,7 @@ async fn block_long_reads(caller: &Caller) -> Vec<mpsc::Sender<()>> {
 async fn long_reads_on_one_node_do_not_delay_another_node_in_the_same_process() {
     let busy = TestNode::start_api().await;
     let other = TestNode::start_api().await;
-    let senders = block_long_reads(&busy.service().admit_owner()).await;
+    let senders = block_long_reads(&busy.service().clients.admit_owner()).await;
     assert_eq!(other.get("/v1/changes").await.status(), 200);
     drop(senders);
     tokio::join!(busy.shutdown(), other.shutdown());
@@ -236,7 +237,7 @@ async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
     let account = admit(&world, &ann).account().expect("Ann is a user");
     account.handlers.charge(Duration::from_millis(500));
     let service = world.nodes[0].service();
-    let now = service.now_ms();
+    let now = service.local.now_ms();
     let id = "0199c82c-c000-7000-8000-000000000001";
     let edit = json!({
         "id": id, "collection": "kv", "op": "put", "key": "a", "text": "old", "at": now - 10,
@@ -245,7 +246,7 @@ async fn the_wait_for_a_turn_does_not_make_an_offline_edit_later() {
     let merge = send(merge.json(&json!({"now": now, "edits": [edit]})));
     let (merge, _) = tokio::join!(merge, async {
         eventually("the arrival of the merge", async || {
-            service.users().requests().pop()
+            service.clients.users().requests().pop()
         })
         .await;
         send(world.request(0, &admin, "PUT", "/v1/kv/a").body("new")).await
@@ -292,7 +293,7 @@ async fn redis_commands_beyond_the_rate_wait_and_keep_their_order() {
     let mut client = RedisClient::connect(address).await;
     client.request(&format!("AUTH {ann}")).await;
     let mut count = 0;
-    let users = world.nodes[0].service().users();
+    let users = world.nodes[0].service().clients.users();
     while users.requests().iter().all(|user| user.refused == 0) {
         assert!(count < 2_000);
         client.send(&b"INCR ann-a\r\n".repeat(210)).await;

@@ -51,7 +51,7 @@ impl World {
             let card = format!("BEGIN:VCARD\r\nVERSION:4.0\r\nFN:Person {number}\r\nEND:VCARD\r\n");
             file.write_all(card.as_bytes()).expect("the file takes it");
         }
-        let caller = self.service.admit(None, RequestSource::local());
+        let caller = self.service.clients.admit(None, RequestSource::local());
         let permit = self
             .service
             .permit_import(&caller.expect("the node is open"), ImportOptions::default());
@@ -79,7 +79,7 @@ async fn an_import_ends_when_the_node_leaves_its_cluster() {
 async fn an_import_ends_when_its_client_loses_access() {
     let world = World::new();
     let mut import = world.import().await;
-    let caller = world.service.admit(None, RequestSource::local());
+    let caller = world.service.clients.admit(None, RequestSource::local());
     let caller = caller.expect("the node is open");
     let first = world.service.tokens.create_first(&caller).await;
     first.expect("the first token is created");
@@ -92,7 +92,7 @@ async fn an_interrupted_import_can_be_undone() {
     let world = World::new();
     let counts = world.import().await.counts().clone();
     let id = counts.import_id.expect("the first cards are written");
-    let caller = world.service.admit_owner();
+    let caller = world.service.clients.admit_owner();
     for deleted in [counts.created, 0] {
         let undo = world.service.undo_import(&caller, Session::default(), &id);
         let (report, _) = undo.await.expect("an undo can be repeated");

@@ -212,9 +212,9 @@ async fn compare(
             continue;
         }
         // A deleted key has no version, so only a later time puts the next edit after the deletion.
-        let last_ms = offline.node.service().now_ms();
+        let last_ms = offline.node.service().local.now_ms();
         eventually("the next millisecond", async || {
-            (offline.node.service().now_ms() > last_ms).then_some(())
+            (offline.node.service().local.now_ms() > last_ms).then_some(())
         })
         .await;
         let result = offline.edit(write, &offline.version().await, 0).await;

@@ -29,6 +29,7 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     };
     let service = Service::new(store.clone(), Arc::new(FakeCluster::default()), options);
     let caller = service
+        .clients
         .admit(None, RequestSource::local())
         .expect("access is open");
     let now_ms = SystemClock.unix_ms();
@@ -38,7 +39,8 @@ async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
     })];
     let merge = async || {
         let merged = service
-            .merge_offline(&caller, Session::default(), 0, &edits)
+            .offline_edits
+            .merge(&caller, Session::default(), 0, &edits)
             .await;
         merged
             .expect("the edit is merged")

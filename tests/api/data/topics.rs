@@ -2,6 +2,7 @@
 //! of them.
 
 use grapevine_crdt::raw::{FieldKey, LwwMapView};
+use grapevine_store::WriteMode;
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -336,7 +337,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         })
         .expect("the rows can be read");
     let record = found.expect("there is a record");
-    let removed = store.write(record.clone(), |edit| {
+    let removed = store.write(WriteMode::Queued, record.clone(), |edit| {
         Ok::<_, std::convert::Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
     });
     removed.await.expect("the removal is written");
@@ -347,7 +348,7 @@ async fn a_post_under_one_key_on_two_separated_nodes_is_listed_once() {
         id: grapevine_model::MessageId::new(grapevine_crdt::raw::Timestamp::from_unix_ms(1), 1),
         digest: [0; 16],
     };
-    let renamed = store.write(record, move |edit| {
+    let renamed = store.write(WriteMode::Queued, record, move |edit| {
         let cell = other.put(edit.dot, edit.time);
         assert!(matches!(cell.field, FieldKey::Register(_)));
         Ok::<_, std::convert::Infallible>((vec![cell], ()))

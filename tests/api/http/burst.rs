@@ -12,7 +12,7 @@ use std::{
 
 use grapevine_contacts::SCHEMA;
 use grapevine_model::{Collection, EntityId};
-use grapevine_store::{Store, StoreOptions};
+use grapevine_store::{Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 use tokio::task::JoinSet;
 
@@ -31,7 +31,7 @@ async fn stall(store: &Store) -> mpsc::Sender<()> {
     let id = EntityId::new(Collection::Kv, "stall").expect("a valid key");
     let store = store.clone();
     tokio::spawn(async move {
-        let write = store.write(id, move |_| {
+        let write = store.write(WriteMode::Queued, id, move |_| {
             let _waits = entered.send(());
             let _released = stored.recv();
             Ok::<_, Infallible>((Vec::new(), ()))

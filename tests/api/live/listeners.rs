@@ -59,10 +59,13 @@ async fn a_listener_among_thousands_gets_exactly_the_changes_since_it_began() {
         ServiceOptions::default(),
     ));
     let caller = service
+        .clients
         .admit(None, RequestSource::local())
         .expect("access is open");
     let watch = async || {
         let listener = Arc::clone(&service)
+            .changes
+            .clone()
             .watch(caller.clone(), &[Filter::default()], None)
             .await;
         listener.expect("there is a place")
@@ -118,7 +121,7 @@ async fn a_listener_gets_nothing_that_is_written_after_its_token_was_revoked() {
 #[tokio::test]
 async fn a_closed_stream_is_no_listener_even_without_a_heartbeat() {
     let world = World::set(|config| config.heartbeat_ms = 600_000).await;
-    let listeners = || world.nodes[0].service().feed().listeners();
+    let listeners = || world.nodes[0].service().changes.feed.listeners();
     let mut stream = send(world.request(0, "", "GET", "/v1/topics/news/stream")).await;
     read_until(&mut stream, "\n\n").await;
     assert_eq!(listeners(), 1);

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use grapevine_crdt::raw::Fence;
 use grapevine_model::{Collection, EntityId, kv};
+use grapevine_store::WriteMode;
 use serde_json::json;
 
 use super::{FREE, OK, connect, sets::fill, world};
@@ -22,7 +23,7 @@ pub(super) async fn put_fenced(world: &World, key: &str) {
     let store = stores.find(|store| store.snapshot().state().present().contains(id.partition()));
     let written = store
         .expect("a node has the key")
-        .write_batch(move |batch| {
+        .write_batch(WriteMode::Queued, move |batch| {
             let token = 1;
             let lease = "lease".to_owned();
             let value = kv::encode("a/b", b"1", None).expect("a valid value");

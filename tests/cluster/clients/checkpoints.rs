@@ -31,9 +31,9 @@ async fn round_after(cluster: &TestCluster, duration: Duration) -> u64 {
     let node = &cluster.nodes[0];
     let before = checkpoint_writes(node);
     cluster.advance_clock(duration);
-    let published = node.service().checkpoints().publish_if_due().await;
+    let published = node.service().local.checkpoints.publish_if_due().await;
     published.expect("the store writes");
-    let pruned = node.service().checkpoints().prune(|_| true).await;
+    let pruned = node.service().local.checkpoints.prune(|_| true).await;
     pruned.expect("the store writes");
     checkpoint_writes(node) - before
 }

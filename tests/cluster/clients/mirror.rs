@@ -7,7 +7,7 @@ use std::{convert::Infallible, time::Duration};
 
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{Claim, Collection, EntityId, Op, PartitionId};
-use grapevine_store::DeltaBudget;
+use grapevine_store::{DeltaBudget, WriteMode};
 use grapevine_util::clock::WallClock;
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus};
 use serde_json::json;
@@ -39,13 +39,14 @@ async fn expire(cluster: &TestCluster, key: &str) {
     cluster.sync().await;
     cluster.advance_clock(Duration::from_secs(120));
     let now_ms = cluster.nodes[0].clock.unix_ms();
-    let removal = cluster.nodes[0]
-        .store()
-        .write(id(Collection::Kv, key), move |edit| {
-            let cells = grapevine_crdt::raw::OrMapView::new(edit.entity)
-                .remove_expired(now_ms, edit.dot, edit.time);
-            Ok::<_, Infallible>((cells, ()))
-        });
+    let removal =
+        cluster.nodes[0]
+            .store()
+            .write(WriteMode::Queued, id(Collection::Kv, key), move |edit| {
+                let cells = grapevine_crdt::raw::OrMapView::new(edit.entity)
+                    .remove_expired(now_ms, edit.dot, edit.time);
+                Ok::<_, Infallible>((cells, ()))
+            });
     removal.await.expect("the store writes");
 }
 
@@ -264,7 +265,8 @@ async fn a_change_is_sent_although_the_node_forgets_the_moment_between_two_pages
     for _ in 0..2_048 {
         node.write("POST", "/v1/counters/n/increment", "").await;
         node.service()
-            .checkpoints()
+            .local
+            .checkpoints
             .now()
             .await
             .expect("the store reads");

@@ -66,9 +66,9 @@ impl User<'_> {
 
 /// Waits until keys with a lifetime of one second have expired.
 async fn wait_for_expiry(node: &TestNode) {
-    let expiry_ms = node.service().now_ms() + 1_000;
+    let expiry_ms = node.service().local.now_ms() + 1_000;
     eventually("the key is old", async || {
-        (node.service().now_ms() > expiry_ms).then_some(())
+        (node.service().local.now_ms() > expiry_ms).then_some(())
     })
     .await;
 }

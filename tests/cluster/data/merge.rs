@@ -7,7 +7,7 @@ use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{Collection, EntityId};
 use grapevine_node::{Node, NodeError};
 use grapevine_secret::{Secret, Secrets};
-use grapevine_store::Edit;
+use grapevine_store::{Edit, WriteMode};
 
 use crate::support::{
     nodes::{TestCluster, TestNode, all_equal, close, get, put, put_many, root, sees_alive},
@@ -284,7 +284,9 @@ async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_remove
             let cells = map.set(&name, &vec![7; BYTES], edit.dot, edit.time);
             Ok::<_, Infallible>((cells, ()))
         };
-        node.store().write(id.clone(), edit).await
+        node.store()
+            .write(WriteMode::Queued, id.clone(), edit)
+            .await
     };
     let mut nodes = Vec::new();
     for name in ["ann", "bob", "cat"] {
@@ -306,7 +308,10 @@ async fn a_contact_that_three_nodes_grew_too_large_still_syncs_and_can_be_remove
     assert!(refused.to_string().contains("contacts/ada"), "{refused}");
     let remove =
         |edit: Edit<'_>| Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()));
-    let removed = eve.store().write(id.clone(), remove).await;
+    let removed = eve
+        .store()
+        .write(WriteMode::Queued, id.clone(), remove)
+        .await;
     removed.expect("the contact becomes smaller");
     all_equal(&[&dan, &eve]).await;
     nodes.extend([dan, eve]);

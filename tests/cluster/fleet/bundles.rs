@@ -170,7 +170,7 @@ async fn a_site_collects_although_it_restarts_between_any_two_bundles() {
     carry(&home, &ship).await.expect("the bundle is accepted");
     // The deletion is kept until a checkpoint of the ship covers it. A timer writes that
     // checkpoint, which may be too late for the only bundle of this test.
-    let published = ship.service().checkpoints().publish().await;
+    let published = ship.service().local.checkpoints.publish().await;
     published.expect("the store writes");
     // The ship's report knows nothing of the next incarnations.
     let bundle = export(&ship, None).await;

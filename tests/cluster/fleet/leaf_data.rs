@@ -10,7 +10,7 @@ use grapevine_model::{
     Claim, Collection, Cut, EntityCells, EntityId, LeafId, Op, PartitionSet, register_cell,
 };
 use grapevine_store::{
-    Edit, Store, StoreOptions,
+    Edit, Store, StoreOptions, WriteMode,
     bundle::{Admission, BundleHeader, Export, FileKeys, Importer, restore},
 };
 use grapevine_util::clock::{SystemClock, WallClock as _};
@@ -47,7 +47,7 @@ async fn put_token(store: &Store, key: &str, value: &'static str) {
         Ok::<_, Infallible>((vec![cell], ()))
     };
     store
-        .write(token_id(key), write)
+        .write(WriteMode::Queued, token_id(key), write)
         .await
         .expect("it is durable");
 }

@@ -12,6 +12,7 @@ use grapevine_secret::{
     PublicKey, Secret, Secrets,
 };
 use grapevine_service::access::Grants;
+use grapevine_store::WriteMode;
 
 use crate::support::{
     invitations::registry,
@@ -380,7 +381,7 @@ async fn a_leaf_adds_few_bytes_and_a_full_registry_deletes_only_ended_entries() 
         .await
         .expect("a use");
     hub.lock_out("gone").await;
-    let filled = store.write_batch(|writer| {
+    let filled = store.write_batch(WriteMode::Queued, |writer| {
         for id in (0..5_000).map(RegistryEntry::invitation_id) {
             let written = writer.write(&id, |edit| {
                 Ok::<_, Infallible>((vec![RegistryEntry::put(&(), edit.dot, edit.time)], ()))

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_store::Edit;
+use grapevine_store::{Edit, WriteMode};
 
 use super::sites::{NAMES, Site, Sites};
 use crate::support::{
@@ -108,7 +108,7 @@ async fn a_voter_that_this_node_does_not_list_yet_does_not_count_as_removed() {
     };
     node.peer
         .store()
-        .write(id, copy)
+        .write(WriteMode::Queued, id, copy)
         .await
         .expect("the store works");
     witness.peer.knows(&["n2"]);

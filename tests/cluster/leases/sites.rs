@@ -10,6 +10,7 @@ use grapevine_cluster::{
 use grapevine_crdt::raw::Fence;
 use grapevine_lease::Leasing;
 use grapevine_model::{Collection, EntityId, HolderRecord, kv};
+use grapevine_store::WriteMode;
 use grapevine_telemetry::metrics::Exposition;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
@@ -174,15 +175,18 @@ impl Site {
     pub(super) async fn put_fenced(&self, key: &str, fence: Fence) {
         let record = EntityId::new(Collection::Fences, &fence.lease).expect("a name");
         let id = EntityId::new(Collection::Kv, key).expect("a key");
-        let written = self.peer.store().write_batch(move |batch| {
-            batch.write_under(Some(&fence), &record, |edit| {
-                Ok((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
-            })?;
-            batch.write_under(Some(&fence), &id, |edit| {
-                let value = kv::encode("text/plain", b"7", None);
-                value.map(|value| (kv::put(edit.entity, value, edit.dot, edit.time), ()))
-            })
-        });
+        let written = self
+            .peer
+            .store()
+            .write_batch(WriteMode::Queued, move |batch| {
+                batch.write_under(Some(&fence), &record, |edit| {
+                    Ok((vec![HolderRecord::cell(edit.dot, edit.time)], ()))
+                })?;
+                batch.write_under(Some(&fence), &id, |edit| {
+                    let value = kv::encode("text/plain", b"7", None);
+                    value.map(|value| (kv::put(edit.entity, value, edit.dot, edit.time), ()))
+                })
+            });
         written
             .await
             .expect("the store works")

@@ -7,7 +7,7 @@ use grapevine_cluster::{ForgetError, LeaveError, MemberList, MemberListSnapshot}
 use grapevine_config::{LinkKind, NodeConfig};
 use grapevine_crdt::raw::{FieldKey, Value};
 use grapevine_model::{Collection, EntityId, register_cell};
-use grapevine_store::Store;
+use grapevine_store::{Store, WriteMode};
 
 use crate::support::{
     nodes::{TestCluster, TestNode, all_equal, close, get, put, sees_alive},
@@ -143,7 +143,7 @@ async fn hubs_whose_evictor_has_gone_say_so_and_go_on_without_it() {
             "evicted/{}/{by}/0000000000000001",
             hub.store().identity().store_id
         );
-        let written = ann.store().write(id, move |edit| {
+        let written = ann.store().write(WriteMode::Queued, id, move |edit| {
             let cell = register_cell(
                 FieldKey::Register(record),
                 Value::Bytes(Vec::new()),

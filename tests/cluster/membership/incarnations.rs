@@ -13,7 +13,7 @@ use exchange::{Side, Traffic, exchange_until_equal};
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::{FieldCell, LwwMapView, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState};
-use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch};
+use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch, WriteMode};
 use grapevine_util::clock::SystemClock;
 
 type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -220,7 +220,9 @@ async fn store(incarnations: u64) -> TestResult {
     // Write to each partition.
     for number in 0..WRITES {
         reopened
-            .write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
+            .write(WriteMode::Queued, id(number), |edit| {
+                Ok::<_, String>((name(&edit), ()))
+            })
             .await?;
     }
     reopened.close().await;
@@ -239,7 +241,9 @@ async fn store(incarnations: u64) -> TestResult {
     );
     for number in 0..WRITES {
         reopened
-            .write(id(number), |edit| Ok::<_, String>((name(&edit), ())))
+            .write(WriteMode::Queued, id(number), |edit| {
+                Ok::<_, String>((name(&edit), ()))
+            })
             .await?;
     }
     let started = Instant::now();

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, net::SocketAddr, sync::mpsc};
 
 use grapevine_model::{Collection, EntityId};
+use grapevine_store::WriteMode;
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
 
@@ -206,7 +207,7 @@ async fn without_a_replica_only_the_requests_for_its_partitions_fail() {
     )
     .await;
 
-    let now = cluster.gateway.service().now_ms();
+    let now = cluster.gateway.service().local.now_ms();
     let edits = [&lost, &available].map(|key| {
         let id = uuid::Uuid::now_v7();
         json!({"id": id, "at": now, "collection": "kv", "key": key, "op": "put", "text": "x"})
@@ -241,7 +242,7 @@ async fn a_write_without_a_response_goes_to_no_other_replica_and_the_next_one_do
     let store = primary.store().clone();
     let stalling = tokio::spawn(async move {
         let id = EntityId::new(Collection::Members, "stall").expect("a valid key");
-        let write = store.write(id, move |_| {
+        let write = store.write(WriteMode::Queued, id, move |_| {
             let _waits = (stalled.send(()), resumed.recv());
             Ok::<_, Infallible>((Vec::new(), ()))
         });

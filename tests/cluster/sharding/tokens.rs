@@ -137,7 +137,13 @@ async fn invented_sessions_of_one_token_delay_no_other_client() {
     let mut attack: FuturesUnordered<_> = attack.collect();
     let refused = expect(attack.next().await.expect("a response"), 503).await;
     assert_eq!(refused["type"], "urn:problem-type:grapevine:behind");
-    let refusals: Vec<_> = replica.service().users().refusals().counts().collect();
+    let refusals: Vec<_> = replica
+        .service()
+        .clients
+        .users()
+        .refusals()
+        .counts()
+        .collect();
     assert!(refusals.contains(&("waits", 1)), "{refusals:?}");
 
     // An honest client waits for a write that is about to arrive.

@@ -18,9 +18,9 @@ use grapevine_model::{
 };
 use grapevine_redis::keyspace::{ExpiryCondition, KeyOperation, KeyReply, KeysCommand, KeysReply};
 use grapevine_service::{
-    Command, CommitContext, CounterCommand, Features, IdempotencyKeys, KvCommand, Lifetime,
+    Command, CommitContext, CounterCommand, EncodedWrite, Features, KvCommand, Lifetime,
     MapCommand, RecordPlan, Reply, RequestContext, ServiceError, SetCleanUp, SetCommand, Tags,
-    Write, cbor, read_set, write::EncodedWrite,
+    Write, cbor, read_set,
 };
 use grapevine_store::{
     BatchWriter, DeltaBudget, Snapshot, Store, StoreOptions, WriteBatch, read_delta, read_state,
@@ -116,7 +116,7 @@ impl Node {
             request: RequestContext {
                 now_ms,
                 // Keys expire only in `Self::correct`.
-                idempotency: IdempotencyKeys::new(u32::MAX.into(), 1).into(),
+                idempotency_lifetime_ms: u64::from(u32::MAX) * 1_000,
                 ..RequestContext::default()
             },
             features: Features::new(&[grapevine_contacts::FEATURE, grapevine_redis::FEATURE]),

@@ -4,7 +4,7 @@ use std::{convert::Infallible, fs, sync::Arc};
 
 use grapevine_model::{Bearer, Grant, GrantDraft};
 use grapevine_node::{BUILT_FEATURES, schema};
-use grapevine_store::{Edit, Store, StoreOptions};
+use grapevine_store::{Edit, Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
 
@@ -44,7 +44,7 @@ pub(super) async fn forge_admin(operator: &Operator, node: &str, token: &str) {
     let store = Store::open(options, Arc::new(SystemClock)).expect("the node has stopped");
     let put = move |edit: Edit<'_>| Ok::<_, Infallible>((vec![grant.put(edit.dot, edit.time)], ()));
     store
-        .write(bearer.id().entity_id(), put)
+        .write(WriteMode::Queued, bearer.id().entity_id(), put)
         .await
         .expect("the store works");
     store.close().await;

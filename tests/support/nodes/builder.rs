@@ -11,7 +11,7 @@ use grapevine_cluster::{
 use grapevine_config::NodeConfig;
 use grapevine_contacts::SCHEMA;
 use grapevine_http::{HttpLimits, HttpState};
-use grapevine_lease::{LeaseOptions, Leasing, service_hook};
+use grapevine_lease::{LeaseOptions, Leasing};
 use grapevine_model::FeatureSet;
 use grapevine_node::Node;
 use grapevine_secret::{Secret, Secrets};
@@ -212,7 +212,7 @@ impl NodeBuilder {
             (store, Arc::new(service))
         };
         if self.kind == Kind::Manual {
-            let begun = service.checkpoints().begin().await;
+            let begun = service.local.checkpoints.begin().await;
             begun.expect("the store writes");
         }
         let mut node = TestNode {
@@ -329,9 +329,7 @@ impl NodeBuilder {
             driver: driver.clone(),
             clock: Arc::new(SystemClock),
         });
-        let leasing = leasing.await.expect("there is no lease file yet");
-        self.service.lease_hook = Some(service_hook(leasing.clone()));
-        leasing
+        leasing.await.expect("there is no lease file yet")
     }
 }
 

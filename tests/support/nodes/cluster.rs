@@ -162,7 +162,12 @@ impl TestCluster {
         }
         self.sync().await;
         self.advance_clock(duration);
-        let pruned = self.nodes[0].service.checkpoints().prune(|_| true).await;
+        let pruned = self.nodes[0]
+            .service
+            .local
+            .checkpoints
+            .prune(|_| true)
+            .await;
         pruned.expect("the store writes");
         self.sync().await;
         for node in &self.nodes {

@@ -210,7 +210,7 @@ impl TestNode {
 
     /// Writes the checkpoint that is due, which would otherwise change the root digest later.
     pub async fn checkpoint(&self) {
-        let published = self.service.checkpoints().publish().await;
+        let published = self.service.local.checkpoints.publish().await;
         published.expect("the store writes");
     }
 
@@ -230,7 +230,7 @@ impl TestNode {
     /// All nodes must have the writes of this node.
     pub(super) async fn collect_garbage(&self) {
         let snapshot = self.store.snapshot();
-        let horizon = self.service.checkpoints().horizon();
+        let horizon = self.service.local.checkpoints.horizon();
         let horizon = horizon.expect("the store reads");
         for partition in PartitionId::all() {
             let vector = &snapshot.state().partition(partition).vector;

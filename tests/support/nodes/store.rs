@@ -6,7 +6,7 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, FieldCell, FieldKey, Rank, Seq, Timestamp, Value,
 };
 use grapevine_model::{Claim, Collection, EntityId, Op, PartitionId, SessionToken};
-use grapevine_store::{DeltaBudget, Store};
+use grapevine_store::{DeltaBudget, Store, WriteMode};
 use grapevine_util::codec;
 use tokio::task::JoinSet;
 
@@ -16,7 +16,7 @@ pub async fn put(store: &Store, key: &str, value: &[u8]) {
     let id = EntityId::new(Collection::Kv, key).expect("a valid key");
     let value = value.to_vec();
     store
-        .write(id, move |edit| {
+        .write(WriteMode::Queued, id, move |edit| {
             let cell = Cell {
                 rank: Rank::at(edit.time),
                 dot: edit.dot,

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc};
 
 use grapevine_model::{EntityId, FeatureSet};
-use grapevine_store::StoreOptions;
+use grapevine_store::{StoreOptions, WriteMode};
 use grapevine_util::{clock::SystemClock, codec};
 use tempfile::TempDir;
 
@@ -148,7 +148,10 @@ async fn an_unreadable_entry_hides_no_other_member() {
         let write = move |edit: Edit<'_>| {
             Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
         };
-        store.write(id, write).await.expect("the entry is written");
+        store
+            .write(WriteMode::Queued, id, write)
+            .await
+            .expect("the entry is written");
     }
     let listed = member_list.read().expect("the member list is readable");
     assert_eq!(listed.members, BTreeMap::from([(replica, ann)]));
@@ -175,7 +178,7 @@ async fn an_eviction_is_remembered_until_it_is_cleared() {
         Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
     };
     store
-        .write(entry_id(away), write)
+        .write(WriteMode::Queued, entry_id(away), write)
         .await
         .expect("the entry is written");
     member_list
@@ -211,7 +214,7 @@ async fn an_eviction_is_remembered_until_it_is_cleared() {
     let write = move |edit: Edit<'_>| {
         Ok::<_, Infallible>((vec![cell(&edit, field(), Value::Bytes(bytes))], ()))
     };
-    let entered = store.write(entry_id(away), write).await;
+    let entered = store.write(WriteMode::Queued, entry_id(away), write).await;
     entered.expect("the entry is written");
     member_list
         .evict(away)

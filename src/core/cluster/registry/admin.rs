@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use grapevine_model::Grant;
 use grapevine_secret::{InvitationSecret, NodeKind, PublicKey, SecretKeys};
-use grapevine_store::{BatchWriter, StoreError};
+use grapevine_store::{BatchWriter, StoreError, WriteMode};
 
 use super::{
     entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry},
@@ -148,7 +148,7 @@ impl Registry {
             let registry = RegistrySnapshot::read(writer.rows(), &members, &keys)?;
             writer.atomically(|writer| build(writer, &registry, current))
         };
-        self.store.write_batch(write).await?
+        self.store.write_batch(WriteMode::Queued, write).await?
     }
 }
 

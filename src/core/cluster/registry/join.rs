@@ -9,7 +9,7 @@ use grapevine_model::{Bearer, Grant, LeafBinding, LeafId, RegistryEntry, closed_
 use grapevine_secret::{
     JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys, Secrets,
 };
-use grapevine_store::{BatchWriter, StoreError};
+use grapevine_store::{BatchWriter, StoreError, WriteMode};
 
 use super::{
     admin::RegistryError,
@@ -184,7 +184,9 @@ impl Registry {
         };
         let written = self
             .store
-            .write_background_batch(move |writer| writer.atomically(build));
+            .write_batch(WriteMode::Background, move |writer| {
+                writer.atomically(build)
+            });
         written.await.map_err(unavailable)?
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use grapevine_model::RegistryEntry;
 use grapevine_secret::NodeKind;
-use grapevine_store::{BatchWriter, StoreError};
+use grapevine_store::{BatchWriter, StoreError, WriteMode};
 
 use super::{handle::Registry, snapshot::InvitationState, writes::revoke};
 
@@ -41,7 +41,7 @@ impl Registry {
             .collect();
         for id in ids {
             let write = move |writer: &mut BatchWriter<'_, '_>| revoke(writer, &id);
-            self.store.write_batch(write).await??;
+            self.store.write_batch(WriteMode::Queued, write).await??;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The time of the join decides. So an honest shop keeps its key if it joined before the
 //! revocation, even at a hub that was apart.
 
-use grapevine_store::BatchWriter;
+use grapevine_store::{BatchWriter, WriteMode};
 
 use super::{handle::Registry, writes::revoke_keys};
 use crate::member_list::MemberListError;
@@ -17,7 +17,7 @@ impl Registry {
                 continue;
             }
             let revoke = move |writer: &mut BatchWriter<'_, '_>| revoke_keys(writer, &[key], None);
-            self.store.write_batch(revoke).await??;
+            self.store.write_batch(WriteMode::Queued, revoke).await??;
             let name = entry.name.as_str();
             tracing::warn!(name, %key, "locked out a leaf that has used a revoked invitation");
             if registry.owners(name).all(|(_, key)| registry.is_late(key)) {

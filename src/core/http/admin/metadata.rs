@@ -46,7 +46,8 @@ pub(crate) async fn list(
     let range = request.query.page(ListKind::Metadata)?;
     let items = request
         .state
-        .list_metadata(&request.caller, &request.session, &collection, range);
+        .metadata
+        .list(&request.caller, &request.session, &collection, range);
     page(ListKind::Metadata, items.await?)
 }
 
@@ -70,6 +71,7 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let item = request.json().await?;
     let token = request
         .state
-        .load_metadata(&request.caller, request.session, item);
+        .metadata
+        .load(&request.caller, request.session, item);
     Ok(with_token(empty(StatusCode::NO_CONTENT), &token.await?))
 }

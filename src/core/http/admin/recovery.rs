@@ -62,7 +62,7 @@ pub(crate) async fn post(mut request: ApiRequest<RecoveryQuery>) -> ApiResult {
         dry_run: flag("dry_run", query.dry_run.as_deref())?,
         foreign: flag("foreign", query.foreign.as_deref())?,
     };
-    let recovery = state.begin_recovery(&request.caller, options)?;
+    let recovery = state.recoveries.begin(&request.caller, options)?;
     let file = spool(&state.spool, body, "backup", MAX_BUNDLE_BYTES).await?;
     let (report, token) = recovery.run(request.session, file).await?;
     Ok(with_token(ok_json(&report)?, &token))

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use grapevine_api::{InvalidRecord, Page, SchemaEntry};
 use grapevine_model::{Collection, Role};
+use grapevine_service::SchemaAdmin;
 
 use crate::{
     openapi::describe::{SchemaPath, SessionTokenHeader},
@@ -22,10 +23,7 @@ use crate::{
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let kind = ListKind::Entities(Collection::Tokens);
     let page_request = request.query.page(kind)?;
-    let schemas = request
-        .state
-        .schema_admin
-        .list(&request.caller, page_request);
+    let schemas = request.state.schemas.list(&request.caller, page_request);
     page(kind, schemas.await?)
 }
 
@@ -42,13 +40,7 @@ pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     )
 )]
 pub(crate) async fn get(Path(prefix): Path<String>, request: ApiRequest) -> ApiResult {
-    ok_json(
-        &request
-            .state
-            .schema_admin
-            .get(&request.caller, &prefix)?
-            .schema,
-    )
+    ok_json(&request.state.schemas.get(&request.caller, &prefix)?.schema)
 }
 
 /// Store a schema
@@ -67,7 +59,7 @@ pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> 
     let schema = request.raw_json().await?;
     request
         .state
-        .schema_admin
+        .schemas
         .put(&request.caller, &prefix, schema.get())
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -87,7 +79,7 @@ pub(crate) async fn put(Path(prefix): Path<String>, mut request: ApiRequest) -> 
 pub(crate) async fn delete(Path(prefix): Path<String>, request: ApiRequest) -> ApiResult {
     request
         .state
-        .schema_admin
+        .schemas
         .delete(&request.caller, &prefix)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -116,8 +108,6 @@ pub(crate) async fn check(
     let reader = request.read().await?;
     page(
         kind,
-        reader
-            .check_schema(&prefix, schema.get(), page_request)
-            .await?,
+        SchemaAdmin::check(reader, &prefix, schema.get(), page_request).await?,
     )
 }

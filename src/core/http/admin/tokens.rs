@@ -6,6 +6,7 @@ use grapevine_api::{
     NewToken, Nothing, Page, RevokeAllBody, Ticket, TokenDraft, TokenInfo, TokenRights,
 };
 use grapevine_model::{Collection, GrantId};
+use grapevine_service::Tokens;
 use utoipa::IntoParams;
 
 use crate::{
@@ -123,7 +124,7 @@ pub(crate) async fn get(Path(id): Path<String>, request: ApiRequest) -> ApiResul
     )
 )]
 pub(crate) async fn get_own(request: ApiRequest) -> ApiResult {
-    ok_json(&request.caller.token()?)
+    ok_json(&Tokens::own_token(&request.caller)?)
 }
 
 /// Create a ticket for live streams

@@ -24,6 +24,7 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
     let body: UnbindBody = request.json().await?;
     let (report, token) = request
         .state
+        .unbinding
         .unbind(&request.caller, request.session, body)
         .await?;
     Ok(with_token(ok_json(&report)?, &token))

@@ -90,7 +90,10 @@ pub(crate) async fn quota(mut request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn purge(mut request: ApiRequest) -> ApiResult {
     let body: PurgeBody = request.json().await?;
-    let purge = request.state.purge(&request.caller, request.session, body);
+    let purge = request
+        .state
+        .purges
+        .purge(&request.caller, request.session, body);
     let (report, token) = Box::pin(purge).await?;
     Ok(with_token(ok_json(&report)?, &token))
 }

@@ -39,7 +39,7 @@ pub(crate) async fn ping() -> &'static str {
     ))
 )]
 pub(crate) async fn live(Extension(state): Extension<Arc<HttpState>>) -> ApiResult {
-    respond(["ok", "failed"], state.liveness())
+    respond(["ok", "failed"], state.health.liveness())
 }
 
 /// Check whether the node is ready for requests
@@ -59,7 +59,7 @@ pub(crate) async fn ready(
 ) -> ApiResult {
     let is_stopping = state.draining.is_cancelled();
     let draining = is_stopping.then(|| "this node is stopping".to_owned());
-    let mut readiness = state.readiness();
+    let mut readiness = state.health.readiness();
     if state.may_be_stranger(&request) {
         // A reason can name members and seeds.
         for reason in readiness.iter_mut().flat_map(|(_, reason)| reason) {

@@ -20,7 +20,7 @@ use crate::{
 )]
 pub(crate) async fn list(request: ApiRequest<PageQuery>) -> ApiResult {
     let page_request = request.query.page(ListKind::Hints)?;
-    let hints = request.state.hints(&request.caller, page_request);
+    let hints = request.state.handoff.list(&request.caller, page_request);
     page(ListKind::Hints, hints.await?)
 }
 
@@ -44,6 +44,6 @@ pub(crate) async fn delete(Path(id): Path<String>, request: ApiRequest) -> ApiRe
         let detail = format!("{id:?} is not the id of a hint; `GET /v1/cluster/hints` lists them");
         Problem::malformed("id", detail)
     })?;
-    request.state.drop_hint(&request.caller, id).await?;
+    request.state.handoff.drop_hint(&request.caller, id).await?;
     Ok(empty(StatusCode::NO_CONTENT))
 }

@@ -1,7 +1,6 @@
 //! `/v1/cluster/layout`, `locate` and `rebalance`: the owners of the partitions.
 
 use grapevine_api::{ClusterLayout, KeyLocation, RebalanceBody, RebalancePlan};
-use grapevine_service::rebalance;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -15,7 +14,11 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
     responses((status = 200, description = "The layout as this node sees it", body = ClusterLayout))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    let layout = rebalance::cluster_layout(&request.state, &request.caller).await?;
+    let layout = request
+        .state
+        .layouts
+        .cluster_layout(&request.caller)
+        .await?;
     ok_json(&layout)
 }
 
@@ -35,7 +38,10 @@ pub(crate) struct LocateQuery {
     responses((status = 200, description = "Its partition and its owners", body = KeyLocation))
 )]
 pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
-    let location = rebalance::locate(&request.state, &request.caller, &request.query.key);
+    let location = request
+        .state
+        .layouts
+        .locate(&request.caller, &request.query.key);
     ok_json(&location.await?)
 }
 
@@ -55,6 +61,10 @@ pub(crate) async fn locate(request: ApiRequest<LocateQuery>) -> ApiResult {
 )]
 pub(crate) async fn rebalance(mut request: ApiRequest) -> ApiResult {
     let body: RebalanceBody = request.json().await?;
-    let plan = rebalance::rebalance(&request.state, &request.caller, &body).await?;
+    let plan = request
+        .state
+        .layouts
+        .rebalance(&request.caller, &body)
+        .await?;
     ok_json(&plan)
 }

@@ -13,7 +13,7 @@ use crate::request::{ApiRequest, ApiResult, ok_json};
     )
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.log_level(&request.caller)?)
+    ok_json(&grapevine_service::log_level(&request.caller)?)
 }
 
 /// Set the log level
@@ -30,6 +30,6 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
 )]
 pub(crate) async fn put(mut request: ApiRequest) -> ApiResult {
     let level: LogLevel = request.json().await?;
-    let level = request.state.set_log_level(&request.caller, &level)?;
+    let level = grapevine_service::set_log_level(&request.caller, &level)?;
     ok_json(&level)
 }

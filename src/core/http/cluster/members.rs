@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use grapevine_api::{ClusterStatus, Converged, LeaveResult, LockOutReport, Nothing};
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_service::{Convergence, name_list, rebalance};
+use grapevine_service::{Convergence, name_list};
 use serde::Deserialize;
 use serde_json::json;
 use utoipa::IntoParams;
@@ -38,7 +38,7 @@ const DEFAULT_LEAVE_WAIT: Duration = Duration::from_secs(10);
     ))
 )]
 pub(crate) async fn get(request: ApiRequest) -> ApiResult {
-    ok_json(&request.state.cluster_status(&request.caller).await?)
+    ok_json(&request.state.cluster.status(&request.caller).await?)
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -80,7 +80,10 @@ pub(crate) async fn convergence(request: ApiRequest<ConvergenceQuery>) -> ApiRes
     let wait = request.query.wait.at_most(MAX_CONVERGENCE_WAIT)?;
     let wait = wait.unwrap_or(DEFAULT_CONVERGENCE_WAIT);
     let only_live = flag("live", request.query.live.as_deref())?;
-    let convergence = request.state.convergence(&request.caller, wait, only_live);
+    let convergence = request
+        .state
+        .cluster
+        .convergence(&request.caller, wait, only_live);
     let Convergence {
         disagreeing,
         uncompared,
@@ -160,6 +163,7 @@ pub(crate) async fn forget(Path(id): Path<String>, request: ApiRequest<ForgetQue
     let replica = ReplicaId::from_bytes(*replica.as_bytes());
     request
         .state
+        .cluster
         .forget_member(&request.caller, replica)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
@@ -208,6 +212,10 @@ pub(crate) async fn leave(mut request: ApiRequest<LeaveQuery>) -> ApiResult {
     let wait = request.query.wait.at_most(MAX_LEAVE_WAIT)?;
     let Nothing {} = request.json_or_default().await?;
     let wait = wait.unwrap_or(DEFAULT_LEAVE_WAIT);
-    rebalance::leave_cluster(&request.state, &request.caller, wait).await?;
+    request
+        .state
+        .layouts
+        .leave_cluster(&request.caller, wait)
+        .await?;
     ok_json(&LeaveResult { left: true })
 }

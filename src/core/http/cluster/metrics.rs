@@ -26,9 +26,10 @@ pub(crate) async fn get(request: ApiRequest) -> ApiResult {
     out.gauge(
         "grapevine_http_listeners",
         "Clients that are subscribed to topics or to all changes",
-        to_f64(state.feed().listeners()),
+        to_f64(state.changes.feed.listeners()),
     );
     let refusals = state
+        .clients
         .users()
         .refusals()
         .counts()

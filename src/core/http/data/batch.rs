@@ -78,6 +78,7 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         Some(key) => {
             request
                 .state
+                .writes
                 .reserve_key(&request.caller, batch_key(key, &writes)?)
                 .await?
         }
@@ -91,9 +92,11 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         write.preconditions.lease.clone_from(&lease);
         Ok(write)
     });
-    let writes = request
-        .state
-        .write_batch(&request.caller, request.session, writes.collect());
+    let writes =
+        request
+            .state
+            .writes
+            .write_batch(&request.caller, request.session, writes.collect());
     let (replies, token) = writes.await?;
     let results = replies
         .into_iter()
@@ -128,7 +131,7 @@ fn read_write(
     let collection = body.collection.clone();
     let op = body.op.clone();
     let count_key = key.map(|key| idempotency::count_key(key, body.ttl, body.initial_ttl));
-    let (id, command) = match read_command(&mut body, count_key, state.now_ms())? {
+    let (id, command) = match read_command(&mut body, count_key, state.local.now_ms())? {
         Some(write) => write,
         None if collection == "topics" && op == "post" => {
             let topic = Topic::new(required("key", body.key.take())?)?;

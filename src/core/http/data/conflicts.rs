@@ -67,7 +67,7 @@ pub(crate) async fn list_all(request: ApiRequest<ConflictsQuery>) -> ApiResult {
         prefix: filter.prefix,
         ..query.cursor.page(ListKind::Conflicts, query.limit.0)?
     };
-    let conflicts = request.state.conflicts(
+    let conflicts = request.state.conflicts.list(
         &request.caller,
         &request.session,
         filter.collection,
@@ -86,7 +86,8 @@ pub(crate) async fn count(request: ApiRequest) -> ApiResult {
     ok_json(
         &request
             .state
-            .conflict_counts(&request.caller, &request.session)
+            .conflicts
+            .counts(&request.caller, &request.session)
             .await?,
     )
 }
@@ -95,7 +96,9 @@ pub(crate) async fn count(request: ApiRequest) -> ApiResult {
 pub async fn list_of_item(id: EntityId, request: ApiRequest<PageQuery>) -> ApiResult {
     let page_request = request.query.page(ListKind::ItemConflicts)?;
     let state = &request.state;
-    let conflicts = state.item_conflicts(&request.caller, &request.session, id, page_request);
+    let conflicts = state
+        .conflicts
+        .list_item(&request.caller, &request.session, id, page_request);
     page(ListKind::ItemConflicts, conflicts.await?)
 }
 

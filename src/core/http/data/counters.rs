@@ -86,10 +86,10 @@ pub(crate) async fn get(Path(name): Path<String>, request: ApiRequest<CounterQue
     let preconditions = request.preconditions()?;
     let state = &request.state;
     let caller = &request.caller;
-    let mut counter = state.counter(caller, &request.session, &id).await?;
+    let mut counter = state.counters.get(caller, &request.session, &id).await?;
     if let Some(least) = least {
         let wait = wait.unwrap_or_default();
-        counter = state.wait_for_counter(caller, &id, least, wait).await?;
+        counter = state.counters.wait_for(caller, &id, least, wait).await?;
     }
     let mut response = read_response(&preconditions, &counter)?;
     set_expires_at(response.headers_mut(), counter.expires_at.as_deref());

@@ -56,6 +56,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest<FileQuery>)
     let record = request.query.record.as_deref();
     let file = request
         .state
+        .reads
         .open_file(caller, &request.session, key, record)
         .await?;
     let tag = Tag::new(file.info.sha256.clone());
@@ -104,7 +105,8 @@ pub(crate) async fn prune(mut request: ApiRequest) -> ApiResult {
     let body: PruneFilesBody = request.json().await?;
     let prune = request
         .state
-        .prune_files(&request.caller, request.session, body);
+        .unused_files
+        .prune(&request.caller, request.session, body);
     let (report, token) = Box::pin(prune).await?;
     Ok(with_token(ok_json(&report)?, &token))
 }

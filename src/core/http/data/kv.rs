@@ -70,7 +70,7 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     page_request.prefix.clone_from(&query.prefix);
     let with_values = flag("values", query.values.as_deref())?;
     let reader = request.read().await?;
-    let signer = request.state.signer().clone();
+    let signer = request.state.signer.clone();
     let entries = reader.list(Collection::Kv, page_request, move |reader, id, entity| {
         let value = KeyValue::read(entity, reader.now_ms);
         let entry = value.map(|value| {
@@ -137,7 +137,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
         response.headers_mut(),
         request
             .state
-            .signer()
+            .signer
             .version(&id, &entity, HiddenValues::default()),
     );
     Ok(response)

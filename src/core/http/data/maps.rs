@@ -89,7 +89,8 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
     if flag("count", request.query.count.as_deref())? {
         let (count, next) = request
             .state
-            .count_maps(caller, session, query, position)
+            .maps
+            .count(caller, session, query, position)
             .await?;
         return ok_json(&MapPage {
             items: Vec::new(),
@@ -102,7 +103,8 @@ pub(crate) async fn list(request: ApiRequest<ListQuery>) -> ApiResult {
         kind,
         request
             .state
-            .maps(caller, session, query, position, limit)
+            .maps
+            .list(caller, session, query, position, limit)
             .await?,
     )
 }
@@ -132,7 +134,7 @@ pub(crate) async fn get(Path(key): Path<String>, request: ApiRequest) -> ApiResu
         response.headers_mut(),
         request
             .state
-            .signer()
+            .signer
             .version(&id, &entity, map.conflicts().hidden_values()),
     );
     Ok(response)

@@ -60,9 +60,11 @@ pub(crate) async fn post(mut request: ApiRequest) -> ApiResult {
         return Err(Problem::too_large(detail).about("edits"));
     }
     let ahead_ms = now.saturating_sub_unsigned(arrival_ms);
-    let merged = request
-        .state
-        .merge_offline(&request.caller, request.session, ahead_ms, &edits);
+    let merged =
+        request
+            .state
+            .offline_edits
+            .merge(&request.caller, request.session, ahead_ms, &edits);
     let (results, token) = merged.await?;
     Ok(with_token(ok_json(&results)?, &token))
 }

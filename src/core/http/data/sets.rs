@@ -6,7 +6,7 @@ use grapevine_model::{
     Collection, Role,
     set::{SetKey, member_json},
 };
-use grapevine_service::write::grammar::{set_patch, set_put};
+use grapevine_service::{set_patch, set_put};
 use serde_json::Value;
 
 use crate::{
@@ -72,6 +72,7 @@ pub(crate) async fn delete(Path(key): Path<String>, request: ApiRequest) -> ApiR
     let preconditions = request.preconditions()?;
     let token = request
         .state
+        .large_deletions
         .delete_set(&request.caller, request.session, key, preconditions)
         .await?;
     Ok(with_token(empty(StatusCode::NO_CONTENT), &token))

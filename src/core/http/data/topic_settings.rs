@@ -121,6 +121,7 @@ pub(crate) async fn delete(Path(topic): Path<String>, request: ApiRequest) -> Ap
     let preconditions = request.preconditions()?;
     let token = request
         .state
+        .large_deletions
         .delete_topic(&request.caller, request.session, &topic, preconditions)
         .await?;
     Ok(with_token(empty(StatusCode::NO_CONTENT), &token))

@@ -61,7 +61,10 @@ pub(crate) async fn post(Path(topic): Path<String>, mut request: ApiRequest) -> 
         .check_all_for(Role::Add, Collection::Topics, &topic.prefix())?;
     let message = request.json().await?;
     let write = request.state.posts.post_message(&topic, message, key)?;
-    let written = request.state.write(&request.caller, request.session, write);
+    let written = request
+        .state
+        .writes
+        .write(&request.caller, request.session, write);
     let (reply, token) = written.await?;
     let Reply::Message(message) = reply.original() else {
         return Err(Problem::internal(&"a new message has another reply"));

@@ -107,7 +107,8 @@ pub(crate) async fn get(request: ApiRequest<ChangesQuery>) -> ApiResult {
     };
     let changes = request
         .state
-        .changes(&request.caller, &request.session, page);
+        .changes
+        .page(&request.caller, &request.session, page);
     ok_json(&changes.await?).map(compressible)
 }
 

@@ -78,7 +78,11 @@ pub(crate) async fn stream(
         (None, None) => (None, None),
     };
     let service = request.state.service.clone();
-    let listener = service.listen(request.caller, topic, since, from).await?;
+    let listener = service
+        .changes
+        .clone()
+        .listen(request.caller, topic, since, from)
+        .await?;
     Ok(events::respond(listener, "message"))
 }
 
@@ -189,7 +193,11 @@ pub(crate) async fn watch(mut request: ApiRequest<WatchQuery>) -> ApiResult {
         upgrade.map_err(|rejection| Problem::malformed("Upgrade", rejection.body_text()))?;
     let service = request.state.service.clone();
     let account = request.caller.account();
-    let listener = service.watch(request.caller, &filters, since).await?;
+    let listener = service
+        .changes
+        .clone()
+        .watch(request.caller, &filters, since)
+        .await?;
     let Some(upgrade) = upgrade else {
         return Ok(events::respond(listener, "change"));
     };

@@ -56,7 +56,7 @@ pub(crate) enum Admission {
 impl HttpState {
     /// If a request has a new JWT, waits for the key of the issuer and for the turn of the address.
     pub(super) async fn wait_for_jwt_check(&self, request: &Parts, has_body: bool) {
-        let Some(issuer) = self.issuer() else {
+        let Some(issuer) = self.clients.issuer() else {
             return;
         };
         let headers = &request.headers;
@@ -77,7 +77,7 @@ impl HttpState {
         }
         Box::pin(issuer.wait_for_key(token)).await;
         let address = self.proxies.client(peer, headers).ip();
-        Box::pin(self.users().wait_for_signature_check(address)).await;
+        Box::pin(self.clients.users().wait_for_signature_check(address)).await;
         if let Some(permit) = permit {
             permit.mark_busy();
         }
@@ -103,7 +103,7 @@ impl HttpState {
             caller.require(role)?;
         }
         if let Some(feature) = policy.owner_feature {
-            self.require_on_owners(feature)?;
+            self.router.require_on_owners(feature)?;
         }
         if role == Role::Read || request.method.is_safe() {
             return Ok(Some(caller));
@@ -124,7 +124,7 @@ impl HttpState {
             self.authenticate(request, Credentials::Bearer)
                 .is_ok_and(|caller| !caller.is_user())
         };
-        self.issuer().is_some() && !(is_known && is_operator())
+        self.clients.issuer().is_some() && !(is_known && is_operator())
     }
 
     /// Finds out who has sent a request.
@@ -137,7 +137,7 @@ impl HttpState {
         } = request;
         let admission = extensions.get::<Admission>();
         if admission == Some(&Admission::Owner) {
-            return Ok(self.admit_owner());
+            return Ok(self.clients.admit_owner());
         }
         let peer = peer(request);
         let source = RequestSource {
@@ -152,8 +152,8 @@ impl HttpState {
         };
         let ticket = ticket(&request.uri).filter(|_| credentials == Credentials::BearerOrTicket);
         let admitted = match (bearer_token(headers)?, ticket) {
-            (None, Some(ticket)) => self.admit_ticket(ticket, source),
-            (token, _) => self.admit(token.or(password.as_deref()), source),
+            (None, Some(ticket)) => self.clients.admit_ticket(ticket, source),
+            (token, _) => self.clients.admit(token.or(password.as_deref()), source),
         };
         let caller = admitted.map_err(|refusal| {
             if accepts_password && !matches!(refusal, Refusal::TooMany { .. }) {

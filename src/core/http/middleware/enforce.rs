@@ -61,7 +61,7 @@ async fn admit_and_run(
     next: Next,
 ) -> (Response, Option<Caller>) {
     let (mut parts, body) = request.into_parts();
-    let arrival = ArrivalTime(state.now_ms());
+    let arrival = ArrivalTime(state.local.now_ms());
     let has_body = !body.is_end_stream();
     state.wait_for_jwt_check(&parts, has_body).await;
     let caller = match state.authorize(&parts, &guard.policy) {

@@ -168,6 +168,7 @@ impl ResponseLimit {
                 let is_share = error.is::<LimitExceeded>();
                 if !is_share {
                     state
+                        .clients
                         .users()
                         .refusals()
                         .note(LimitKind::ResponseMemory, None);

@@ -78,7 +78,7 @@ impl<Q> ApiRequest<Q> {
     /// Returns the time at which the headers arrived. Call it before the body is read.
     pub(crate) fn arrival_ms(&self) -> u64 {
         let arrival = self.parts.extensions.get::<ArrivalTime>();
-        arrival.map_or_else(|| self.state.now_ms(), |arrival| arrival.0)
+        arrival.map_or_else(|| self.state.local.now_ms(), |arrival| arrival.0)
     }
 
     /// Reads `If-Match` and `If-None-Match`.
@@ -98,12 +98,13 @@ impl<Q> ApiRequest<Q> {
 
     /// Returns a reader for lists, which shows the writes of the session.
     pub fn read(&self) -> impl Future<Output = Result<Reader, ServiceError>> {
-        self.state.read(&self.caller, &self.session)
+        self.state.reads.read(&self.caller, &self.session)
     }
 
     /// Like [`Self::read`], for a list within the partition of `id`.
     pub fn read_near(&self, id: &EntityId) -> impl Future<Output = Result<Reader, ServiceError>> {
         self.state
+            .reads
             .read_partition(&self.caller, &self.session, id.partition())
     }
 
@@ -112,7 +113,9 @@ impl<Q> ApiRequest<Q> {
         &'a self,
         id: &'a EntityId,
     ) -> BoxFuture<'a, Result<Reader, ServiceError>> {
-        self.state.read_entity(&self.caller, &self.session, id)
+        self.state
+            .reads
+            .read_entity(&self.caller, &self.session, id)
     }
 
     /// Runs a command, under the lease that the request names, and answers with what it returns.
@@ -128,7 +131,7 @@ impl<Q> ApiRequest<Q> {
             command: command.into(),
             preconditions,
         };
-        let written = self.state.write(&self.caller, self.session, write);
+        let written = self.state.writes.write(&self.caller, self.session, write);
         let (reply, token) = written.await?;
         self.state.respond(&reply, &token)
     }

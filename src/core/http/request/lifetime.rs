@@ -36,7 +36,7 @@ impl ApiRequest<LifetimeQuery> {
         Lifetime::new(
             self.query.ttl()?,
             self.query.initial_ttl()?,
-            self.state.now_ms(),
+            self.state.local.now_ms(),
         )
     }
 }

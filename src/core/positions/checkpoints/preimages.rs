@@ -5,7 +5,7 @@
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::Checkpoint;
-use grapevine_store::StoreError;
+use grapevine_store::{StoreError, WriteMode};
 
 use super::{Checkpoints, LastCheckpoint, WRITES_PER_COMMIT, store_error};
 use crate::{CutView, missing_preimages};
@@ -31,7 +31,7 @@ impl Checkpoints {
         };
         for preimages in missing.chunks(WRITES_PER_COMMIT) {
             let preimages = preimages.to_vec();
-            let commit = self.store.write_background_batch(move |batch| {
+            let commit = self.store.write_batch(WriteMode::Background, move |batch| {
                 preimages.iter().try_for_each(|(hash, preimage)| {
                     let id = Checkpoint::preimage_id(*hash, writer);
                     batch.write(&id, |edit| {

@@ -9,7 +9,7 @@ use grapevine_cluster::MemberList;
 use grapevine_model::{
     Checkpoint, CheckpointRetention, EntityId, Horizon, Origin, remove_checkpoint,
 };
-use grapevine_store::{Edit, Snapshot, State, StoreError, run_blocking};
+use grapevine_store::{Edit, Snapshot, State, StoreError, WriteMode, run_blocking};
 
 use super::{Checkpoints, WRITES_PER_COMMIT, store_error};
 use crate::{CutView, PrunePlan, TombstoneRetention, checkpoint_rows::stored_ids};
@@ -132,7 +132,7 @@ impl Checkpoints {
                 );
                 parts.push((id, horizon.part(*replica)));
             }
-            let written = self.store.write_background_batch(move |batch| {
+            let written = self.store.write_batch(WriteMode::Background, move |batch| {
                 parts.iter().try_for_each(|(id, part)| {
                     batch.write(id, |edit| Ok((vec![part.put(edit.dot, edit.time)], ())))
                 })
@@ -148,7 +148,7 @@ impl Checkpoints {
     /// Deletes checkpoints or horizons, in one commit.
     async fn remove(&self, ids: Vec<EntityId>) -> Result<(), StoreError> {
         let remove = |edit: Edit<'_>| Ok((remove_checkpoint(edit.entity, edit.dot, edit.time), ()));
-        let removed = self.store.write_background_batch(move |batch| {
+        let removed = self.store.write_batch(WriteMode::Background, move |batch| {
             ids.iter().try_for_each(|id| batch.write(id, remove))
         });
         removed.await?.map_err(store_error)

@@ -184,6 +184,7 @@ fn install_files(partial: &Path, directory: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use crate::WriteMode;
     use std::convert::Infallible;
 
     use grapevine_crdt::raw::{LwwMapView, Timestamp};
@@ -208,7 +209,7 @@ mod tests {
             Ok::<_, Infallible>((cells, ()))
         };
         store
-            .write(id(key), edit)
+            .write(WriteMode::Queued, id(key), edit)
             .await
             .expect("the write is durable");
     }
@@ -218,7 +219,7 @@ mod tests {
             Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
         };
         store
-            .write(id(key), edit)
+            .write(WriteMode::Queued, id(key), edit)
             .await
             .expect("the write is durable");
     }

@@ -16,8 +16,7 @@ use super::{
     format::{BundleWriter, PartitionHead, Section},
     verify,
 };
-use crate::tests::schema::SCHEMA;
-use crate::{Store, StoreOptions, read_entity};
+use crate::{Store, StoreOptions, WriteMode, read_entity, tests::schema::SCHEMA};
 
 fn open(directory: &tempfile::TempDir, name: &str) -> Store {
     let options = StoreOptions::new(directory.path().join(name), SCHEMA);
@@ -35,7 +34,7 @@ async fn write(store: &Store, key: &str, value: &str) {
         Ok::<_, Infallible>((cells, ()))
     };
     store
-        .write(id(key), edit)
+        .write(WriteMode::Queued, id(key), edit)
         .await
         .expect("the write is durable");
 }
@@ -45,7 +44,7 @@ async fn remove(store: &Store, key: &str) {
         Ok::<_, Infallible>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
     };
     store
-        .write(id(key), edit)
+        .write(WriteMode::Queued, id(key), edit)
         .await
         .expect("the write is durable");
 }
@@ -159,7 +158,7 @@ async fn a_bundle_that_needs_missing_writes_is_refused_as_a_whole() {
     );
     // This write comes after every step that the import may have queued.
     let nothing = |_: crate::Edit<'_>| Ok::<_, Infallible>((Vec::new(), ()));
-    bob.write(id("one"), nothing)
+    bob.write(WriteMode::Queued, id("one"), nothing)
         .await
         .expect("the store is open");
     assert_eq!(root(&bob), Root::default());
@@ -259,7 +258,7 @@ async fn a_partition_is_not_claimed_if_one_of_its_pages_was_refused() {
     let bytes = crafted_in_pages(head, vec![page("a", 1), page(&neighbour, 1), page("a", 2)]);
     assert!(import(&bob, &bytes).await.is_err());
     let nothing = |_: crate::Edit<'_>| Ok::<_, Infallible>((Vec::new(), ()));
-    bob.write(id("a"), nothing)
+    bob.write(WriteMode::Queued, id("a"), nothing)
         .await
         .expect("the store is open");
     let snapshot = bob.snapshot();

@@ -147,3 +147,18 @@ pub fn read_changes(
     }
     Ok(page)
 }
+
+/// The reason why a position cannot be used. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum PositionError {
+    /// The position is too old, or its incarnation is lost together with writes that no other node
+    /// has.
+    #[error(
+        "this position is no longer valid: it is too old, or the node that gave it is lost together with writes \
+         that no other node has; read everything again, without a position"
+    )]
+    Gone,
+    /// The store failed.
+    #[error("{0}")]
+    Store(#[from] StoreError),
+}

@@ -15,7 +15,7 @@ use tokio::{task::JoinHandle, time::timeout};
 use super::fixture::{
     TestResult, check_state, get, kv, open, options, put, register, rows, until, visible_value,
 };
-use crate::{CommitThread, Outcome, Store, StoreError, StoreOptions, WriteError};
+use crate::{Outcome, Store, StoreError, StoreOptions, WriteError, WriteMode};
 
 /// Blocks the writer inside an edit until the sender is dropped. All writes that arrive in the
 /// meantime are in the same commit.
@@ -27,7 +27,7 @@ pub(super) async fn hold_writer(
     let store = store.clone();
     let write = tokio::spawn(async move {
         store
-            .write(kv("held"), move |edit| {
+            .write(WriteMode::Queued, kv("held"), move |edit| {
                 let _gone = entered.send(());
                 let _released = released.recv();
                 Ok((register(&edit, b"held"), ()))
@@ -47,7 +47,7 @@ fn number(bytes: &[u8]) -> u64 {
 
 async fn increment(store: &Store, key: &str) -> Result<u64, WriteError<String>> {
     store
-        .write(kv(key), |edit| {
+        .write(WriteMode::Queued, kv(key), |edit| {
             let next = 1 + visible_value(edit.entity).map_or(0, |bytes| number(&bytes));
             Ok((register(&edit, next.to_string().as_bytes()), next))
         })
@@ -166,7 +166,7 @@ async fn the_store_works_after_a_panic_in_an_edit() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
     let panicked = store
-        .write::<(), String, _>(kv("k"), |_| panic!("on purpose"))
+        .write::<(), String, _>(WriteMode::Queued, kv("k"), |_| panic!("on purpose"))
         .await;
     assert!(matches!(
         panicked,
@@ -182,11 +182,11 @@ async fn an_edit_that_writes_nothing_uses_no_dot() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
     let result = store
-        .write::<_, String, _>(kv("k"), |_| Ok((Vec::new(), 7)))
+        .write::<_, String, _>(WriteMode::Queued, kv("k"), |_| Ok((Vec::new(), 7)))
         .await?;
     assert_eq!(result, 7);
     let refused = store
-        .write::<(), _, _>(kv("k"), |_| Err("no".to_owned()))
+        .write::<(), _, _>(WriteMode::Queued, kv("k"), |_| Err("no".to_owned()))
         .await;
     assert!(matches!(refused, Err(WriteError::Rejected(why)) if why == "no"));
     assert_eq!(store.stats().commits, 0);
@@ -348,7 +348,7 @@ async fn an_incarnation_that_another_process_uses_is_given_up() -> TestResult {
 /// Writes a key, on the calling thread if the store allows it. Returns true if it did.
 async fn put_here(store: Store) -> Result<bool, WriteError<String>> {
     let caller = std::thread::current().id();
-    let written = store.write_batch_on(CommitThread::Caller, move |batch| {
+    let written = store.write_batch(WriteMode::Inline, move |batch| {
         let is_here = std::thread::current().id() == caller;
         batch.write(&kv("here"), |edit| Ok((register(&edit, b"1"), is_here)))
     });

@@ -20,7 +20,7 @@ use super::{
     commit::hold_writer,
     fixture::{SetClock, TestResult, check_state, get, kv, options, put, register, rows, until},
 };
-use crate::{Store, StoreError, StoreOptions, WriteError, files::disk::Disk};
+use crate::{Store, StoreError, StoreOptions, WriteError, WriteMode, files::disk::Disk};
 
 /// Decides when one of the two files fails.
 #[derive(Debug)]
@@ -179,7 +179,7 @@ async fn no_write_of_a_failed_commit_is_acknowledged() -> TestResult {
         let store = store.clone();
         async move {
             store
-                .write(kv("k"), |edit| {
+                .write(WriteMode::Queued, kv("k"), |edit| {
                     if edit.entity.is_visible() {
                         Err("exists".to_owned())
                     } else {

@@ -21,7 +21,7 @@ use grapevine_util::{clock::WallClock, codec};
 use super::schema::SCHEMA;
 use crate::{
     Edit, MemoryRows, RowRange, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
-    StoreOptions, Table, WalEntry, WriteBatch, WriteError, entity_hash,
+    StoreOptions, Table, WalEntry, WriteBatch, WriteError, WriteMode, entity_hash,
     files::{
         data::Data,
         disk::{Disk, FileSystem},
@@ -100,7 +100,7 @@ pub(super) async fn put(
 ) -> Result<Timestamp, WriteError<String>> {
     let value = value.to_vec();
     store
-        .write(kv(key), move |edit| {
+        .write(WriteMode::Queued, kv(key), move |edit| {
             Ok((register(&edit, &value), edit.time))
         })
         .await

@@ -5,7 +5,7 @@ use grapevine_model::{Attributes, Collection, EntityId, Schema};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
-use crate::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError, read_history};
+use crate::{HistoryLimits, Rows, Store, StoreOptions, Table, WriteError, WriteMode, read_history};
 
 const NOW_MS: u64 = 1_000_000;
 
@@ -16,7 +16,7 @@ fn contact(key: &str) -> EntityId {
 pub(super) async fn name(store: &Store, key: &str, name: &str) -> Result<(), WriteError<String>> {
     let name = name.to_owned();
     store
-        .write(contact(key), move |edit| {
+        .write(WriteMode::Queued, contact(key), move |edit| {
             let map = LwwMapView::new(edit.entity);
             let cells = map.set("name", name.as_bytes(), edit.dot, edit.time);
             Ok((cells, ()))

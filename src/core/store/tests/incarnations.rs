@@ -14,7 +14,8 @@ use super::{
     schema::SCHEMA,
 };
 use crate::{
-    MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch, files::data::state_table::RowKind,
+    MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch, WriteMode,
+    files::data::state_table::RowKind,
 };
 
 /// More incarnations than a vector keeps as recent entries.
@@ -93,7 +94,9 @@ async fn old_incarnations_of_a_partition_share_one_row() -> TestResult {
         )
         .await?;
         store
-            .write(kv("k"), |edit| Ok::<_, String>((register(&edit, b"v"), ())))
+            .write(WriteMode::Queued, kv("k"), |edit| {
+                Ok::<_, String>((register(&edit, b"v"), ()))
+            })
             .await?;
         before = Some(store.snapshot().state().clone());
         store.close().await;

@@ -15,7 +15,7 @@ use tempfile::tempdir;
 
 use super::fixture::{TestResult, apply_commit, check_state, open, options};
 use crate::{
-    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError,
+    DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError, WriteMode,
     large_entity::{FieldChange, LargeEntity},
     layout, read_delta,
 };
@@ -178,7 +178,7 @@ async fn change(
     let changes: FieldChanges = fields
         .map(|number| (number.to_string(), value.clone()))
         .collect();
-    let written = store.write(id.clone(), move |edit| {
+    let written = store.write(WriteMode::Queued, id.clone(), move |edit| {
         let cells = MapEdit::new(edit.entity, edit.dot, edit.time, 0).change(&changes);
         Ok::<_, String>((cells, ()))
     });
@@ -267,7 +267,7 @@ async fn a_count_stores_and_a_read_decodes_few_of_the_slots_of_many_starts() -> 
                 .add(1, None, edit.dot, edit.time)
                 .map(|cells| (cells, ()))
         };
-        store.write(id.clone(), count).await?;
+        store.write(WriteMode::Queued, id.clone(), count).await?;
     }
     let added = store.snapshot().active.bytes() - before;
     assert!(added < before / 4, "{added} bytes were added to {before}");

@@ -7,13 +7,15 @@ use grapevine_model::{Claim, EntityCells, Frontier, Op, PartitionId};
 use redb::{Database, TableDefinition};
 use tempfile::tempdir;
 
-use super::fixture::{
-    SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, visible_value,
+use super::{
+    fixture::{
+        SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, visible_value,
+    },
+    schema::SCHEMA,
 };
-use super::schema::SCHEMA;
 use crate::{
-    DeltaBudget, Outcome, Store, StoreError, Table, WriteError, compact, indexed, read_delta,
-    repair_clock, verify,
+    DeltaBudget, Outcome, Store, StoreError, Table, WriteError, WriteMode, compact, indexed,
+    read_delta, repair_clock, verify,
 };
 
 fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
@@ -78,7 +80,7 @@ async fn delete(store: &Store, key: &str) -> Result<(), WriteError<String>> {
         }
         Ok((cells, ()))
     };
-    store.write(kv(key), deletion).await
+    store.write(WriteMode::Queued, kv(key), deletion).await
 }
 
 #[tokio::test]

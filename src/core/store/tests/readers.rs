@@ -8,7 +8,7 @@ use std::sync::{
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, get, kv, open, options, put, range, rows, until, visible_value};
-use crate::{PrefetchedEntity, Rows, Store, StoreOptions, Table, layout};
+use crate::{PrefetchedEntity, Rows, Store, StoreOptions, Table, WriteMode, layout};
 
 const KEYS: usize = 8;
 
@@ -105,7 +105,7 @@ async fn a_snapshot_never_changes() -> TestResult {
 
 /// Returns the value of the key `k` that a write sees after it has got `entity`.
 async fn value_after_offer(store: &Store, entity: PrefetchedEntity) -> Option<Vec<u8>> {
-    let written = store.write_batch(|batch| {
+    let written = store.write_batch(WriteMode::Queued, |batch| {
         batch.offer(entity);
         batch.write(&kv("k"), |edit| {
             Ok::<_, String>((Vec::new(), visible_value(edit.entity)))

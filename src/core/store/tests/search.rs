@@ -6,9 +6,11 @@ use grapevine_crdt::raw::LwwMapView;
 use grapevine_model::{Collection, EntityId};
 use tempfile::tempdir;
 
-use super::fixture::{TestResult, change_rows, check_state, open, open_data, options, rows, until};
-use super::schema::SCHEMA;
-use crate::{Store, StoreError, Table, WriteError, salvage, verify};
+use super::{
+    fixture::{TestResult, change_rows, check_state, open, open_data, options, rows, until},
+    schema::SCHEMA,
+};
+use crate::{Store, StoreError, Table, WriteError, WriteMode, salvage, verify};
 
 fn contact(key: &str) -> EntityId {
     EntityId::new(Collection::Contacts, key).expect("a valid key")
@@ -17,7 +19,7 @@ fn contact(key: &str) -> EntityId {
 async fn put(store: &Store, key: &str, name: &str) -> Result<(), WriteError<String>> {
     let name = name.to_owned();
     store
-        .write(contact(key), move |edit| {
+        .write(WriteMode::Queued, contact(key), move |edit| {
             let map = LwwMapView::new(edit.entity);
             let mut cells = map.set("name", name.as_bytes(), edit.dot, edit.time);
             cells.extend(map.set("groups/Crew", b"", edit.dot, edit.time));
@@ -28,7 +30,7 @@ async fn put(store: &Store, key: &str, name: &str) -> Result<(), WriteError<Stri
 
 async fn remove(store: &Store, key: &str) -> Result<(), WriteError<String>> {
     store
-        .write(contact(key), |edit| {
+        .write(WriteMode::Queued, contact(key), |edit| {
             Ok((LwwMapView::new(edit.entity).remove(edit.dot), ()))
         })
         .await

@@ -14,7 +14,7 @@ use super::{
     fixture::{TestResult, copy_files, get, kv, open, options, put, rows},
     history::name,
 };
-use crate::{DeltaBudget, Listing, Store, StoreError, StoreOptions, WriteError};
+use crate::{DeltaBudget, Listing, Store, StoreError, StoreOptions, WriteError, WriteMode};
 
 const WHOLE: DeltaBudget = DeltaBudget {
     entities: usize::MAX,
@@ -53,7 +53,7 @@ async fn write_layout(store: &Store) -> Result<(), WriteError<String>> {
         owners: Vec::new(),
         accepted_loss: PartitionSet::EMPTY,
     };
-    let written = store.write(Layout::entity_id(), move |edit| {
+    let written = store.write(WriteMode::Queued, Layout::entity_id(), move |edit| {
         Ok((vec![layout.to_cell(edit.dot, edit.time)], ()))
     });
     written.await

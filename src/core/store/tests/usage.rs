@@ -5,7 +5,7 @@ use grapevine_model::{Claim, Frontier, Op, Transition, Usage};
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, kv, open, options, put};
-use crate::{Store, StoreError, scan_usage};
+use crate::{Store, StoreError, WriteMode, scan_usage};
 
 async fn checked_usage(store: &Store, prefix: &str) -> Result<Usage, StoreError> {
     let usage = store.usage_meter(prefix).await?.usage();
@@ -72,7 +72,7 @@ async fn a_meter_follows_merges_garbage_collection_and_released_partitions() -> 
     assert_eq!(checked_usage(&store, "a/").await?.entities, 1);
 
     store
-        .write(id.clone(), |edit| {
+        .write(WriteMode::Queued, id.clone(), |edit| {
             Ok::<_, String>((LwwMapView::new(edit.entity).remove(edit.dot), ()))
         })
         .await?;

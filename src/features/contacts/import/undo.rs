@@ -4,7 +4,7 @@
 use grapevine_api::{ImportUndoReport, KeptContact};
 use grapevine_contacts_model::ImportId;
 use grapevine_model::{Collection, PartitionSet, Role};
-use grapevine_service::{Caller, Page, PageRequest, Reply, ServiceError, Session, Write, Writes};
+use grapevine_service::{Caller, Page, PageRequest, Receipts, Reply, ServiceError, Session, Write};
 use uuid::Uuid;
 
 use crate::{
@@ -27,7 +27,7 @@ impl Contacts {
         request: PageRequest,
     ) -> Result<Page, ServiceError> {
         caller.check_all(Collection::Contacts, "")?;
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         caller
             .long_read(move || {
                 let after = request.after.as_deref();
@@ -54,11 +54,11 @@ impl Contacts {
         self.confirmations
             .confirm_later(caller, PartitionSet::USER)?;
         let mut report = ImportUndoReport::default();
-        let mut written = Writes::default();
+        let mut written = Receipts::default();
         let mut after = String::new();
         loop {
             caller.check_valid()?;
-            let reader = self.read(caller, &session).await?;
+            let reader = self.reads.read(caller, &session).await?;
             let read = move || imported_contacts(&reader.view, import, &after, CONTACTS_PER_BATCH);
             let ids = caller.long_read(move || Ok(read()?)).await?;
             after = match ids.last() {
@@ -71,6 +71,7 @@ impl Contacts {
                 writes.push(Write::new(contact_id(id.clone())?, command));
             }
             let replies = self
+                .writes
                 .write_all(caller, &session, writes, &mut written)
                 .await?;
             for (id, reply) in ids.into_iter().zip(replies) {
@@ -90,7 +91,7 @@ impl Contacts {
         session: &Session,
         id: &str,
     ) -> Result<ImportId, ServiceError> {
-        let reader = self.read(caller, session).await?;
+        let reader = self.reads.read(caller, session).await?;
         if let Ok(import) = Uuid::try_parse(id).map(ImportId::from)
             && caller
                 .long_read(move || Ok(has_import(&reader.view, import)?))

@@ -17,7 +17,7 @@ pub(crate) fn getex(client: &Client, arguments: &[Bytes]) -> PlanResult {
         [option] if option.eq_ignore_ascii_case(b"persist") => PERSIST,
         [unit, amount] => {
             let unit = Unit::read(unit).ok_or(RedisError::SYNTAX)?;
-            let expires_ms = unit.limit(amount, client.service.now_ms(), "getex")?;
+            let expires_ms = unit.limit(amount, client.service.local.now_ms(), "getex")?;
             KeyOperation::Expire {
                 expires_ms: Some(expires_ms),
                 only_if: ExpiryCondition::Always,
@@ -38,7 +38,7 @@ pub(crate) fn expire(client: &Client, arguments: &[Bytes]) -> PlanResult {
         _ => ("pexpireat", Unit::AtMillisecond),
     };
     let only_if = condition(&arguments[3..])?;
-    let expires_ms = unit.time(&arguments[2], client.service.now_ms(), name)?;
+    let expires_ms = unit.time(&arguments[2], client.service.local.now_ms(), name)?;
     let operation = KeyOperation::Expire {
         expires_ms: Some(expires_ms),
         only_if,

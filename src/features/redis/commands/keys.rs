@@ -269,7 +269,8 @@ pub(crate) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
             return Err(RedisError::SYNTAX);
         }
     }
-    let expires_ms = limit.map(|(unit, amount)| unit.limit(amount, client.service.now_ms(), "set"));
+    let expires_ms =
+        limit.map(|(unit, amount)| unit.limit(amount, client.service.local.now_ms(), "set"));
     let expires_ms = expires_ms.transpose()?;
     if exists == Some(false) && limit.is_some() && !client.service.config.redis_allow_set_nx_ttl {
         return Err(NO_LOCK);
@@ -294,7 +295,7 @@ pub(crate) fn setex(client: &Client, arguments: &[Bytes]) -> PlanResult {
     } else {
         ("psetex", Unit::Milliseconds)
     };
-    let expires_ms = unit.limit(&arguments[2], client.service.now_ms(), name)?;
+    let expires_ms = unit.limit(&arguments[2], client.service.local.now_ms(), name)?;
     let operation = KeyOperation::set(&arguments[3], Some(expires_ms), None)?;
     one(&arguments[1], operation, first)
 }

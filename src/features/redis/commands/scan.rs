@@ -46,7 +46,7 @@ impl Client {
         limit: usize,
     ) -> Result<(Vec<Vec<u8>>, Option<ScanPosition>), RedisError> {
         let session = Session::default();
-        let reader = self.service.read(self.caller()?, &session).await?;
+        let reader = self.service.reads.read(self.caller()?, &session).await?;
         let request = PageRequest {
             prefix: literal_prefix(pattern).to_owned(),
             after,
@@ -145,6 +145,7 @@ impl Client {
         let partition = set.id().partition();
         let reader = self
             .service
+            .reads
             .read_partition(caller, &session, partition)
             .await?;
         if !can_be_set(&reader, &set).await? {

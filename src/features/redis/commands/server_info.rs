@@ -69,7 +69,7 @@ pub(crate) fn check_database(index: &[u8]) -> Result<(), RedisError> {
 }
 
 pub(crate) fn time(client: &mut Client, _: &[Bytes]) -> Result<Reply, RedisError> {
-    let now_ms = client.service.now_ms();
+    let now_ms = client.service.local.now_ms();
     let seconds = now_ms / 1_000;
     let micros = now_ms % 1_000 * 1_000;
     Ok(Reply::Array(vec![
@@ -119,7 +119,7 @@ impl Client {
     }
 
     fn section(&self, name: &str) -> Vec<String> {
-        let node = self.service.node();
+        let node = self.service.control.node();
         let meter = &self.service.meter;
         let (connected, accepted) = meter.connections();
         let fixed = |lines: &[&str]| lines.iter().copied().map(str::to_owned).collect();

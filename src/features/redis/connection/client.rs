@@ -143,7 +143,7 @@ impl Client {
             client: ClientAddress::new(self.address, None),
             id: RequestId::Generated(self.id),
         };
-        (self.caller, self.refused) = match self.service.admit(token, source) {
+        (self.caller, self.refused) = match self.service.clients.admit(token, source) {
             Ok(caller) if caller.require(Role::Read).is_err() => (None, ONLY_METRICS),
             Ok(mut caller) => match caller.count_connection() {
                 Ok(()) => (

@@ -119,7 +119,9 @@ impl Pipeline {
                 return Err(error.aborted());
             }
         }
-        service.check_transaction(self.writes.iter().flatten())?;
+        service
+            .router
+            .check_transaction(self.writes.iter().flatten())?;
         let results = if self.has_changes {
             let are_reads = self.are_reads();
             let writes = mem::take(&mut self.writes);
@@ -221,7 +223,9 @@ impl Pipeline {
         service: &RedisService,
         caller: &Caller,
     ) -> Result<Results, RedisError> {
-        let reading = service.read_some(caller, &mut self.writes, MAX_READ_BYTES);
+        let reading = service
+            .reads
+            .run_reads(caller, &mut self.writes, MAX_READ_BYTES);
         let (results, bytes) = reading.await?;
         self.has_read_much = bytes >= MAX_READ_BYTES || !self.writes.is_empty();
         Ok(results)

@@ -35,7 +35,7 @@ impl ServiceCall for CountKeys {}
 impl Handler<CountKeys> for Service {
     async fn handle(&self, call: CountKeys) -> Result<u64, ServiceError> {
         let CountKeys(partitions) = call;
-        let snapshot = self.store().snapshot();
+        let snapshot = self.local.store.snapshot();
         snapshot.require(partitions)?;
         require_intact(&*snapshot, |id| {
             partitions.contains(id.partition()) && KEY_COLLECTIONS.contains(&id.collection())
@@ -44,7 +44,7 @@ impl Handler<CountKeys> for Service {
             .iter()
             .map(|partition| snapshot.state().partition(partition));
         let stored: u64 = stored.map(|state| state.keys.distinct).sum();
-        let now_ms = self.now_ms();
+        let now_ms = self.local.now_ms();
         let expired = self
             .local
             .long_read(move || count_expired(&snapshot, now_ms, partitions));
@@ -123,8 +123,8 @@ pub(crate) async fn count_keys(
     if caller.scope().is_limited() {
         return Ok(None);
     }
-    service.require_on_owners(FeatureName::Redis)?;
-    let counts = Box::pin(service.calls.call_for_partitions(
+    service.router.require_on_owners(FeatureName::Redis)?;
+    let counts = Box::pin(service.reads.call_for_partitions(
         service,
         PartitionSet::USER,
         CountKeys,

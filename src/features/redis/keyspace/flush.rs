@@ -9,8 +9,8 @@ use grapevine_model::{
     set::{Member, SetKey},
 };
 use grapevine_service::{
-    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Service, ServiceError,
-    Session, SetCommand, Write, Writes,
+    Caller, KvCommand, MAX_PAGE_LIMIT, MapCommand, Page, PageRequest, Receipts, Service,
+    ServiceError, Session, SetCommand, Write,
 };
 
 /// Deletes the key-values, maps and sets that `caller` may change. That takes many commits.
@@ -66,7 +66,7 @@ async fn list_items(
         after,
         limit: MAX_PAGE_LIMIT,
     };
-    let reader = service.read(caller, &Session::default()).await?;
+    let reader = service.reads.read(caller, &Session::default()).await?;
     let page = reader.list(collection, request, move |reader, id, entity| {
         let may_write = reader.caller.scope().allows(Role::Write, id);
         if !may_write || entity.binding().is_some() || !OrMapView::new(entity).has_data() {
@@ -90,8 +90,10 @@ async fn delete_items(
     let writes = items.iter().map(|item| deletion(collection, item));
     let writes = writes.collect::<Result<_, _>>()?;
     let session = Session::default();
-    let mut written = Writes::default();
-    let replies = service.write_all(caller, &session, writes, &mut written);
+    let mut written = Receipts::default();
+    let replies = service
+        .writes
+        .write_all(caller, &session, writes, &mut written);
     replies
         .await?
         .into_iter()

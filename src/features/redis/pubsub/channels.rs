@@ -67,14 +67,22 @@ impl Client {
                     return Err(RedisError::new("ERR too many subscriptions"));
                 }
                 let listener = if let Some(topic) = topic {
-                    service.listen(caller, topic, None, None).await?
+                    service
+                        .changes
+                        .clone()
+                        .listen(caller, topic, None, None)
+                        .await?
                 } else {
                     let filter = Filter {
                         collection: Some(Collection::Topics),
                         prefix: Channel::topic_prefix(literal_prefix(&requested)),
                         ..Filter::default()
                     };
-                    service.watch(caller, &[filter], None).await?
+                    service
+                        .changes
+                        .clone()
+                        .watch(caller, &[filter], None)
+                        .await?
                 };
                 let guard = self.service.subscribers.add(subject.clone());
                 self.subscriptions.add(subject, listener, guard);

@@ -158,8 +158,8 @@ impl Subscribers {
         caller.require(Role::Read)?;
         caller.check_not_public()?;
         let call = SubscribersCall(only);
-        let ours = service.store().identity().store_id;
-        let statuses = service.cluster().members().await;
+        let ours = service.local.store.identity().store_id;
+        let statuses = service.control.members().await;
         let is_alive = |name: &str| {
             statuses
                 .iter()

@@ -1,7 +1,7 @@
 use grapevine_cluster::{Member, MemberList};
-use grapevine_crdt::raw::{Entity, GenerationId, Seq, SharedLifetimes, Timestamp};
+use grapevine_crdt::raw::{Entity, GenerationId, PnCounterView, Seq, SharedLifetimes, Timestamp};
 use grapevine_model::{Collection, EntityId, FeatureSet, kv, set};
-use grapevine_store::{StoreOptions, family_size};
+use grapevine_store::{StoreOptions, WriteMode, family_size};
 use grapevine_util::clock::SystemClock;
 
 use super::*;
@@ -36,7 +36,7 @@ impl Fixture {
         let deadlines = (1..=OLD_KEYS)
             .map(Some)
             .chain([Some(now_ms - 1), Some(now_ms * 2), None]);
-        let commit = store.write_batch(|batch| {
+        let commit = store.write_batch(WriteMode::Queued, |batch| {
             for (key, expires_ms) in (0..).zip(deadlines) {
                 let value = kv::encode("a/b", b"hi", expires_ms).expect("a valid value");
                 let put = batch.write(&id(key), |edit| {
@@ -92,7 +92,7 @@ impl Fixture {
         let write = move |edit: Edit<'_>| Ok::<_, Infallible>((cells(&edit), ()));
         self.expiry
             .store
-            .write(id(key), write)
+            .write(WriteMode::Queued, id(key), write)
             .await
             .expect("the store is open");
         let entity = self.expiry.store.snapshot().entity(&id(key));
@@ -228,7 +228,7 @@ async fn an_expired_set_is_removed_in_several_commits_and_then_its_deadline() {
     let key = SetKey::new("k").expect("a valid key");
     let id = key.id();
     let members = MEMBERS_PER_COMMIT as u64 + 5;
-    let commit = store.write_batch(move |batch| {
+    let commit = store.write_batch(WriteMode::Queued, move |batch| {
         let mut generation = None;
         let mut in_use = BTreeSet::new();
         for member in (0..members).map(u64::to_be_bytes) {

@@ -79,7 +79,7 @@ async fn check_refusals_and_repeats(site: &Site) {
     let conflicts = send(site.request("GET", "/v1/maps/ann%2F{a}new/conflicts")).await;
     assert_eq!(expect(conflicts, 200).await["items"], json!([]));
 
-    let earlier = site.node.service().now_ms() - 60_000;
+    let earlier = site.node.service().local.now_ms() - 60_000;
     let loser = with(put(site, "ann/{a}between", 2), "at", earlier);
     let edits = group(&[loser, put(site, "ann/{a}other", 1)]);
     assert_eq!(site.merge(&edits).await, ["lost", "applied"]);

@@ -81,7 +81,7 @@ fn invented_version(cluster: &TestCluster) -> Value {
         .iter()
         .filter_map(|node| node.store().replica());
     let dots: Vec<_> = replicas.map(|id| (Origin::from(id), 1_u64 << 40)).collect();
-    let later_ms = cluster.nodes[0].service().now_ms() + 3_600_000;
+    let later_ms = cluster.nodes[0].service().local.now_ms() + 3_600_000;
     let time = Timestamp::from_unix_ms(later_ms);
     let generation = Some((Deadline::At(later_ms), time, dots[0].0));
     let empty_lists = [0_u8; 2];

@@ -7,7 +7,7 @@ use std::{
 use grapevine_contacts::SCHEMA;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{FieldIndex, map::MapEdit};
-use grapevine_store::{Rows as _, Store, StoreOptions, Table};
+use grapevine_store::{Rows as _, Store, StoreOptions, Table, WriteMode};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
 use tempfile::tempdir;
@@ -52,7 +52,7 @@ async fn flush_and_verify(store: Store) -> Store {
 }
 
 async fn write(store: &Store, ranks: Ranks) {
-    let write = store.write_batch(move |batch| {
+    let write = store.write_batch(WriteMode::Queued, move |batch| {
         for (key, rank) in ranks {
             let result = batch.write(&map_id(&key), |edit| {
                 let map = MapEdit::new(edit.entity, edit.dot, edit.time, 0);
@@ -160,7 +160,7 @@ async fn only_a_map_with_an_index_has_a_limit_of_deadlines() -> TestResult {
     for (key, expected) in [("orders/1", FieldIndex::MAX_DEADLINES), ("notes/1", 12)] {
         let mut accepted = 0;
         for deadline_ms in 1..=12_u64 {
-            let write = store.write(map_id(key), move |edit| {
+            let write = store.write(WriteMode::Queued, map_id(key), move |edit| {
                 // Like an offline edit, the write has not seen the others.
                 let empty = Entity::default();
                 let map = MapEdit::new(&empty, edit.dot, edit.time, 0);

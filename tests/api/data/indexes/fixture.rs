@@ -4,7 +4,7 @@ use std::{convert::Infallible, path::Path};
 
 use grapevine_contacts::SCHEMA;
 use grapevine_model::{Collection, EntityId, RecordSchema, map::Patch};
-use grapevine_store::{Store, verify};
+use grapevine_store::{Store, WriteMode, verify};
 use serde_json::{Value, json};
 
 pub(super) type TestResult<T = ()> = Result<T, Box<dyn std::error::Error>>;
@@ -21,7 +21,7 @@ pub(super) fn patch(json: Value) -> Patch {
 pub(super) async fn define(store: &Store, prefix: &str, fields: &[&str]) {
     let text = (!fields.is_empty()).then(|| json!({"x-indexes": fields}).to_string());
     let id = RecordSchema::entity_id(prefix).expect("a valid prefix");
-    let write = store.write(id, move |edit| {
+    let write = store.write(WriteMode::Queued, id, move |edit| {
         let cells = RecordSchema::write(edit.entity, text.as_deref(), edit.dot, edit.time);
         Ok::<_, Infallible>((cells, ()))
     });

@@ -7,7 +7,7 @@ use grapevine_model::{
     Claim, Op, PartitionId, RejoinBuilder, RejoinCause, Transition,
     map::{FieldFilter, Map, MapEdit},
 };
-use grapevine_store::{DeltaBudget, read_state};
+use grapevine_store::{DeltaBudget, WriteMode, read_state};
 use grapevine_util::clock::WallClock as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::Xoshiro256PlusPlus as Rng};
 use reqwest::Url;
@@ -83,18 +83,20 @@ async fn write(node: &TestNode, key: &str, rng: &mut Rng) {
         _ => json!({"rank": scalar(rng), "site": {"floor": scalar(rng)}}),
     });
     let kind = rng.random_range(0..10);
-    let write = node.store().write(map_id(key), move |edit| {
-        let map = MapEdit::new(edit.entity, edit.dot, edit.time, now_ms);
-        let cells = match kind {
-            0 => map.delete(),
-            1 => map.expire(deadline),
-            2 => map.add("rank", 1).unwrap_or_default().0,
-            3 => OrMapView::new(edit.entity).remove_expired(now_ms, edit.dot, edit.time),
-            4 | 5 => map.patch(&fields),
-            _ => map.put(&fields, deadline),
-        };
-        Ok::<_, Infallible>((cells, ()))
-    });
+    let write = node
+        .store()
+        .write(WriteMode::Queued, map_id(key), move |edit| {
+            let map = MapEdit::new(edit.entity, edit.dot, edit.time, now_ms);
+            let cells = match kind {
+                0 => map.delete(),
+                1 => map.expire(deadline),
+                2 => map.add("rank", 1).unwrap_or_default().0,
+                3 => OrMapView::new(edit.entity).remove_expired(now_ms, edit.dot, edit.time),
+                4 | 5 => map.patch(&fields),
+                _ => map.put(&fields, deadline),
+            };
+            Ok::<_, Infallible>((cells, ()))
+        });
     write.await.expect("the store writes");
 }
 
@@ -311,11 +313,13 @@ async fn a_query_finds_the_value_that_an_expiry_reveals() -> TestResult {
     for (node, rank, ttl_ms) in [(ann, 1, None), (bob, 2, Some(HOUR_MS / 2))] {
         node.store().observe(ann.store().clock());
         let now_ms = node.clock.unix_ms();
-        let write = node.store().write(map_id("u1"), move |edit| {
-            let map = MapEdit::new(edit.entity, edit.dot, edit.time, now_ms);
-            let deadline = ttl_ms.map(|ttl_ms| now_ms + ttl_ms);
-            Ok::<_, Infallible>((map.put(&patch(json!({"rank": rank})), deadline), ()))
-        });
+        let write = node
+            .store()
+            .write(WriteMode::Queued, map_id("u1"), move |edit| {
+                let map = MapEdit::new(edit.entity, edit.dot, edit.time, now_ms);
+                let deadline = ttl_ms.map(|ttl_ms| now_ms + ttl_ms);
+                Ok::<_, Infallible>((map.put(&patch(json!({"rank": rank})), deadline), ()))
+            });
         write.await.expect("the store writes");
     }
     ann.pull(bob).await;

@@ -171,7 +171,7 @@ async fn delete_old_records(node: &TestNode) {
         .map(|(id, partition)| (id, partition.vector.clone()))
         .collect();
     let now_ms = node.store().confirmed_clock().unix_ms();
-    let keys = node.service().idempotency_keys();
+    let keys = &node.service().idempotency;
     keys.round(node.store(), stable, now_ms)
         .await
         .expect("the store works");

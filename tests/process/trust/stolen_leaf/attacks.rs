@@ -202,7 +202,10 @@ pub(super) async fn can_pose_as_hub(thief: &Thief<'_>, victim: &Thief<'_>) -> bo
 
 /// Returns true if the hub opens a stream for a ticket that the thief has signed for `token_id`.
 pub(super) async fn can_sign_ticket(thief: &Thief<'_>, token_id: &str) -> bool {
-    let claim = format!("{token_id}.{:x}", thief.hub.service().now_ms() + 60_000);
+    let claim = format!(
+        "{token_id}.{:x}",
+        thief.hub.service().local.now_ms() + 60_000
+    );
     let keys = thief.keyring.keys();
     let keys = keys[0].as_ref().expect("the thief has keys");
     let signature = blake3::keyed_hash(keys.tickets.bytes(), claim.as_bytes());

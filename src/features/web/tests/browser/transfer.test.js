@@ -145,10 +145,10 @@ test("a refused file says what to do, and changes nothing", async (t) => {
 test("the page knows the refusals by the words that a node uses", async () => {
   const files = [
     "store/bundle/format.rs",
-    "service/admin/backups.rs",
-    "service/admin/bundles.rs",
-    "service/admin/leaf_bundles.rs",
-    "service/request/caller.rs",
+    "admin/backups.rs",
+    "admin/bundles.rs",
+    "admin/leaf_bundles.rs",
+    "data/request/caller.rs",
   ];
   const sources = await Promise.all(files.map((name) => readFile(new URL(`../../../../core/${name}`, import.meta.url), "utf8")));
   const code = sources.join("").replace(/\/\/.*/g, "");

@@ -1,0 +1,173 @@
+//! Changes of maps.
+
+use std::fmt::Debug;
+
+use grapevine_api::FieldNumber;
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView};
+use grapevine_model::{
+    EntityId,
+    conflict::Settlement,
+    map::{self, Map, Patch},
+    merged,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map as Object, Value};
+
+use crate::{
+    CommandWriter, Lifetime, MapFields, Preconditions, RecordJudge, Reply, ServiceError, Tag,
+};
+
+/// A change of a map.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum MapCommand {
+    /// Replaces all fields, and sets when the map expires.
+    Put {
+        /// The whole new content. A field that is missing here is removed.
+        fields: Object<String, Value>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Changes some fields, as a JSON merge patch (RFC 7396) says. Creates the map if it is
+    /// missing.
+    Patch {
+        /// The changes. A null deletes its field.
+        patch: Object<String, Value>,
+        /// The change of the deadline.
+        lifetime: Lifetime,
+    },
+    /// Adds to the number in a field. A missing field stands at 0.
+    Add(String, i64, Lifetime),
+    /// Deletes the map.
+    Delete,
+    /// Settles the conflict with this id, and all others of its path.
+    Settle(String, Settlement),
+}
+
+impl MapCommand {
+    pub(crate) const fn name(&self) -> &'static str {
+        match self {
+            Self::Put { .. } => "maps put",
+            Self::Patch { .. } => "maps patch",
+            Self::Add(..) => "maps increment",
+            Self::Delete => "maps delete",
+            Self::Settle(..) => "maps settle",
+        }
+    }
+
+    pub(crate) fn run(
+        self,
+        id: &EntityId,
+        preconditions: &Preconditions,
+        judge: &RecordJudge<'_>,
+        writer: &mut CommandWriter<'_, '_>,
+    ) -> Result<Reply, ServiceError> {
+        let now_ms = writer.context.now_ms;
+        let is_limited = writer.context.scope().is_limited();
+        writer.write(id, |edit| {
+            let write = judge.map_edit(edit, now_ms);
+            preconditions.check_write(|| {
+                // Any tag matches, and that of a map needs all its fields.
+                if preconditions.requires_only_existence() {
+                    return Ok(write.exists().then(|| Tag::from_content(&[])));
+                }
+                let map = Map::read(edit.entity, now_ms);
+                map.map(|map| Tag::from_json(&map.to_json())).transpose()
+            })?;
+            let is_new = !write.exists();
+            let written = |cells| {
+                Ok(reply(
+                    edit.entity,
+                    judge.admit(edit, cells)?,
+                    now_ms,
+                    is_new,
+                ))
+            };
+            let with_lifetime = |mut cells, lifetime: Lifetime| {
+                lifetime.add_cells(&mut cells, edit, now_ms);
+                cells
+            };
+            match self {
+                Self::Put { fields, lifetime } => {
+                    let fields = read_fields(fields, is_limited)?;
+                    let expires_ms =
+                        lifetime.deadline_after(|| OrMapView::new(edit.entity).deadline(now_ms));
+                    written(write.put(&fields, expires_ms))
+                }
+                Self::Patch { patch, .. } if patch.is_empty() && is_new => Err(no_map()),
+                Self::Patch { patch, lifetime } => {
+                    let cells = write.patch(&Patch::from_json(patch)?);
+                    written(with_lifetime(cells, lifetime))
+                }
+                Self::Settle(conflict, settlement) => {
+                    judge.check_settlement()?;
+                    let cells = write
+                        .settle(&conflict, settlement)
+                        .ok_or_else(no_conflict)?;
+                    Ok(reply(edit.entity, judge.admit(edit, cells)?, now_ms, false))
+                }
+                Self::Add(name, by, lifetime) => {
+                    map::check_field(&name)?;
+                    let (cells, value) = if preconditions.if_match.is_some() {
+                        write.add_to_existing(&name, by)?
+                    } else {
+                        write.add(&name, by)?
+                    };
+                    let number = FieldNumber {
+                        key: id.key().to_owned(),
+                        field: name,
+                        value,
+                    };
+                    let cells = judge.admit(edit, with_lifetime(cells, lifetime))?;
+                    Ok((cells, Reply::FieldNumber(number)))
+                }
+                Self::Delete => Ok((judge.admit(edit, write.delete())?, Reply::Deleted)),
+            }
+        })
+    }
+}
+
+/// Reads the fields of a put. A token without a limit can put any map that fits, so that each dump
+/// can be loaded.
+pub(crate) fn read_fields(
+    fields: Object<String, Value>,
+    is_limited: bool,
+) -> Result<Patch, ServiceError> {
+    if fields.is_empty() {
+        let detail = "a map has at least one field; to remove it, delete it";
+        return Err(ServiceError::invalid("body", detail));
+    }
+    let patch = Patch::from_fields(fields)?;
+    if is_limited {
+        patch.check_path_count()?;
+    }
+    Ok(patch)
+}
+
+fn no_map() -> ServiceError {
+    ServiceError::NotFound("there is no map with this key".to_owned())
+}
+
+fn no_conflict() -> ServiceError {
+    ServiceError::NotFound("the map has no such conflict, or it is already settled".to_owned())
+}
+
+/// Returns `cells` and a reply with the changed map.
+fn reply(
+    entity: &Entity,
+    cells: Vec<FieldCell>,
+    now_ms: u64,
+    is_new: bool,
+) -> (Vec<FieldCell>, Reply) {
+    let after = merged(entity, &cells);
+    let map = Map::read(&after, now_ms);
+    let reply = Reply::Map {
+        fields: if after.is_large() {
+            MapFields::Large(after.clone(), now_ms)
+        } else {
+            MapFields::Json(map.as_ref().map(Map::to_json).unwrap_or_default())
+        },
+        is_new: is_new && map.is_some(),
+        expires_ms: map.and_then(|map| map.expires_ms),
+    };
+    (cells, reply)
+}

@@ -1,0 +1,68 @@
+//! A query, and the order of its result.
+
+use std::fmt::Debug;
+
+use grapevine_model::map::{FieldFilter, Map, index_term, term_tail};
+use serde::{Deserialize, Serialize};
+
+/// Selects and sorts maps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MapQuery {
+    /// Only keys that begin with this text.
+    pub prefix: String,
+    /// Only maps that match.
+    pub filter: FieldFilter,
+    /// Only maps that break one of their schemas.
+    pub only_invalid: bool,
+    /// The indexed field to sort by. Keys decide between equal values.
+    pub order: Option<String>,
+    /// Reverses the order, also that of the keys.
+    pub is_descending: bool,
+}
+
+/// A position in the order of a query. Without an order by a field, the term is empty.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SortKey {
+    pub(super) term: Vec<u8>,
+    /// The rest of a string that is too long for its term.
+    pub(super) tail: Vec<u8>,
+    /// The key of the map. It orders the maps that have equal values.
+    pub key: String,
+}
+
+impl SortKey {
+    pub(super) fn new(term: &[u8], key: &str) -> Self {
+        Self {
+            term: term.to_vec(),
+            tail: Vec::new(),
+            key: key.to_owned(),
+        }
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.term.len() + self.tail.len() + self.key.len()
+    }
+}
+
+impl MapQuery {
+    /// Returns true for a list of all maps under the prefix, in the order of their keys.
+    pub const fn is_plain(&self) -> bool {
+        self.filter.is_empty() && !self.only_invalid && self.order.is_none() && !self.is_descending
+    }
+
+    pub(super) fn sort_key(&self, key: &str, map: &Map<'_>) -> SortKey {
+        let value = self.order.as_ref().map(|field| map.value_at(field));
+        SortKey {
+            term: value.as_ref().map(index_term).unwrap_or_default(),
+            tail: value.as_ref().map(term_tail).unwrap_or_default().to_vec(),
+            key: key.to_owned(),
+        }
+    }
+
+    /// Returns the position after all values that share `term`. No string has the byte 255.
+    pub(super) fn end_of_term(&self, term: &[u8]) -> SortKey {
+        let mut end = SortKey::new(term, "");
+        end.tail.extend((!self.is_descending).then_some(u8::MAX));
+        end
+    }
+}

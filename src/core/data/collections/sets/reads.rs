@@ -1,0 +1,102 @@
+//! Reads of sets.
+
+use grapevine_api::SetEntry;
+use grapevine_model::{
+    Collection, EntityId,
+    set::{Member, SetKey},
+};
+use grapevine_store::EntityRow;
+
+use super::members::{list_members, no_set, set_tag};
+use crate::{Page, PageBuilder, PageRequest, Reader, ServiceError, Tag, read_set, to_api};
+
+impl Reader {
+    /// Returns a set without its members, and its tag.
+    pub fn set(&self, key: &SetKey) -> Result<(SetEntry, Tag), ServiceError> {
+        self.caller.check(&key.id())?;
+        let state = read_set(&self.view, key, self.now_ms)?;
+        let tag = set_tag(&state).ok_or_else(no_set)?;
+        let entry = SetEntry {
+            key: key.text().to_owned(),
+            size: state.size(),
+            expires_at: state.expires_ms().map(to_api::time),
+        };
+        Ok((entry, tag))
+    }
+
+    /// Returns true if `member` is in the set.
+    pub fn has_member(&self, key: &SetKey, member: &[u8]) -> Result<bool, ServiceError> {
+        let member = self.entity(&key.member_id(member))?;
+        Ok(read_set(&self.view, key, self.now_ms)?.contains(&member))
+    }
+
+    /// Lists the members of a set.
+    pub async fn members(
+        self,
+        key: SetKey,
+        after: Option<String>,
+        limit: usize,
+        render: impl Fn(&Member) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+    ) -> Result<Page, ServiceError> {
+        self.caller.check(&key.id())?;
+        if after
+            .as_ref()
+            .is_some_and(|after| !after.starts_with(&key.prefix()))
+        {
+            return Err(ServiceError::foreign_cursor());
+        }
+        self.caller
+            .long_read(move || {
+                let state = read_set(&self.view, &key, self.now_ms)?;
+                if state.size() == 0 {
+                    return Ok(Page::default());
+                }
+                let mut page = PageBuilder::new(limit);
+                let mut take = |id: EntityId, row: EntityRow<'_>| {
+                    page.take(id.key(), || {
+                        if row.is_hidden() {
+                            return Ok(None);
+                        }
+                        let entity = row.read()?;
+                        let member = Member::read(id.key(), &entity);
+                        let member = member.filter(|_| state.contains(&entity));
+                        member.as_ref().map(&render).transpose()
+                    })
+                };
+                list_members(&self.view, &key, after.as_deref(), &mut take)?;
+                page.finish()
+            })
+            .await
+    }
+
+    /// Lists the sets that have members.
+    pub async fn sets(
+        self,
+        request: PageRequest,
+        render: impl Fn(&SetEntry) -> Result<Vec<u8>, ServiceError> + Send + 'static,
+    ) -> Result<Page, ServiceError> {
+        let ranges = self.caller.narrow_list(Collection::Sets, &request.prefix)?;
+        self.page(request.limit, move |reader| {
+            let mut page = PageBuilder::new(request.limit);
+            let take = |page: &mut PageBuilder, name: &str| {
+                page.take(name, || {
+                    let Ok(key) = SetKey::new(name) else {
+                        return Ok(None);
+                    };
+                    match reader.set(&key) {
+                        Ok((entry, _)) => render(&entry).map(Some),
+                        Err(ServiceError::NotFound(_)) => Ok(None),
+                        Err(error) => Err(error),
+                    }
+                })
+            };
+            page.fill(&ranges, request.after.as_deref(), |page, _, listing| {
+                Ok(reader
+                    .view
+                    .list_families(listing, &mut |name| take(page, name))?)
+            })?;
+            page.finish()
+        })
+        .await
+    }
+}

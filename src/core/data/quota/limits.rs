@@ -1,0 +1,108 @@
+//! The limits of a prefix, and the rule that decides whether a write fits.
+
+use std::fmt::Debug;
+
+use grapevine_config::NodeConfig;
+use grapevine_model::Usage;
+
+use crate::ServiceError;
+
+const MIB: u64 = 1_024 * 1_024;
+/// A write that shrinks the stored data may leave this many bytes of deletions for each freed byte.
+const MAX_TOMBSTONE_RATIO: i64 = 3;
+
+/// The limits of one prefix, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct QuotaLimits {
+    /// The quota. In the settings, 0 means that only the quotas of admins apply.
+    pub stored: u64,
+    /// The allowance for remembered deletions.
+    deletions: u64,
+    /// The allowance for idempotency records.
+    records: u64,
+}
+
+impl From<&NodeConfig> for QuotaLimits {
+    fn from(config: &NodeConfig) -> Self {
+        Self {
+            stored: config.user_quota_mib.saturating_mul(MIB),
+            deletions: config.remember_deletions_mib.saturating_mul(MIB / 2),
+            records: config.idempotency_keys_mib.saturating_mul(2 * MIB),
+        }
+    }
+}
+
+impl QuotaLimits {
+    /// Turns the settings into the limits of a prefix, whose quota an admin may have set. Returns
+    /// `None` if it has no limits.
+    pub fn for_prefix(self, custom: Option<u64>) -> Option<Self> {
+        let stored = custom.or((self.stored > 0).then_some(self.stored))?;
+        let raise = stored.saturating_sub(self.stored);
+        let max_allowance = stored.max(self.stored).saturating_mul(2);
+        let allowance = |bytes: u64| bytes.saturating_add(raise).min(max_allowance);
+        Some(Self {
+            stored,
+            deletions: allowance(self.deletions),
+            records: allowance(self.records),
+        })
+    }
+
+    /// Returns the size of stored and deleted data at which a prefix is exhausted.
+    pub const fn max_total_bytes(self) -> u64 {
+        self.stored.saturating_add(self.deletions.saturating_mul(2))
+    }
+
+    /// Returns true if the prefix may grow only by the deletion of stored data. That ends by
+    /// itself, but other deletions could go on for ever, for example those of absent keys.
+    pub(super) fn is_exhausted(self, usage: Usage) -> bool {
+        exceeds(usage.total_bytes(), self.max_total_bytes())
+    }
+
+    /// Refuses a command that has made `change`, after which `prefix` has `usage`.
+    pub(super) fn check(
+        self,
+        prefix: &str,
+        usage: Usage,
+        change: Usage,
+        writes_values: bool,
+    ) -> Result<(), ServiceError> {
+        let refuse = |is_allowance, limit: u64, advice: &str| {
+            let name = if is_allowance { "allowance" } else { "quota" };
+            let detail = format!(
+                "this write exceeds the {name} of {prefix:?}, which is {limit} bytes {advice}, or \
+                 ask an admin for a larger quota"
+            );
+            Err(ServiceError::QuotaExceeded {
+                detail,
+                is_allowance,
+            })
+        };
+        if change.record_bytes > 0 && exceeds(usage.record_bytes, self.records) {
+            let advice = "of idempotency keys; wait until old ones expire";
+            return refuse(true, self.records, advice);
+        }
+        // Some deletions also write a value, for example that of a set with a lifetime.
+        let freed_bytes = -change.stored_bytes;
+        if freed_bytes > 0 && change.remembered_bytes <= MAX_TOMBSTONE_RATIO * freed_bytes {
+            return Ok(());
+        }
+        let frees_data = change.data_bytes < 0 || change.entities < 0;
+        let adds_data = change.data_bytes > 0 || (writes_values && !frees_data);
+        if adds_data && change.stored_bytes > 0 && exceeds(usage.stored_bytes, self.stored) {
+            return refuse(false, self.stored, "of stored data; delete some");
+        }
+        let grows = change.data_bytes > 0 || change.total_bytes() > 0;
+        let only_frees_data = frees_data && !writes_values;
+        let lacks_space = (adds_data && exceeds(usage.remembered_bytes, self.deletions))
+            || (!only_frees_data && self.is_exhausted(usage - change));
+        if grows && lacks_space {
+            let advice = "of remembered deletions; wait until old ones are forgotten";
+            return refuse(true, self.deletions, advice);
+        }
+        Ok(())
+    }
+}
+
+fn exceeds(bytes: i64, limit: u64) -> bool {
+    u64::try_from(bytes).is_ok_and(|bytes| bytes > limit)
+}

@@ -1,0 +1,80 @@
+//! Reads: what a client can see of the data that this node holds at one moment.
+
+use grapevine_crdt::raw::Entity;
+use grapevine_model::{Collection, EntityId};
+use grapevine_store::break_if;
+
+use crate::{Caller, DataView, Page, PageBuilder, PageRequest, ServiceError};
+
+/// The number of rows that a page fetches in advance beside those of its items.
+const EXTRA_ROWS: usize = 32;
+
+/// The data that a client may see. Without a layout, it is one snapshot of this node.
+#[derive(Clone)]
+pub struct Reader {
+    /// The data. Its reads do not check the rights of the client.
+    pub view: DataView,
+    /// The client, whose rights limit what a read returns.
+    pub caller: Caller,
+    /// The time of the read (milliseconds since 1970).
+    pub now_ms: u64,
+}
+
+impl Reader {
+    /// Returns a reader of `view` with the rights of `caller`.
+    pub fn new(caller: &Caller, view: DataView) -> Self {
+        Self {
+            view,
+            caller: caller.clone(),
+            now_ms: caller.clock.unix_ms(),
+        }
+    }
+
+    /// Returns an entity; an empty one if nothing is stored.
+    pub fn entity(&self, id: &EntityId) -> Result<Entity, ServiceError> {
+        self.caller.check(id)?;
+        Ok(self.view.entity(id)?.unwrap_or_default())
+    }
+
+    /// Runs `read` as a long read. It fills a page of at most `limit` items, and has no other
+    /// effect.
+    pub async fn page<T: Send + 'static>(
+        self,
+        limit: usize,
+        read: impl Fn(&Self) -> Result<T, ServiceError> + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let caller = self.caller.clone();
+        caller
+            .long_read(move || {
+                let rows = limit.saturating_add(EXTRA_ROWS);
+                let complete = self.view.read_ahead(rows, || read(&self))?;
+                complete.unwrap_or_else(|| read(&self))
+            })
+            .await
+    }
+
+    /// Lists the entities of `collection`. `show` renders one, or returns `None` if it is hidden.
+    pub async fn list(
+        self,
+        collection: Collection,
+        request: PageRequest,
+        show: impl Fn(&Self, &EntityId, &Entity) -> Result<Option<Vec<u8>>, ServiceError>
+        + Send
+        + 'static,
+    ) -> Result<Page, ServiceError> {
+        let ranges = self.caller.narrow_list(collection, &request.prefix)?;
+        self.page(request.limit, move |reader| {
+            let mut page = PageBuilder::new(request.limit);
+            page.fill(&ranges, request.after.as_deref(), |page, range, listing| {
+                Ok(reader.view.list(listing, &mut |id, entity| {
+                    break_if(range.is_exact && !range.allows(&id))?;
+                    let flow = page.take(id.key(), || show(reader, &id, &entity));
+                    page.count(&entity);
+                    flow
+                })?)
+            })?;
+            page.finish()
+        })
+        .await
+    }
+}

@@ -1,0 +1,9 @@
+//! The context of a request: its caller, with rights and limits, and its preconditions.
+
+pub(crate) mod audit;
+pub(crate) mod caller;
+pub(crate) mod clients;
+pub(crate) mod long_read;
+pub(crate) mod preconditions;
+pub(crate) mod tag;
+pub(crate) mod tracker;

@@ -1,0 +1,509 @@
+//! Judges a client's write to a map by the schemas of its key (`docs/guides/schemas.md`).
+//!
+//! The judge reads the cells of the write, so the rules are the same for each command and protocol.
+//! Replication, `load`, `recover` and the node's own writes do not come here.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+};
+
+use grapevine_api::SchemaError;
+use grapevine_crdt::raw::{Entity, FieldCell, OrMapView, OrMapWrite};
+use grapevine_model::{
+    Collection, EntityId, EntityVersion, Grant, Stamp,
+    map::{FieldValue, Map, MapEdit, ProposedRecord, pointer},
+    merged,
+};
+use grapevine_store::Edit;
+use serde_json::Value;
+
+use super::errors::is_incomplete;
+use crate::{MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, author};
+
+/// The stamp of a write without an access token.
+const ANONYMOUS: &str = "anonymous";
+/// The client chooses the names in a path, and each edit of a refused group repeats the errors.
+const MAX_PATH_CHARS: usize = 200;
+/// Maximum number of errors in the text of a refusal.
+const MAX_DESCRIBED_ERRORS: usize = 5;
+
+/// The rules for the writes of one client to one map.
+#[derive(Debug, Default)]
+pub struct RecordJudge<'a>(Option<Rules<'a>>);
+
+#[derive(Debug)]
+struct Rules<'a> {
+    schemas: &'a RecordSchemas,
+    key: &'a str,
+    now_ms: u64,
+    author: String,
+    stamps: BTreeMap<&'a str, Stamp>,
+    /// The stamps, and for a user also the read-only fields.
+    reserved: Vec<String>,
+    /// True if the client may neither delete the record nor change its lifetime.
+    is_protected: bool,
+    /// True if the client may only create the record.
+    is_immutable: bool,
+    defaults: Vec<&'a (String, Value)>,
+}
+
+/// The place of an offline edit in its group.
+#[derive(Debug)]
+pub struct GroupEdit {
+    /// True if the record had no data before the group.
+    pub(crate) is_new_record: bool,
+    /// A later edit may correct this one. So the errors of the visible record do not refuse the
+    /// edit. They go here, for [`RecordJudge::check_corrected`].
+    pub(crate) deferred: RefCell<BTreeSet<SchemaError>>,
+}
+
+/// The facts of an offline edit that its cells do not show.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OfflineFacts<'a> {
+    /// The edit as the client has sent it.
+    pub(crate) json: &'a Value,
+    pub(crate) version: &'a EntityVersion,
+    pub(crate) group: Option<&'a GroupEdit>,
+}
+
+impl<'a> RecordJudge<'a> {
+    pub(crate) fn new(
+        schemas: &'a RecordSchemas,
+        id: &'a EntityId,
+        grant: Option<&Grant>,
+        now_ms: u64,
+    ) -> Result<Self, ServiceError> {
+        if id.collection() != Collection::Maps || !schemas.applies_to(id.key()) {
+            return Ok(Self(None));
+        }
+        let mut rules = Rules {
+            schemas,
+            key: id.key(),
+            now_ms,
+            author: grant.map_or_else(|| ANONYMOUS.to_owned(), author),
+            stamps: BTreeMap::new(),
+            reserved: Vec::new(),
+            is_protected: false,
+            is_immutable: false,
+            defaults: Vec::new(),
+        };
+        for schema in schemas.matching(id.key())? {
+            let definition = &schema.definition;
+            for (name, stamp) in &definition.stamps {
+                rules.stamps.insert(name, *stamp);
+                rules.reserved.push(name.clone());
+            }
+            if grant.is_some_and(Grant::is_user) {
+                rules.reserved.extend_from_slice(&definition.read_only);
+                rules.is_protected |= !definition.is_deletable;
+                rules.is_immutable |= definition.is_immutable;
+                rules.defaults.extend(&definition.defaults);
+            }
+        }
+        Ok(Self(Some(rules)))
+    }
+
+    /// Returns the fields that a put must keep, if the client may not delete the record.
+    pub(crate) fn protected_fields(&self) -> Option<&[String]> {
+        let rules = self.0.as_ref()?;
+        rules.is_protected.then_some(&rules.reserved[..])
+    }
+
+    /// Returns true if the client cannot write the field `name`.
+    pub(crate) fn is_reserved(&self, name: &str) -> bool {
+        self.0.as_ref().is_some_and(|rules| rules.is_reserved(name))
+    }
+
+    /// Refuses to choose or dismiss a conflict of a record that the client may not change.
+    pub(crate) fn check_settlement(&self) -> Result<(), ServiceError> {
+        match &self.0 {
+            Some(rules) if rules.is_immutable => Err(immutable()),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Begins a write whose cells then go to [`Self::admit`].
+    #[must_use]
+    pub fn map_edit<'e>(&'e self, edit: &Edit<'e>, now_ms: u64) -> MapEdit<'e> {
+        MapEdit::new(edit.entity, edit.dot, edit.time, now_ms).protecting(self.protected_fields())
+    }
+
+    /// Returns the cells to store for a write: with the stamps, and without the read-only fields.
+    pub fn admit(
+        &self,
+        edit: &Edit<'_>,
+        cells: Vec<FieldCell>,
+    ) -> Result<Vec<FieldCell>, ServiceError> {
+        self.admit_edit(edit, cells, None)
+    }
+
+    /// Refuses a group if `entity`, its result, still has some of the `deferred` errors.
+    pub(crate) fn check_corrected(
+        &self,
+        entity: &Entity,
+        mut deferred: BTreeSet<SchemaError>,
+    ) -> Result<(), ServiceError> {
+        let Some(rules) = &self.0 else {
+            return Ok(());
+        };
+        let current = rules.errors(rules.visible(entity).as_ref())?;
+        if !is_incomplete(&current) {
+            deferred = &deferred & &BTreeSet::from_iter(current);
+        }
+        if deferred.is_empty() {
+            Ok(())
+        } else {
+            Err(violation(deferred))
+        }
+    }
+
+    /// Like [`Self::admit`], also for an offline edit.
+    pub(crate) fn admit_edit(
+        &self,
+        edit: &Edit<'_>,
+        mut cells: Vec<FieldCell>,
+        offline: Option<OfflineFacts<'_>>,
+    ) -> Result<Vec<FieldCell>, ServiceError> {
+        let Some(rules) = self.0.as_ref().filter(|_| !cells.is_empty()) else {
+            return Ok(cells);
+        };
+        let write = JudgedWrite::new(rules, edit, &cells, offline);
+        write.check_protection(&cells)?;
+        let mut errors = write.reserved_errors(&cells);
+        if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
+            let is_repeat = write.is_repeat(&cells);
+            cells.retain(|cell| cell.field.is_trace());
+            return is_repeat.then_some(cells).ok_or_else(immutable);
+        }
+        if !rules.reserved.is_empty() {
+            OrMapWrite::omit_fields(&mut cells, |name| rules.is_reserved(name));
+            cells.extend(write.stamp_cells(&cells));
+        }
+        errors.extend(write.value_errors(&cells)?);
+        if errors.is_empty() {
+            Ok(cells)
+        } else {
+            Err(violation(errors))
+        }
+    }
+}
+
+impl Rules<'_> {
+    fn is_reserved(&self, name: &str) -> bool {
+        self.reserved.iter().any(|field| field == name)
+    }
+
+    fn errors(&self, record: Option<&Value>) -> Result<Vec<SchemaError>, ServiceError> {
+        record.map_or(Ok(Vec::new()), |json| self.schemas.errors(self.key, json))
+    }
+
+    fn visible(&self, entity: &Entity) -> Option<Value> {
+        Map::read(entity, self.now_ms).map(|map| map.to_json().into())
+    }
+}
+
+/// A write as the client has requested it.
+struct JudgedWrite<'a> {
+    rules: &'a Rules<'a>,
+    edit: &'a Edit<'a>,
+    offline: Option<OfflineFacts<'a>>,
+    before: Option<Map<'a>>,
+    proposed: ProposedRecord,
+    /// True if the record has a visible field afterwards, apart from the stamps.
+    remains: bool,
+}
+
+impl<'a> JudgedWrite<'a> {
+    fn new(
+        rules: &'a Rules<'a>,
+        edit: &'a Edit<'a>,
+        cells: &[FieldCell],
+        offline: Option<OfflineFacts<'a>>,
+    ) -> Self {
+        let after = merged(edit.entity, cells);
+        let remains = Map::read(&after, rules.now_ms).is_some_and(|map| {
+            map.fields()
+                .any(|(name, _)| !rules.stamps.contains_key(name))
+        });
+        Self {
+            rules,
+            edit,
+            offline,
+            before: Map::read(edit.entity, rules.now_ms),
+            proposed: ProposedRecord::new(&after, edit.dot, rules.now_ms),
+            remains,
+        }
+    }
+
+    /// Refuses a deletion or a lifetime, which could hide a value that has not arrived yet.
+    fn check_protection(&self, cells: &[FieldCell]) -> Result<(), ServiceError> {
+        if !self.rules.is_protected {
+            return Ok(());
+        }
+        let is_removal = self
+            .offline
+            .is_some_and(|facts| facts.json["op"] == "delete");
+        let reason = if is_removal || (self.before.is_some() && !self.remains) {
+            "cannot be deleted by a user"
+        } else if cells.iter().any(|cell| cell.field.is_lifetimes()) {
+            "cannot get another lifetime from a user"
+        } else if self.before.is_none() && self.remains && self.has_read_only_value() {
+            // A new record must neither inherit the approval of a deleted one, nor cancel it.
+            "cannot be created by a user while a read-only field has a conflict"
+        } else {
+            return Ok(());
+        };
+        Err(violation([error(String::new(), reason)].into()))
+    }
+
+    /// Returns true if the write creates the record, and only adds values. This node may lack the
+    /// real record. A cancellation or an increment would then change it without a conflict.
+    fn is_plain_creation(&self, cells: &[FieldCell]) -> bool {
+        let group = self.offline.and_then(|facts| facts.group);
+        let is_new = self.before.is_none() || group.is_some_and(|group| group.is_new_record);
+        let only_adds = |FieldCell { field, cell }: &FieldCell| {
+            let is_reserved = field
+                .map_field()
+                .is_some_and(|name| self.rules.is_reserved(name));
+            let mut stored = self.edit.entity.cells_of(field);
+            let replaces = stored.any(|old| old.bytes().is_some() && cell.seen.covers(old.dot));
+            let is_value = cell.bytes().is_some() || (field.is_creation() && !cell.is_marker());
+            is_reserved || field.is_trace() || (is_value && !replaces)
+        };
+        is_new && self.remains && cells.iter().all(only_adds)
+    }
+
+    /// Returns true if the write names only values that the record has, and removes none. A
+    /// repeated creation may lack the fields that others have added since.
+    fn is_repeat(&self, cells: &[FieldCell]) -> bool {
+        let map = OrMapView::new(self.edit.entity);
+        let now_ms = self.rules.now_ms;
+        let written = self.proposed.fields.iter();
+        let original_rank = written
+            .filter(|name| !self.rules.is_reserved(name))
+            .flat_map(|name| map.writes(name, now_ms))
+            .map(|entry| entry.cell.rank)
+            .max();
+        let is_creation = creates_record(cells);
+        let is_added_later = |name: &str| {
+            is_creation
+                && !self.proposed.fields.contains(name)
+                && original_rank.is_some_and(|rank| {
+                    map.writes(name, now_ms).all(|entry| entry.cell.rank > rank)
+                })
+        };
+        let user_fields = |mut record: Value| {
+            if let Some(fields) = record.as_object_mut() {
+                fields.retain(|name, _| !self.rules.is_reserved(name) && !is_added_later(name));
+            }
+            record
+        };
+        let before = self.rules.visible(self.edit.entity).map(user_fields);
+        !self.proposed.fields.is_empty() && before == Some(user_fields(self.proposed.json.clone()))
+    }
+
+    fn has_read_only_value(&self) -> bool {
+        let rules = self.rules;
+        let map = OrMapView::new(self.edit.entity);
+        rules.reserved.iter().any(|name| {
+            !rules.stamps.contains_key(&**name) && map.get(name, rules.now_ms).is_some()
+        })
+    }
+
+    /// Returns an error for each reserved field that the client tries to change.
+    fn reserved_errors(&self, cells: &[FieldCell]) -> BTreeSet<SchemaError> {
+        let (reserved, others): (BTreeSet<&str>, BTreeSet<&str>) = cells
+            .iter()
+            .filter_map(|cell| cell.field.map_field())
+            .partition(|name| self.rules.is_reserved(name));
+        let errors = reserved.into_iter().filter_map(|name| {
+            let (is_refused, reason) = if self.rules.stamps.contains_key(name) {
+                // Beside other fields, it is usually an old stamp that the client sends back.
+                let is_deletion = !self.remains && self.proposed.fields.is_empty();
+                (others.is_empty() && !is_deletion, "is set by the node")
+            } else {
+                let is_ignored = self.may_repeat_old_value(name) || self.is_default(name, cells);
+                (others.is_empty() || !is_ignored, "is read-only")
+            };
+            (is_refused && self.changes(name)).then(|| error(pointer(name), reason))
+        });
+        errors.collect()
+    }
+
+    /// Returns true if the write gives the field `name` its default, as a new record does.
+    fn is_default(&self, name: &str, cells: &[FieldCell]) -> bool {
+        let is_absent = self
+            .before
+            .as_ref()
+            .is_none_or(|map| map.get(name).is_none());
+        let mut defaults = self.rules.defaults.iter();
+        // A creation can be repeated after the field has got a value.
+        (creates_record(cells) || is_absent)
+            && defaults.any(|(field, default)| {
+                field == name && is_same(default, &self.proposed.json[name])
+            })
+    }
+
+    /// Returns false if the cells of the field `name` only repeat its value, or its absence.
+    fn changes(&self, name: &str) -> bool {
+        if !self.proposed.fields.contains(name) {
+            let map = OrMapView::new(self.edit.entity);
+            return map.get(name, self.rules.now_ms).is_some();
+        }
+        let current = self.before.as_ref().and_then(|map| map.get(name));
+        current.is_none_or(|value| !is_same(&value.to_json(), &self.proposed.json[name]))
+    }
+
+    /// Returns true for an offline edit whose client has read another state of the field `name`.
+    fn may_repeat_old_value(&self, name: &str) -> bool {
+        let Some(OfflineFacts { version, .. }) = self.offline else {
+            return false;
+        };
+        let mut cells = self.edit.entity.cells();
+        *version != EntityVersion::default()
+            && (version.lacking(self.edit.vector) > 0
+                || cells
+                    .any(|(key, cell)| key.map_field() == Some(name) && !version.covers(cell.dot)))
+    }
+
+    /// Returns the changes of the stamps. `cells` are those of the other fields.
+    fn stamp_cells(&self, cells: &[FieldCell]) -> Vec<FieldCell> {
+        let Self { rules, edit, .. } = *self;
+        let after = merged(edit.entity, cells);
+        let map = OrMapView::new(&after);
+        let has_values = !self
+            .proposed
+            .fields
+            .iter()
+            .all(|name| rules.is_reserved(name));
+        // The record of such an edit may still arrive.
+        let is_hidden_edit = has_values && !map.is_created(rules.now_ms);
+        let mut write = map.write(edit.dot, edit.time, rules.now_ms);
+        write.resume();
+        let author = FieldValue::Bytes(rules.author.clone().into_bytes());
+        // The client chooses the time of an offline edit, so that time must not decide the stamp.
+        let is_edited = || match self.offline {
+            Some(_) => rules.visible(&after) != rules.visible(edit.entity),
+            None => cells.iter().any(|cell| cell.field.map_field().is_some()),
+        };
+        for (&name, stamp) in &rules.stamps {
+            let value = match (stamp, &self.before) {
+                _ if !self.remains && !is_hidden_edit => {
+                    write.remove(name);
+                    None
+                }
+                // A put can end the lifetime of the old value, or outlive a concurrent delete.
+                (Stamp::Creator, Some(before)) => before
+                    .get(name)
+                    .filter(|_| cells.iter().any(|cell| cell.field.is_creation())),
+                (Stamp::Creator, None) => self.remains.then(|| author.clone()),
+                (Stamp::Editor, _) => (is_hidden_edit || is_edited()).then(|| author.clone()),
+            };
+            if let Some(value) = value {
+                write.set(name, value.encode_stamp());
+            }
+        }
+        write.finish()
+    }
+
+    /// Returns the errors that the final `cells` add, and those in the values of the client.
+    fn value_errors(&self, cells: &[FieldCell]) -> Result<Vec<SchemaError>, ServiceError> {
+        let rules = self.rules;
+        let after = rules.visible(&merged(self.edit.entity, cells));
+        let mut added = rules.errors(after.as_ref())?;
+        let visible: BTreeSet<_> = added.iter().cloned().collect();
+        let mut proposed = after
+            .clone()
+            .unwrap_or_else(|| serde_json::Map::new().into());
+        for name in &self.proposed.fields {
+            if !rules.is_reserved(name) {
+                proposed[name] = self.proposed.json[name].clone();
+            }
+        }
+        // A patch can arrive before its record, and then removes the fields when they arrive.
+        let early_edit = self.offline.filter(|_| self.before.is_none());
+        let early_patch = early_edit.and_then(|facts| facts.json.get("patch"));
+        let names_nothing = self.proposed.fields.is_empty() && early_patch.is_none();
+        let mut named = if names_nothing || after.as_ref() == Some(&proposed) {
+            added.clone()
+        } else {
+            rules.errors(Some(&proposed))?
+        };
+        if !named.is_empty() && !is_incomplete(&named) {
+            let reserved: Vec<_> = rules
+                .reserved
+                .iter()
+                .map(|name| pointer(name) + "/")
+                .collect();
+            named.retain(|error| {
+                let path = format!("{}/", error.path);
+                let change = early_patch.and_then(|patch| patch.pointer(&error.path));
+                (self.proposed.names(&error.path) || change.is_some_and(Value::is_null))
+                    && !reserved.iter().any(|field| path.starts_with(field))
+            });
+        }
+        if !added.is_empty() && !is_incomplete(&added) {
+            let old = BTreeSet::from_iter(rules.errors(rules.visible(self.edit.entity).as_ref())?);
+            added.retain(|error| !old.contains(error));
+        }
+        let is_complete = !is_incomplete(&added) && !is_incomplete(&named);
+        added.append(&mut named);
+        if is_complete && let Some(group) = self.offline.and_then(|facts| facts.group) {
+            group
+                .deferred
+                .borrow_mut()
+                .extend(added.extract_if(.., |error| visible.contains(error)));
+        }
+        Ok(added)
+    }
+}
+
+fn creates_record(cells: &[FieldCell]) -> bool {
+    cells
+        .iter()
+        .any(|cell| cell.field.is_creation() && cell.field.map_field().is_none())
+}
+
+/// Returns true if `copy` is `stored` as a client sends it back. JavaScript turns `1.0` into `1`,
+/// and Redis has only strings.
+fn is_same(stored: &Value, copy: &Value) -> bool {
+    match (stored, copy) {
+        (Value::Number(stored), Value::Number(copy)) => stored.as_f64() == copy.as_f64(),
+        (Value::Array(stored), Value::Array(copy)) => {
+            stored.len() == copy.len() && stored.iter().zip(copy).all(|(a, b)| is_same(a, b))
+        }
+        (Value::Object(stored), Value::Object(copy)) => {
+            stored.len() == copy.len()
+                && stored
+                    .iter()
+                    .all(|(name, value)| copy.get(name).is_some_and(|copy| is_same(value, copy)))
+        }
+        (_, Value::String(text)) if !stored.is_string() => {
+            serde_json::to_string(stored).is_ok_and(|json| json == *text)
+        }
+        _ => stored == copy,
+    }
+}
+
+fn error(path: String, reason: &str) -> SchemaError {
+    let reason = reason.to_owned();
+    SchemaError { path, reason }
+}
+
+fn immutable() -> ServiceError {
+    violation([error(String::new(), "cannot be changed by a user")].into())
+}
+
+fn violation(errors: BTreeSet<SchemaError>) -> ServiceError {
+    let errors: Vec<_> = errors
+        .into_iter()
+        .take(MAX_REPORTED_ERRORS)
+        .map(|SchemaError { path, reason }| error(format!("{path:.MAX_PATH_CHARS$}"), &reason))
+        .collect();
+    let described = errors.iter().take(MAX_DESCRIBED_ERRORS);
+    let texts: Vec<_> = described.map(ToString::to_string).collect();
+    let detail = texts.join("; ");
+    ServiceError::SchemaViolation { detail, errors }
+}

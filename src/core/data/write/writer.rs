@@ -1,0 +1,410 @@
+//! Makes the writes of one command.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    sync::Arc,
+};
+
+use grapevine_access::CommandTimer;
+use grapevine_api::SchemaError;
+use grapevine_crdt::raw::{Entity, Fence, FieldCell, FieldKey};
+use grapevine_model::{
+    Collection, EntityId, FeatureName, Grant, Role, Scope, file,
+    json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
+    kv,
+    map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
+    offline_edit::{MAX_TRACE_BYTES, cancel_duplicates, has_stale_duplicates},
+    set::SetKey,
+};
+use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
+
+use super::shared_names;
+use crate::{RecordJudge, RecordSchemas, RequestQuotas, ServiceError, WriteReceipt, write::fences};
+
+/// The approximate size limit for all entities that one request reads to change them. All other
+/// writes wait meanwhile, because there is only one writer.
+pub(crate) const MAX_READ_BYTES: usize = 256 * 1_024 * 1_024;
+/// The approximate size of a cell without its value.
+const MIN_CELL_BYTES: usize = 64;
+
+/// Returns the cells of one write.
+type EditCells<'a> = dyn FnMut(&Edit<'_>) -> Result<Vec<FieldCell>, ServiceError> + 'a;
+
+/// The data that all writes of one request share.
+#[derive(Clone, Debug, Default)]
+pub struct RequestContext {
+    /// The time of the request (milliseconds since 1970).
+    pub now_ms: u64,
+    /// The possible error of `now_ms`.
+    pub uncertainty: TimeUncertainty,
+    /// The region of the node that got the request, for values that depend on one.
+    pub region: Option<Arc<str>>,
+    /// How long the idempotency key of a count is remembered, in milliseconds.
+    pub idempotency_lifetime_ms: u64,
+    /// The access token, if the request has one.
+    pub grant: Option<Arc<Grant>>,
+    /// The quotas that the writes must meet, if there are any.
+    pub quotas: Option<Arc<RequestQuotas>>,
+    /// The schemas that this node had when the request came.
+    pub schemas: Arc<RecordSchemas>,
+    /// The rest of the cluster, if it has a layout and the request changes entities that have
+    /// references.
+    pub others: Option<Arc<dyn OtherPartitions>>,
+}
+
+impl RequestContext {
+    /// Returns the data that the client may use.
+    #[must_use]
+    pub fn scope(&self) -> &Scope {
+        self.grant.as_deref().map_or(&Scope::All, Grant::scope)
+    }
+
+    /// Returns the rules for the client's writes to `id`. Only maps with a schema have any.
+    pub fn judge<'a>(&'a self, id: &'a EntityId) -> Result<RecordJudge<'a>, ServiceError> {
+        RecordJudge::new(&self.schemas, id, self.grant.as_deref(), self.now_ms)
+    }
+}
+
+/// The access of the writer thread to the partitions of other nodes.
+pub trait OtherPartitions: Debug + Send + Sync {
+    /// Returns the rows of all partitions. A row that was not fetched yet reads as absent.
+    fn rows(&self) -> &dyn Rows;
+
+    /// Returns the number of rows that were read as absent for that reason. A write that misses a
+    /// row is undone, and runs again after the row is fetched.
+    fn missed(&self) -> usize;
+
+    /// Refuses to use an entity whose partition has no replica.
+    fn require(&self, id: &EntityId) -> Result<(), ServiceError>;
+
+    /// Asks the coordinator to run a command of `feature` on `id`, after this commit.
+    fn follow_up(
+        &self,
+        id: &EntityId,
+        feature: FeatureName,
+        command: &dyn erased_serde::Serialize,
+    ) -> Result<(), ServiceError>;
+}
+
+/// Makes the writes of a command, and records which writes a node must have to show the result.
+#[expect(clippy::struct_excessive_bools, reason = "these flags are independent")]
+pub struct CommandWriter<'a, 'w> {
+    /// The commit that the writes are added to.
+    pub batch: BatchWriter<'a, 'w>,
+    /// The time, the rights and the limits that all writes of the request share.
+    pub context: &'a RequestContext,
+    /// The lease that the client holds, if the write names one.
+    pub fence: Option<Fence>,
+    /// The approximate size of the entities that were read, in bytes.
+    pub read_bytes: usize,
+    /// True if the command has found that its request, with its idempotency key, was made before.
+    pub is_replay: bool,
+    /// True if an admin restores a value from a backup or a dump. It can replace a part of a file,
+    /// and its JSON has no limit.
+    pub(crate) is_recovery: bool,
+    pub(crate) written: Vec<WriteReceipt>,
+    /// True if the command has written a value, so it is more than a deletion.
+    writes_values: bool,
+    /// True if the command is a part of a transaction, so it cannot continue in another commit.
+    pub(crate) is_in_transaction: bool,
+    /// The errors that the last edit of a group has added to its record.
+    pub(crate) deferred_errors: BTreeSet<SchemaError>,
+    /// The entities of a group that had no data before it.
+    pub(crate) new_records: BTreeSet<EntityId>,
+    /// The number of members of the sets that were deleted.
+    pub(crate) cleared_members: u64,
+    /// The sets that had too many members to be deleted, each with the number of those that have
+    /// not expired.
+    pub(crate) large_sets: BTreeMap<SetKey, u64>,
+    pub(crate) timer: CommandTimer,
+}
+
+impl<'a, 'w> CommandWriter<'a, 'w> {
+    pub(crate) fn new(
+        batch: BatchWriter<'a, 'w>,
+        context: &'a RequestContext,
+        fence: Option<Fence>,
+    ) -> Self {
+        Self {
+            batch,
+            context,
+            fence,
+            read_bytes: 0,
+            is_replay: false,
+            is_recovery: false,
+            written: Vec::new(),
+            writes_values: false,
+            is_in_transaction: false,
+            deferred_errors: BTreeSet::new(),
+            new_records: BTreeSet::new(),
+            cleared_members: 0,
+            large_sets: BTreeMap::new(),
+            timer: CommandTimer::default(),
+        }
+    }
+
+    /// Writes the cells that `edit` returns.
+    pub fn write<T>(
+        &mut self,
+        id: &EntityId,
+        edit: impl FnOnce(&Edit<'_>) -> Result<(Vec<FieldCell>, T), ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let mut edit = Some(edit);
+        let mut value = None;
+        self.write_cells(id, &mut |context| {
+            let (cells, result) = edit.take().expect("the edit runs once")(context)?;
+            value = Some(result);
+            Ok(cells)
+        })?;
+        Ok(value.expect("the edit has run"))
+    }
+
+    /// Like [`Self::write`], and compiled once for all commands.
+    fn write_cells(&mut self, id: &EntityId, edit: &mut EditCells<'_>) -> Result<(), ServiceError> {
+        let request = self.context;
+        let fence = self.holder_fence(id)?;
+        let is_immutable = file::is_part(id) && !self.is_recovery;
+        let limits_json = id.collection() == Collection::Maps && !self.is_recovery;
+        let mut missed_epoch = None;
+        self.write_under(fence.as_ref(), id, &mut |context| {
+            // A binding can arrive from an absent node after an admin has unbound its key.
+            if let Some(binding) = context.entity.binding() {
+                let epoch = fences::min_epoch(context.rows, id, binding)?;
+                if binding.epoch < epoch {
+                    missed_epoch = Some(epoch);
+                    return Ok(Vec::new());
+                }
+            }
+            fences::check(fence.as_ref(), context.entity)?;
+            let others = request.others.as_deref();
+            let rows = others.map_or(context.rows, OtherPartitions::rows);
+            let cells = edit(&Edit { rows, ..*context })?;
+            if is_immutable && file::changes_part(context.entity, &cells, request.now_ms) {
+                let detail = "a part of a file never changes; attach a new file instead";
+                return Err(ServiceError::conflict(None, detail));
+            }
+            if limits_json && adds_too_many_escapes(context.entity, &cells) {
+                let detail = format!(
+                    "the map would have more than {MAX_ESCAPED_BYTES} bytes as JSON; use a file"
+                );
+                return Err(ServiceError::too_large(None, detail));
+            }
+            if request.scope().is_limited() {
+                shared_names::check(
+                    id,
+                    context,
+                    &cells,
+                    request.scope(),
+                    &request.schemas,
+                    request.now_ms,
+                )?;
+                check_value_count(id, context.entity, &cells)?;
+            }
+            if fence.as_ref() > context.entity.fence() && id.collection() == Collection::Maps {
+                return Ok(map_edit(context, request.now_ms).whole(&cells));
+            }
+            Ok(cells)
+        })?;
+        let Some(epoch) = missed_epoch else {
+            return Ok(());
+        };
+        let receipts = self.written.len() - 1;
+        self.unbind(id, epoch)?;
+        // Only the write of the client has a receipt.
+        self.written.truncate(receipts);
+        self.write_cells(id, edit)
+    }
+
+    /// Cancels the stale duplicates of offline edits, so that the next edit does not build on one.
+    pub(crate) fn cancel_duplicates(&mut self, id: &EntityId) -> Result<(), ServiceError> {
+        if !has_stale_duplicates(id.collection(), &self.batch.entity(id)?) {
+            return Ok(());
+        }
+        self.write(id, |edit| {
+            Ok((
+                cancel_duplicates(id.collection(), edit.entity, edit.dot),
+                (),
+            ))
+        })
+    }
+
+    /// Returns the fence of the client's lease, in the current epoch of `id`.
+    fn holder_fence(&self, id: &EntityId) -> Result<Option<Fence>, ServiceError> {
+        let Some(holder) = &self.fence else {
+            return Ok(None);
+        };
+        let min_epoch = fences::min_epoch(self.batch.rows(), id, holder)?;
+        Ok(Some(
+            holder.in_epoch(self.batch.entity(id)?.epoch().max(min_epoch)),
+        ))
+    }
+
+    /// Writes a key-value or a map again without a lease, in `min_epoch` or later.
+    pub(crate) fn unbind(&mut self, id: &EntityId, min_epoch: u64) -> Result<(), ServiceError> {
+        let now_ms = self.context.now_ms;
+        self.replace(id, min_epoch, &mut |edit| whole_key(id, edit, now_ms))
+    }
+
+    /// Deletes an entity for a purge, with the cells that `deletion` returns. It needs no lease.
+    pub(crate) fn purge(
+        &mut self,
+        id: &EntityId,
+        deletion: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
+    ) -> Result<(), ServiceError> {
+        let entity = self.entity(id)?;
+        // A new epoch also drops the traces, so that the key accepts offline edits again.
+        if entity.binding().is_some() || entity.trace_bytes() > MAX_TRACE_BYTES {
+            self.unbind(id, self.context.now_ms)?;
+        }
+        self.write(id, |edit| Ok((deletion(edit), ())))
+    }
+
+    /// Replaces an entity on all nodes by the cells that `edit` returns. They are written in a new
+    /// epoch, so they also replace the writes that this node has not received.
+    pub(crate) fn replace(
+        &mut self,
+        id: &EntityId,
+        min_epoch: u64,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        let epoch = self.batch.entity(id)?.epoch().saturating_add(1);
+        self.write_under(Some(&Fence::unbound(epoch.max(min_epoch))), id, edit)
+    }
+
+    fn write_under(
+        &mut self,
+        fence: Option<&Fence>,
+        id: &EntityId,
+        edit: &mut EditCells<'_>,
+    ) -> Result<(), ServiceError> {
+        self.check_reads()?;
+        let receipt = self.batch.write_under(fence, id, |context| {
+            self.read_bytes += bytes_of(context.entity);
+            let cells = edit(&context)?;
+            self.writes_values |= self.context.quotas.is_some() && has_values(id, &cells);
+            let receipt = WriteReceipt::new(id, &context, &cells);
+            Ok::<_, ServiceError>((cells, receipt))
+        })?;
+        self.written.push(receipt);
+        Ok(())
+    }
+
+    /// Reads an entity, with the changes of the writes so far.
+    pub fn entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        self.check_reads()?;
+        let entity = self.batch.entity(id)?;
+        self.read_bytes += bytes_of(&entity);
+        Ok(entity)
+    }
+
+    /// Returns the rows of all partitions. With a layout, they lack the changes of this commit, and
+    /// the partitions that have no replica.
+    #[must_use]
+    pub fn all_rows(&self) -> &dyn Rows {
+        match &self.context.others {
+            Some(others) => others.rows(),
+            None => self.batch.rows(),
+        }
+    }
+
+    /// Like [`Self::entity`], for an entity that may be in another partition than that of the
+    /// write.
+    pub fn other_entity(&mut self, id: &EntityId) -> Result<Entity, ServiceError> {
+        let Some(others) = &self.context.others else {
+            return self.entity(id);
+        };
+        let entity = read_entity(others.rows(), id)?;
+        others.require(id)?;
+        Ok(entity.unwrap_or_default())
+    }
+
+    /// Returns true if the access token is not limited to other entities.
+    #[must_use]
+    pub fn may_write(&self, id: &EntityId) -> bool {
+        self.context.scope().allows(Role::Write, id)
+    }
+
+    /// Refuses the writes so far if they exceed a quota. The caller must then undo them.
+    /// `edit_target` is their entity, if they are an offline edit of a client.
+    pub(crate) fn check_quotas(
+        &mut self,
+        edit_target: Option<&EntityId>,
+    ) -> Result<(), ServiceError> {
+        match &self.context.quotas {
+            Some(quotas) => quotas.check(&mut self.batch, self.writes_values, edit_target),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns true if a prefix of `id` has no space for a deletion that frees nothing.
+    pub(crate) fn is_prefix_exhausted(&mut self, id: &EntityId) -> bool {
+        let quotas = self.context.quotas.as_ref();
+        quotas.is_some_and(|quotas| quotas.is_exhausted(id, &mut self.batch))
+    }
+
+    /// Refuses another step of a command that has taken too long.
+    pub fn check_time(&mut self) -> Result<(), ServiceError> {
+        if self.timer.is_over(self.context.scope()) {
+            return Err(ServiceError::too_slow());
+        }
+        Ok(())
+    }
+
+    fn check_reads(&self) -> Result<(), ServiceError> {
+        if self.read_bytes >= MAX_READ_BYTES {
+            let detail =
+                "the entities that this changes are too large together; change fewer at a time";
+            return Err(ServiceError::too_large(None, detail));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a write after which each read of its map would take too much memory.
+fn check_value_count(
+    id: &EntityId,
+    entity: &Entity,
+    cells: &[FieldCell],
+) -> Result<(), ServiceError> {
+    if id.collection() == Collection::Maps && adds_too_many_values(entity, cells) {
+        let detail = format!(
+            "the map would have more than {MAX_VALUES} JSON values (an object counts as \
+             {VALUES_PER_OBJECT}); use several maps"
+        );
+        return Err(ServiceError::too_large(None, detail));
+    }
+    Ok(())
+}
+
+/// Returns true if a write stores data of a user. The removal of a contact only stores its author.
+fn has_values(id: &EntityId, cells: &[FieldCell]) -> bool {
+    let is_removal = |change: &FieldCell| matches!(change.field, FieldKey::Removal(_));
+    id.collection().is_of_users()
+        && cells.iter().any(|change| change.cell.bytes().is_some())
+        && !cells.iter().any(is_removal)
+}
+
+/// Returns the cells that write the key-value or the map `id` again, as it is.
+pub(crate) fn whole_key(
+    id: &EntityId,
+    edit: &Edit<'_>,
+    now_ms: u64,
+) -> Result<Vec<FieldCell>, ServiceError> {
+    Ok(if id.collection() == Collection::Maps {
+        map_edit(edit, now_ms).whole(&[])
+    } else {
+        kv::whole(edit.entity, now_ms, edit.dot, edit.time)?
+    })
+}
+
+/// Returns the approximate size of an entity in bytes.
+#[must_use]
+pub fn bytes_of(entity: &Entity) -> usize {
+    MIN_CELL_BYTES * entity.field_count() + entity.value_bytes()
+}
+
+/// Converts `edit` into a write to a map.
+pub(crate) fn map_edit<'a>(edit: &Edit<'a>, now_ms: u64) -> MapEdit<'a> {
+    MapEdit::new(edit.entity, edit.dot, edit.time, now_ms)
+}

@@ -1,0 +1,228 @@
+//! The settings and metrics of idempotency keys, and the rounds that carry out a [`RecordPlan`].
+//!
+//! In each round, every node corrects the counters whose requests several replicas have counted,
+//! and deletes its old records. `aging` finds old records without a clock.
+
+pub(crate) mod aging;
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    fmt::Debug,
+    ops::ControlFlow,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use grapevine_crdt::raw::Rank;
+use grapevine_data::{RecordPlan, StableVectors, scan_requests};
+use grapevine_model::RecordPool;
+use grapevine_store::{Snapshot, State, Store, StoreError, WriteError, WriteMode};
+use grapevine_telemetry::metrics::{Exposition, to_f64};
+use grapevine_util::mutex::lock;
+
+use crate::{idempotency::aging::Aging, worker::blocking};
+
+/// The records are counted again after a number of writes that is this part of their number.
+const RECOUNT_DIVISOR: u64 = 10;
+/// The number of corrections that are written at the same time.
+const CONCURRENT_WRITES: usize = 256;
+
+/// The idempotency keys of the counters on this node.
+#[derive(Debug, Default)]
+pub struct IdempotencyKeys {
+    /// For how long a key is remembered.
+    pub lifetime_ms: u64,
+    /// The space of each pool. Those of public tokens divide it among them.
+    max_bytes: u64,
+    state: Mutex<KeysState>,
+    /// A round locks it until its end, because the next one must see its corrections.
+    aging: tokio::sync::Mutex<Aging>,
+}
+
+#[derive(Debug, Default)]
+struct KeysState {
+    usage: BTreeMap<RecordPool, PoolUsage>,
+    /// The state of the store in which `usage` was counted.
+    counted: State,
+    corrections: u64,
+    /// The metrics of deletions, by the name of the pool.
+    evictions: BTreeMap<&'static str, u64>,
+    lifetimes_ms: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct PoolUsage {
+    requests: u64,
+    bytes: u64,
+}
+
+impl IdempotencyKeys {
+    /// Remembers keys for `lifetime_s` seconds, in `max_mib` for each pool.
+    #[must_use]
+    pub fn new(lifetime_s: u64, max_mib: u64) -> Self {
+        Self {
+            lifetime_ms: lifetime_s.saturating_mul(1_000),
+            max_bytes: max_mib.saturating_mul(1_024 * 1_024),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if the last round has left no key.
+    pub fn is_empty(&self) -> bool {
+        lock(&self.state)
+            .usage
+            .values()
+            .all(|usage| usage.requests == 0)
+    }
+
+    /// Returns the number of corrections that this node has written since its start.
+    pub fn corrections(&self) -> u64 {
+        lock(&self.state).corrections
+    }
+
+    /// Corrects counters, and deletes old records. Returns how long it took to read the store, and
+    /// when the next round is due if neither the data nor `stable` change.
+    pub async fn round(
+        self: &Arc<Self>,
+        store: &Store,
+        stable: StableVectors,
+        now_ms: u64,
+    ) -> Result<(Duration, Option<u64>), StoreError> {
+        let mut aging = self.aging.lock().await;
+        let keys = Arc::clone(self);
+        let snapshot = store.snapshot();
+        let lifetime = Duration::from_millis(self.lifetime_ms);
+        let (aged, aging_pause) = aging.advance(snapshot.state(), lifetime);
+        let started = Instant::now();
+        let (plan, corrections, deletions) = blocking(move || {
+            let excess = keys.excess_bytes(&snapshot)?;
+            let state = snapshot.state();
+            let mut plan = RecordPlan::new((&*snapshot, state), &stable, &aged, now_ms, &excess)?;
+            let corrections = plan.corrections(&*snapshot, state);
+            let deletions = plan.deletions(state);
+            Ok((plan, corrections, deletions))
+        })
+        .await?;
+        let elapsed = started.elapsed();
+        let corrected = corrections.len() as u64;
+        let writes = corrections.into_iter().map(|(id, mut correction)| {
+            store.write(WriteMode::Background, id, move |edit| {
+                correction.cell.dot = edit.dot;
+                correction.cell.rank = Rank::at(edit.time);
+                Ok::<_, Infallible>((vec![correction], ()))
+            })
+        });
+        let written = stream::iter(writes).buffer_unordered(CONCURRENT_WRITES);
+        if let Err(WriteError::Store(error)) = written.try_collect::<()>().await {
+            return Err(error);
+        }
+        lock(&self.state).corrections += corrected;
+        self.record(&plan);
+        store.apply_all(deletions).await?;
+        let due_ms = plan.pools.values().filter_map(|pool| pool.due_ms);
+        let pause_ms = u64::try_from(aging_pause.as_millis()).unwrap_or(u64::MAX);
+        let aged_ms = plan.awaits_aging.then_some(now_ms.saturating_add(pause_ms));
+        Ok((elapsed, due_ms.chain(aged_ms).min()))
+    }
+
+    /// Returns by how much each pool exceeds its space.
+    fn excess_bytes(&self, snapshot: &Snapshot) -> Result<BTreeMap<RecordPool, u64>, StoreError> {
+        if lock(&self.state).needs_recount(snapshot.state()) {
+            let mut usage: BTreeMap<RecordPool, PoolUsage> = BTreeMap::new();
+            scan_requests(snapshot, RecordPool::REQUESTS, |row| {
+                let pool = usage.entry(row.pool).or_default();
+                pool.requests += 1;
+                pool.bytes += row.bytes;
+                ControlFlow::<()>::Continue(())
+            })?;
+            let mut state = lock(&self.state);
+            (state.usage, state.counted) = (usage, snapshot.state().clone());
+        }
+        let usage = &lock(&self.state).usage;
+        let public_pools = usage.keys().filter(|pool| pool.is_public()).count() as u64;
+        let excess = usage.iter().map(|(pool, usage)| {
+            let max_bytes = match *pool {
+                // Allowances bound these pools, so that no user evicts the keys of another.
+                RecordPool::USER_REQUESTS | RecordPool::USER_OFFLINE => u64::MAX,
+                pool if pool.is_public() => self.max_bytes / public_pools,
+                _ => self.max_bytes,
+            };
+            (*pool, usage.bytes.saturating_sub(max_bytes))
+        });
+        Ok(excess.collect())
+    }
+
+    /// Notes the deletions of `plan`, before they happen.
+    fn record(&self, plan: &RecordPlan) {
+        let mut state = lock(&self.state);
+        for (pool, plan) in &plan.pools {
+            let usage = state.usage.entry(*pool).or_default();
+            usage.requests = usage.requests.saturating_sub(plan.deleted);
+            usage.bytes = usage.bytes.saturating_sub(plan.deleted_bytes);
+            *state.evictions.entry(pool.name()).or_default() += plan.evicted;
+            state
+                .lifetimes_ms
+                .extend(plan.lifetime_ms.map(|ms| (pool.name(), ms)));
+        }
+    }
+
+    /// Adds the metrics of the remembered idempotency keys.
+    pub fn measure(&self, out: &mut Exposition) {
+        let state = lock(&self.state);
+        let pools = || RecordPool::NAMES.map(|name| (vec![("pool", name.to_owned())], name));
+        let total = |amount: fn(&PoolUsage) -> u64| {
+            pools().map(|(labels, name)| {
+                let usage = state.usage.iter().filter(|(pool, _)| pool.name() == name);
+                (
+                    labels,
+                    to_f64(usage.map(|(_, usage)| amount(usage)).sum::<u64>()),
+                )
+            })
+        };
+        let help = "Writes that subtract requests which several nodes have counted";
+        out.count("grapevine_counter_corrections", help, state.corrections);
+        let help = "Idempotency keys of counters that this node remembers, to within a tenth";
+        out.gauges(
+            "grapevine_idempotency_keys",
+            help,
+            total(|usage| usage.requests),
+        );
+        let help = "Their approximate size, which idempotency_keys_mib and the quotas limit";
+        out.gauges(
+            "grapevine_idempotency_keys_bytes",
+            help,
+            total(|usage| usage.bytes),
+        );
+        out.counts(
+            "grapevine_idempotency_key_evictions",
+            "Idempotency keys that were forgotten early, because their pool was full",
+            pools().map(|(labels, name)| (labels, *state.evictions.get(name).unwrap_or(&0))),
+        );
+        let lifetime =
+            |(labels, name)| Some((labels, to_f64(*state.lifetimes_ms.get(name)?) / 1e3));
+        out.gauges(
+            "grapevine_idempotency_key_lifetime_seconds",
+            "Age of the idempotency key that was forgotten last",
+            pools().into_iter().filter_map(lifetime),
+        );
+    }
+}
+
+impl KeysState {
+    fn needs_recount(&self, now: &State) -> bool {
+        let requests: u64 = self.usage.values().map(|usage| usage.requests).sum();
+        let mut partitions = now.partitions();
+        let writes_left =
+            partitions.try_fold(requests / RECOUNT_DIVISOR, |left, (id, partition)| {
+                left.checked_sub(
+                    self.counted
+                        .partition(id)
+                        .vector
+                        .lag_behind(&partition.vector),
+                )
+            });
+        writes_left.is_none() || now.present() != self.counted.present()
+    }
+}

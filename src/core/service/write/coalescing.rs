@@ -1,7 +1,0 @@
-//! Turns many small writes of one key into one write, for example the increments of a busy counter.
-
-mod hot_keys;
-pub(crate) mod shared_commits;
-mod shared_count;
-#[cfg(test)]
-mod tests;

@@ -1,0 +1,17 @@
+//! Hinted handoff: a write with the concern `any` that reaches no replica becomes an offline edit,
+//! which this node stores and delivers later.
+//!
+//! `hint` turns a write into a hint, `file` stores hints, `handoff` accepts and lists them, and
+//! `delivery` sends them to replicas.
+//!
+//! Invariants 27 to 30: only a write that no replica has run becomes a hint. A hint keeps its time.
+//! A hinted deletion writes its tombstone unless a later write is there. A hint is deleted only
+//! after a replica has merged it, or when the operator drops it.
+
+pub(crate) mod delivery;
+pub(crate) mod file;
+pub(crate) mod handoff;
+pub(crate) mod hint;
+pub(crate) mod id;
+pub(crate) mod store;
+pub(crate) mod user_space;
