@@ -6,7 +6,7 @@ use std::{hint::black_box, ops::ControlFlow, sync::Arc, time::Instant};
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use grapevine_contacts::{
-    ContactDraft, ContactOrder, ContactQuery, SCHEMA, WriteStamp, edits,
+    ContactDraft, ContactOrder, ContactQuery, STORE_HOOKS, WriteStamp, edits,
     search::{list_contacts, list_duplicates, search},
 };
 use grapevine_model::{Collection, EntityId};
@@ -117,7 +117,7 @@ fn pages(criterion: &mut Criterion) {
     let runtime = Runtime::new().expect("the runtime starts");
     let open = || {
         Store::open(
-            StoreOptions::new(directory.path(), SCHEMA),
+            StoreOptions::new(directory.path(), STORE_HOOKS),
             Arc::new(SystemClock),
         )
         .expect("the store opens")
@@ -154,8 +154,8 @@ fn pages(criterion: &mut Criterion) {
     group.bench_function("a page of duplicates", |bencher| {
         bencher.iter(|| {
             let mut count = 0;
-            list_duplicates(&*snapshot, None, &mut |group| {
-                black_box(group);
+            list_duplicates(&*snapshot, None, &mut |set| {
+                black_box(set);
                 count += 1;
                 if count < PAGE {
                     ControlFlow::Continue(())

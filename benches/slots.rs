@@ -8,7 +8,7 @@ use std::{env, error::Error, fs, path::PathBuf, sync::Arc, time::Instant};
 
 use grapevine_crdt::raw::{Dot, Entity, OrMapView, ReplicaId, Seq, Timestamp};
 use grapevine_model::{
-    Claim, Collection, EntityCells, EntityId, Frontier, Op, Schema,
+    Claim, Collection, EntityCells, EntityId, Frontier, Op, StoreHooks,
     map::{Map, MapEdit},
     short_hash,
 };
@@ -90,7 +90,7 @@ async fn main() -> Result<()> {
     let directory = env::var("SLOTS_BENCH_DIR").map_or(temporary.path().into(), PathBuf::from);
     let open = || {
         Store::open(
-            StoreOptions::new(&directory, Schema::CORE),
+            StoreOptions::new(&directory, StoreHooks::CORE),
             Arc::new(SystemClock),
         )
     };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{CausalContext, Cell, FieldCell, FieldKey, Rank, Value};
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Edit, Store, StoreOptions, WriteMode};
@@ -73,7 +73,7 @@ fn write(runtime: &Runtime, store: &Store, writers: u64, count: u64) -> Duration
 
 fn open(directory: &tempfile::TempDir) -> Store {
     Store::open(
-        StoreOptions::new(directory.path(), SCHEMA),
+        StoreOptions::new(directory.path(), STORE_HOOKS),
         Arc::new(SystemClock),
     )
     .expect("the store opens")
@@ -92,7 +92,7 @@ fn opening(criterion: &mut Criterion) {
     let crashed = tempfile::tempdir().expect("a temporary directory can be made");
     let never_idle = StoreOptions {
         idle_apply_after_ms: u64::MAX,
-        ..StoreOptions::new(directory.path(), SCHEMA)
+        ..StoreOptions::new(directory.path(), STORE_HOOKS)
     };
     let store = Store::open(never_idle, Arc::new(SystemClock)).expect("the store opens");
     write(&runtime, &store, 64, *KEYS);

@@ -8,7 +8,7 @@
 use std::{collections::VecDeque, hint::black_box, sync::Arc};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{FieldCell, LwwMapView, ReplicaId, Timestamp};
 use grapevine_model::{
     Collection, EntityId, Op, PartitionId, PartitionState, PartitionSummary, Root,
@@ -42,7 +42,7 @@ struct NodeData {
 impl NodeData {
     /// Writes once to each of the first `count` entities.
     fn write(&mut self, writer: ReplicaId, count: usize) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         for number in 0..count {
             let id = EntityId::new(Collection::Contacts, format!("contact-{number:08}"));
             let id = id.expect("the key is valid");
@@ -57,7 +57,7 @@ impl NodeData {
     }
 
     fn apply(&mut self, op: Op, announced: Timestamp) -> grapevine_store::Outcome {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         let outcome = write_batch.apply(op, announced);
         let outcome = outcome.expect("rows in memory can be read");
         let changes = write_batch.finish(1).1;

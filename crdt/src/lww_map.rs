@@ -107,23 +107,25 @@ struct SavedWrites<K, V> {
 
 impl<K: Ord + Clone + Serialize, V: Clone + Serialize> Serialize for LwwMap<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut groups = BTreeMap::new();
+        let mut by_replica = BTreeMap::new();
         let mut tombstones = Vec::new();
         for (key, register) in self.entries.entries() {
             for Write { dot, time, value } in register.writes() {
-                let group = groups.entry(dot.replica).or_insert_with(|| SavedWrites {
-                    replica: dot.replica,
-                    base_time: time.as_u64(),
-                    writes: Vec::new(),
-                });
-                let offset = time.as_u64().wrapping_sub(group.base_time).cast_signed();
-                group.writes.push((key, value, dot.seq, offset));
+                let saved = by_replica
+                    .entry(dot.replica)
+                    .or_insert_with(|| SavedWrites {
+                        replica: dot.replica,
+                        base_time: time.as_u64(),
+                        writes: Vec::new(),
+                    });
+                let offset = time.as_u64().wrapping_sub(saved.base_time).cast_signed();
+                saved.writes.push((key, value, dot.seq, offset));
             }
             if !register.tombstones().is_empty() {
                 tombstones.push((key, register.tombstones()));
             }
         }
-        (groups.values().collect::<Vec<_>>(), tombstones).serialize(serializer)
+        (by_replica.values().collect::<Vec<_>>(), tombstones).serialize(serializer)
     }
 }
 
@@ -133,14 +135,14 @@ where
     V: Clone + Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (groups, tombstones): (Vec<SavedWrites<K, V>>, Vec<_>) =
+        let (by_replica, tombstones): (Vec<SavedWrites<K, V>>, Vec<_>) =
             Deserialize::deserialize(deserializer)?;
         let mut entries = IndexedMap::default();
-        for group in groups {
-            for (key, value, seq, offset) in group.writes {
+        for saved in by_replica {
+            for (key, value, seq, offset) in saved.writes {
                 let write = Write {
-                    dot: Dot::new(group.replica, seq),
-                    time: Timestamp::from_u64(group.base_time.wrapping_add_signed(offset)),
+                    dot: Dot::new(saved.replica, seq),
+                    time: Timestamp::from_u64(saved.base_time.wrapping_add_signed(offset)),
                     value,
                 };
                 entries.merge_entry(key, LwwRegister::from_parts([write], Tombstones::default()));

@@ -13,7 +13,7 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri},
 };
 use grapevine_carddav::CardDav;
-use grapevine_contacts::{Contacts, SCHEMA, SortLocale};
+use grapevine_contacts::{Contacts, STORE_HOOKS, SortLocale};
 use grapevine_http::{HttpLimits, HttpState, InProcessApi};
 use grapevine_service::{Service, ServiceOptions};
 use grapevine_store::{Store, StoreOptions};
@@ -36,7 +36,7 @@ fn server() -> &'static Server {
     static SERVER: OnceLock<Server> = OnceLock::new();
     SERVER.get_or_init(|| {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), STORE_HOOKS);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let limits = HttpLimits {
             max_body_bytes: MAX_BODY_BYTES,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use grapevine_cluster::transport::{Connection, Link, LinkConfig};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{PartitionId, PartitionState, PartitionSummary, Root};
 use grapevine_store::{MemoryRows, State, WriteBatch};
@@ -43,7 +43,7 @@ pub(super) fn run(bytes: &[u8]) {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(7);
     let mut commands = Vec::new();
     let mut monotonic_ms = 0;
-    let mut group = 0;
+    let mut commit_number = 0;
     let mut events = vec![Event::PeerUp(info(PEER))];
     let messages = messages(bytes.to_vec());
     let received = messages.into_iter().filter_map(|message| match message {
@@ -71,10 +71,10 @@ pub(super) fn run(bytes: &[u8]) {
             else {
                 continue;
             };
-            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut view.0), SCHEMA);
+            let mut write_batch = WriteBatch::new(&rows, std::mem::take(&mut view.0), STORE_HOOKS);
             let outcome = write_batch.apply(op, announced);
-            group += 1;
-            let (_, changes) = write_batch.finish(group);
+            commit_number += 1;
+            let (_, changes) = write_batch.finish(commit_number);
             rows.apply(changes.rows);
             view.0 = changes.state;
             events.push(match outcome {

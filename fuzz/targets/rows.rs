@@ -1,4 +1,4 @@
-//! The data on disk: rows of entities, groups of the write-ahead log, and their parts.
+//! The data on disk: rows of entities, commits of the write-ahead log, and their parts.
 
 use grapevine_crdt::raw::{Entity, VersionVector};
 use grapevine_model::{Collection, CommitRecord, EntityCells, EntityId};

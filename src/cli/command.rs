@@ -28,7 +28,7 @@ use crate::{
 /// How long the process waits for running threads after the command has ended.
 const THREADS_ABANDONED_AFTER: Duration = Duration::from_secs(2);
 
-/// Other names of the commands, in every group. They are not in the help texts.
+/// Other names of the commands, at every level. They are not in the help texts.
 const ALIASES: &[(&str, &[&str])] = &[
     ("contacts", &["contact"]),
     ("counter", &["counters"]),
@@ -69,7 +69,7 @@ struct Cli {
     command: CliCommand,
 }
 
-// The order decides the group of a command in `--help`.
+// The order decides the section of a command in `--help`.
 #[derive(Debug, Subcommand)]
 enum CliCommand {
     Serve(serve::Serve),
@@ -124,7 +124,7 @@ fn with_aliases(command: clap::Command) -> clap::Command {
 /// Returns the definition of all commands, with their help texts.
 #[must_use]
 pub fn command() -> clap::Command {
-    help::with_groups(arguments::with_negative_numbers(with_aliases(
+    help::with_sections(arguments::with_negative_numbers(with_aliases(
         Cli::command(),
     )))
 }

@@ -1,4 +1,4 @@
-//! Helps people find a command: the groups of `--help`, and tips for the words of other programs.
+//! Helps people find a command: the sections of `--help`, and tips for the words of other programs.
 
 pub(crate) mod completions;
 pub(crate) mod man;
@@ -11,8 +11,8 @@ use clap::{
 };
 use grapevine_secret::Secret;
 
-/// The first command of each group, and its heading.
-const GROUPS: [(&str, &str); 8] = [
+/// The first command of each section, and its heading.
+const SECTIONS: [(&str, &str); 8] = [
     ("serve", "Run nodes"),
     ("kv", "Read and write data"),
     ("lock", "Coordinate workers"),
@@ -23,11 +23,11 @@ const GROUPS: [(&str, &str); 8] = [
     ("completions", "Set up your shell"),
 ];
 
-/// The later groups list only the names of their commands, so that the help fits a screen.
-const DESCRIBED_GROUPS: usize = 2;
+/// The later sections list only the names of their commands, so that the help fits a screen.
+const DESCRIBED_SECTIONS: usize = 2;
 
-/// Lists the subcommands in groups, which clap cannot do.
-pub(super) fn with_groups(command: Command) -> Command {
+/// Lists the subcommands in sections, which clap cannot do.
+pub(super) fn with_sections(command: Command) -> Command {
     let styles = command.get_styles();
     let header = styles.get_header();
     let literal = styles.get_literal();
@@ -35,11 +35,11 @@ pub(super) fn with_groups(command: Command) -> Command {
     let mut is_described = true;
     for subcommand in command.get_subcommands() {
         let name = subcommand.get_name();
-        if let Some(index) = GROUPS.iter().position(|(first, _)| *first == name) {
+        if let Some(index) = SECTIONS.iter().position(|(first, _)| *first == name) {
             let gap = if is_described { "\n" } else { "" };
-            is_described = index < DESCRIBED_GROUPS;
+            is_described = index < DESCRIBED_SECTIONS;
             let width = if is_described { 0 } else { 22 };
-            let heading = format!("{}:", GROUPS[index].1);
+            let heading = format!("{}:", SECTIONS[index].1);
             let _infallible = write!(list, "{gap}\n{header}{heading:width$}{header:#}");
         }
         let about = subcommand.get_about().cloned().unwrap_or_default();

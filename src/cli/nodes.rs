@@ -152,7 +152,7 @@ impl NodeArgs {
     }
 }
 
-// A group of commands that call a node. It has no doc comment, because that would replace the help
+// A set of commands that call a node. It has no doc comment, because that would replace the help
 // text of `A`.
 #[derive(Debug, Args)]
 pub(super) struct ClientCommand<A: Subcommand> {

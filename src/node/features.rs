@@ -32,5 +32,5 @@ pub use checks::BUILT_FEATURES;
 pub(crate) use checks::{check_layout, select};
 pub(crate) use conflicts::contact_has_conflicts;
 pub(crate) use routes::missing_features;
-pub use running::schema;
+pub use running::store_hooks;
 pub(crate) use running::{RunningFeatures, StartingFeatures};

@@ -28,7 +28,7 @@ mod status;
 mod workers;
 
 pub use error::NodeError;
-pub use features::{BUILT_FEATURES, schema};
+pub use features::{BUILT_FEATURES, store_hooks};
 pub use grapevine_store::runtime_builder;
 pub use startup::join::join;
 pub use startup::running::NodeCore;

@@ -261,7 +261,7 @@ async fn write_the_seeds() {
             frontier: Frontier::default(),
         },
     };
-    let group = WalEntry {
+    let commit = WalEntry {
         number: 7,
         clock: TIME,
         ops: vec![op],
@@ -271,7 +271,7 @@ async fn write_the_seeds() {
         entity.merge_cell(cell);
     }
     let encoded = |bytes: Result<Vec<u8>, _>| bytes.expect("the value is small");
-    put("rows", "group", encoded(codec::encode(&group)));
+    put("rows", "group", encoded(codec::encode(&commit)));
     put("rows", "entity", encoded(codec::encode(&entity)));
     put("rows", "cells", encoded(codec::encode(&entities[0])));
     put("rows", "vector", encoded(codec::encode(&vector)));

@@ -15,7 +15,7 @@ use std::{
 };
 
 use flate2::read::GzDecoder;
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::HiddenValues;
 use grapevine_model::{EntityVersion, short_hash};
 use grapevine_secret::Secrets;
@@ -311,7 +311,7 @@ async fn the_backup_of_every_release_is_restored() {
             needs_seal: true,
         };
         let clock = fixture.clock.clone();
-        let restoring = move || restore(&file, &keys, &data, clock, SCHEMA, |_| Ok(()));
+        let restoring = move || restore(&file, &keys, &data, clock, STORE_HOOKS, |_| Ok(()));
         let restored = spawn_blocking(restoring).await.expect("no panic");
         restored.expect("the backup is restored");
         let node = fixture.start("new", &[]).await;

@@ -23,8 +23,8 @@ pub(crate) struct CellTotals {
     /// The size of the values and increments of users, with their names.
     pub(crate) data_bytes: usize,
     pub(crate) tombstone_bytes: usize,
-    /// The part of `tombstone_bytes` that the traces of offline edits take.
-    pub(crate) trace_bytes: usize,
+    /// The part of `tombstone_bytes` that the markers of offline edits take.
+    pub(crate) edit_marker_bytes: usize,
     /// The number of tombstones, removals and clearings.
     pub(crate) deletions: usize,
     /// The number of values that lost in an attribute, or that a map stores beside a concurrent
@@ -84,8 +84,8 @@ impl CellTotals {
             if is_tombstone {
                 let bytes = TOMBSTONE_BYTES + name_bytes + DOT_BYTES * cell.seen.len();
                 sign.apply(&mut self.tombstone_bytes, bytes);
-                if key.is_trace() {
-                    sign.apply(&mut self.trace_bytes, bytes);
+                if key.is_edit_marker() {
+                    sign.apply(&mut self.edit_marker_bytes, bytes);
                 }
             } else if content(cell).map_or(cell.value.size() > 0, Content::is_data) {
                 sign.apply(&mut self.data_bytes, name_bytes + cell.value.size());

@@ -8,7 +8,7 @@
 //!   (`entity_removal`).
 //! - A *clearing* deletes them. A replica writes one when it creates an entity that it may have
 //!   garbage-collected before, so that the old fields do not come back from other replicas. In a
-//!   map, a clearing can also replace many tombstones. It leaves the traces of offline edits,
+//!   map, a clearing can also replace many tombstones. It leaves the markers of offline edits,
 //!   because a client may send its edit again.
 //!
 //! All cells of an entity were written under the same [`Fence`], or under none.
@@ -68,7 +68,7 @@ impl Entity {
         // The `Field` decides which of its cells wins, and which stay as conflicts.
         let changed = self.fields.merge(key, cell);
         if changed && let Some(cleared) = cleared {
-            self.retain(|key, cell| !cleared.covers(cell.dot) || key.is_trace());
+            self.retain(|key, cell| !cleared.covers(cell.dot) || key.is_edit_marker());
         }
         changed
     }
@@ -315,10 +315,10 @@ impl Entity {
         self.fields.totals().tombstone_bytes
     }
 
-    /// Returns the part of [`Self::tombstone_bytes`] that the traces of offline edits take.
+    /// Returns the part of [`Self::tombstone_bytes`] that the markers of offline edits take.
     #[must_use]
-    pub fn trace_bytes(&self) -> usize {
-        self.fields.totals().trace_bytes
+    pub fn edit_marker_bytes(&self) -> usize {
+        self.fields.totals().edit_marker_bytes
     }
 
     /// Returns false if this map or counter has nothing to clean up, at any time.
@@ -346,7 +346,7 @@ impl Entity {
 
     /// Returns true if a clearing has deleted the cell that the write `dot` made in the field `key`.
     fn is_cleared(&self, key: &FieldKey, dot: Dot) -> bool {
-        self.clearings().any(|dots| dots.covers(dot)) && !key.is_trace()
+        self.clearings().any(|dots| dots.covers(dot)) && !key.is_edit_marker()
     }
 
     /// Returns the dots that each clearing covers.

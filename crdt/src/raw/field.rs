@@ -9,8 +9,9 @@ use crate::{
     raw::{CausalContext, Cell, Dot, Malformed, ReplicaId, Value},
 };
 
-/// The start of the name of a *trace*: an attribute which records that an offline edit was applied.
-pub const TRACE_PREFIX: &str = "edit/";
+/// The start of the name of an *edit marker*: an attribute which records that an offline edit was
+/// applied.
+pub const EDIT_MARKER_PREFIX: &str = "edit/";
 
 /// The start of the name of an attribute with one of the concurrent values of another attribute.
 /// Stored alone, that value can be cancelled without the other values of its replica.
@@ -86,9 +87,9 @@ impl FieldKey {
 
     /// Returns true for the key of a marker which says that an offline edit was applied.
     #[must_use]
-    pub fn is_trace(&self) -> bool {
+    pub fn is_edit_marker(&self) -> bool {
         self.attribute()
-            .is_some_and(|name| name.starts_with(TRACE_PREFIX))
+            .is_some_and(|name| name.starts_with(EDIT_MARKER_PREFIX))
     }
 
     /// The one replica that may write this field, if it is a single-writer slot.

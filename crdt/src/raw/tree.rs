@@ -36,11 +36,11 @@ impl<K: Clone + Ord, V: Clone, S> Tree<K, V, S> {
         if entries.len() <= MAX_FLAT_ENTRIES {
             return Self::node(entries, Vec::new());
         }
-        let mut level: Vec<_> = groups(entries)
+        let mut level: Vec<_> = chunks(entries)
             .map(|entries| Self::node(entries, Vec::new()))
             .collect();
         while level.len() > MAX_WIDTH {
-            level = groups(level)
+            level = chunks(level)
                 .map(|children| Self::node(Vec::new(), children))
                 .collect();
         }
@@ -192,7 +192,7 @@ fn split<T>(items: &mut Vec<T>) -> Vec<T> {
     upper
 }
 
-fn groups<T>(items: Vec<T>) -> impl Iterator<Item = Vec<T>> {
+fn chunks<T>(items: Vec<T>) -> impl Iterator<Item = Vec<T>> {
     let count = items.len().div_ceil(MAX_WIDTH);
     let mut items = items.into_iter();
     (0..count).map(move |_| items.by_ref().take(MAX_WIDTH).collect())

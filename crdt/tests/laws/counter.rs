@@ -180,7 +180,7 @@ fn a_sum_that_would_leave_its_range_is_refused_and_one_that_merged_beyond_it_is_
 }
 
 #[test]
-fn the_trace_of_repeated_requests_does_not_grow_and_ends_with_the_counts() {
+fn the_state_of_repeated_requests_does_not_grow_and_ends_with_the_counts() {
     let [mut here, mut there] = [1, 2].map(Node::new);
     for round in 1..=50 {
         let requests: Vec<_> = (0..20).map(|_| vec![here.add(1), there.add(1)]).collect();

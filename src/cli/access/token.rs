@@ -11,7 +11,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use grapevine_client::{AccessRight, Client, ClientError, NewToken, TokenDraft, TokenInfo};
 use grapevine_model as model;
 use grapevine_model::{Bearer, Grant, GrantId, Right};
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_service::{
     access::{GrantError, Grants, random_first_token},
     grant_draft,
@@ -420,7 +420,7 @@ async fn create_offline(
     }
     let created = async {
         local_node::create_as_owner(data)?;
-        let options = StoreOptions::new(data.to_owned(), schema(BUILT_FEATURES));
+        let options = StoreOptions::new(data.to_owned(), store_hooks(BUILT_FEATURES));
         let opened = spawn_blocking(move || Store::open(options, Arc::new(SystemClock))).await;
         let store = opened
             .unwrap_or(Err(StoreError::Closed))

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use clap::Args;
 use grapevine_cluster::{found_cluster, make_copy};
 use grapevine_model::{ClusterMark, PartitionId, rfc3339};
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_platform::give_to_owner;
 use grapevine_secret::Secrets;
 use grapevine_store::{
@@ -126,13 +126,13 @@ impl Restore {
                 Ok(())
             };
             let clock = Arc::new(SystemClock);
-            let schema = schema(BUILT_FEATURES);
+            let hooks = store_hooks(BUILT_FEATURES);
             let input = file.open()?.into_inner();
             let failure = format!("cannot restore {}", file.name);
             // The owner of `data` could not delete root's temporary copy of a pipe.
             drop(file);
             let restored = fill_directory(&data, || {
-                restore(&input, &keys, &data, clock, schema, finish).context(failure)
+                restore(&input, &keys, &data, clock, hooks, finish).context(failure)
             })?;
             anyhow::Ok((restored, new_cluster))
         };

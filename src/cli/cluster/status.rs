@@ -26,12 +26,12 @@ pub(super) fn status_text(status: &ClusterStatus, all: bool) -> String {
         summary(&status.members)
     );
     let mut lines = Vec::new();
-    for mut group in warnings(status) {
-        if !all && group.len() > MAX_WARNINGS {
-            let hidden = group.split_off(MAX_WARNINGS - 1).len();
-            group.push(format!("  and {hidden} more; --all shows them"));
+    for mut same_kind in warnings(status) {
+        if !all && same_kind.len() > MAX_WARNINGS {
+            let hidden = same_kind.split_off(MAX_WARNINGS - 1).len();
+            same_kind.push(format!("  and {hidden} more; --all shows them"));
         }
-        lines.extend(group.iter().map(|line| printable(line)));
+        lines.extend(same_kind.iter().map(|line| printable(line)));
     }
     let mut sections = vec![title, lines.join("\n")];
     sections.push(overview(&status.members, all));

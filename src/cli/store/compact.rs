@@ -1,7 +1,7 @@
 //! `grapevine compact`: shrinks the files of a closed store.
 
 use clap::Args;
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
@@ -23,7 +23,7 @@ impl Compact {
     /// Compacts both files and prints their total size before and after.
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let data = self.store.access()?;
-        let size = store::compact(data, schema(BUILT_FEATURES)).map_err(cannot_open)?;
+        let size = store::compact(data, store_hooks(BUILT_FEATURES)).map_err(cannot_open)?;
         println!("{} bytes before, {} bytes after", size.before, size.after);
         Ok(())
     }

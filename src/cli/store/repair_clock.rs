@@ -2,7 +2,7 @@
 
 use clap::Args;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_store as store;
 use grapevine_util::clock::{SystemClock, WallClock};
 
@@ -47,9 +47,9 @@ impl RepairClock {
             now_is_sane,
             "the clock of this machine is outside the valid range; set the clock first"
         );
-        let schema = schema(BUILT_FEATURES);
+        let hooks = store_hooks(BUILT_FEATURES);
         let repair =
-            store::repair_clock(data, earliest, latest, now, schema).map_err(cannot_open)?;
+            store::repair_clock(data, earliest, latest, now, hooks).map_err(cannot_open)?;
         println!(
             "{} repaired; the stored clock was {} ms and is now {} ms",
             counted(repair.entities, "entity", "entities"),

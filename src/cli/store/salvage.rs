@@ -1,7 +1,7 @@
 //! `grapevine salvage`: makes a damaged store usable when no peer has a copy.
 
 use clap::Args;
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_store::{Finding, salvage};
 
 use super::closed::{ClosedStore, cannot_open};
@@ -28,7 +28,7 @@ impl Salvage {
             losses += 1;
             println!("{}", printable(&loss.to_string()));
         };
-        salvage(data, &mut print, schema(BUILT_FEATURES)).map_err(cannot_open)?;
+        salvage(data, &mut print, store_hooks(BUILT_FEATURES)).map_err(cannot_open)?;
         println!("salvaged with {}", counted(losses, "loss", "losses"));
         Ok(())
     }

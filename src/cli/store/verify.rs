@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use grapevine_model::PARTITIONS;
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_store as store;
 
 use super::closed::{ClosedStore, cannot_open};
@@ -44,7 +44,7 @@ impl Verify {
                     eprint!("\rpartition {} of {PARTITIONS}", partition.index() + 1);
                 }
             },
-            schema(BUILT_FEATURES),
+            store_hooks(BUILT_FEATURES),
         );
         if on_terminal {
             eprintln!();

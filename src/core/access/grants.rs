@@ -459,7 +459,7 @@ mod tests {
     #[tokio::test]
     async fn expired_tokens_are_deleted_at_the_limit_and_valid_ones_stay() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
         for expires_ms in [None, Some(10), Some(20)] {
             let draft = GrantDraft {
@@ -490,7 +490,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_in_progress_changes_no_token_after_all_were_revoked() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("the store opens");
         let grants = Grants::new(store.clone());
         let (stolen, _) = grants.create_first(0).await.expect("the first token");

@@ -409,7 +409,7 @@ mod tests {
     const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
     fn opened(directory: &TempDir) -> Store {
-        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
         Store::open(options, Arc::new(SystemClock)).expect("the store opens")
     }
 

@@ -11,7 +11,7 @@ use grapevine_api::{Change, EditBody, WriteBody};
 use grapevine_crdt::raw::{
     Dot, Entity, FieldCell, LwwMapView, OrMapView, SINGLE_VALUE_PREFIX, Timestamp, VersionVector,
 };
-use grapevine_model::{Collection, EntityId, IdempotencyKey, offline_edit::MAX_TRACE_BYTES};
+use grapevine_model::{Collection, EntityId, IdempotencyKey, offline_edit::MAX_EDIT_MARKER_BYTES};
 use grapevine_store::{Edit, Snapshot};
 use uuid::Uuid;
 
@@ -141,7 +141,7 @@ pub const fn core_collection(collection: Collection) -> Option<&'static dyn Coll
 
 /// Like [`CollectionType::has_data`], for key-values, maps and counters.
 pub(crate) fn has_or_map_data(entity: &Entity) -> bool {
-    OrMapView::new(entity).has_data() || entity.trace_bytes() > MAX_TRACE_BYTES
+    OrMapView::new(entity).has_data() || entity.edit_marker_bytes() > MAX_EDIT_MARKER_BYTES
 }
 
 /// Like [`CollectionType::purge`], for maps and counters.

@@ -192,9 +192,10 @@ pub enum ServiceError {
     /// The node had an internal error. Its log has the details.
     #[error("the node had an internal error: {0}")]
     Internal(String),
-    /// A group of offline edits is not stored. Each of its edits gets this outcome.
+    /// A transaction of offline edits is not stored. Each of its edits gets this outcome.
     #[error("an edit of the group was refused")]
-    GroupRefused(Box<EditOutcome>),
+    #[serde(rename = "GroupRefused")]
+    EditTransactionRefused(Box<EditOutcome>),
 }
 
 impl From<LimitExceeded> for ServiceError {

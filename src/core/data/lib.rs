@@ -66,9 +66,9 @@ pub use metadata::{Metadata, dumped_fence, invalid_metadata};
 pub use offline::{
     command::{EditSource, OfflineCommand, PreparedEdit},
     edit_ids::with_user_ids,
-    group::{MAX_LATER_BYTES, ParsedEdit, refuse_invalid_groups, unit_ranges},
     parse::{EntityOperation, count_edit_targets, read_parts},
     signer::VersionSigner,
+    transaction::{MAX_LATER_BYTES, ParsedEdit, refuse_invalid_transactions, unit_ranges},
 };
 pub use quota::{check::RequestQuotas, limits::QuotaLimits};
 pub use read::{
@@ -90,7 +90,7 @@ pub use schemas::{
     cache::{RecordSchemas, SchemaCache},
     compiled::CompiledSchema,
     errors::MAX_REPORTED_ERRORS,
-    judge::{GroupEdit, RecordJudge},
+    judge::{RecordJudge, TransactionEdit},
 };
 pub use write::{
     coalescing::hot_keys::HotKeys,

@@ -55,12 +55,12 @@ const PROBLEM: &str = "#/components/schemas/Problem";
 )]
 struct Introduction;
 
-/// A group of operations in the description.
+/// A category of operations in the description.
 #[derive(Clone, Copy, Debug)]
 pub struct OperationTag {
     /// The `tag` of `#[utoipa::path]`. The text before a colon is its section in `/docs`.
     pub name: &'static str,
-    /// One line about the group.
+    /// One line about the category.
     pub description: &'static str,
     /// The tag of the core before which it is listed.
     pub before: &'static str,

@@ -278,7 +278,9 @@ impl From<ServiceError> for Problem {
                 let problem = Self::new(ProblemKind::NotReached, detail).about("at-least");
                 problem.with("value", value)
             }
-            ServiceError::Internal(_) | ServiceError::GroupRefused(_) => Self::internal(&detail),
+            ServiceError::Internal(_) | ServiceError::EditTransactionRefused(_) => {
+                Self::internal(&detail)
+            }
             _ => Self::internal(&detail),
         };
         Self {

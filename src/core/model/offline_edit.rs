@@ -1,16 +1,16 @@
 //! Offline edits: decides how a node applies them to the data that it holds.
 //!
 //! The client gives every edit an id. A created contact gets a key that follows from this id, and a
-//! count gets an idempotency key from it. Every other edit leaves a `trace`, by which nodes
-//! recognize it when it comes again. If it comes to a node that lacks the trace, it is applied a
+//! count gets an idempotency key from it. Every other edit leaves an `edit_marker`, by which nodes
+//! recognize it when it comes again. If it comes to a node that lacks the marker, it is applied a
 //! second time: see `duplicates`.
 //!
 //! The mark of the edit is also in the times of the cells that it writes. So a node recognizes the
 //! edit in a cell that another node wrote for it.
 
 mod duplicates;
+mod edit_marker;
 mod retries;
-mod trace;
 
 use core::fmt;
 use std::{
@@ -30,8 +30,8 @@ use uuid::Uuid;
 use super::{CountKey, DELETION_PREFIX, EntityId, EntityVersion, Frontier, map::MapConflicts};
 pub(crate) use duplicates::Duplicates;
 pub use duplicates::{cancel_duplicates, has_stale_duplicates, without_duplicates};
-pub use retries::{MAX_TRACE_BYTES, traced};
-pub use trace::{has_trace, writes_of};
+pub use edit_marker::{has_edit_marker, writes_of};
+pub use retries::{MAX_EDIT_MARKER_BYTES, apply_once};
 
 /// The longest time that a request is assumed to be on its way. If `not_after` is still earlier,
 /// the client was wrong about the clocks of the nodes.
@@ -213,7 +213,7 @@ impl OfflineEdit {
         Timestamp::from_unix_ms(at_ms.min(now_ms))
     }
 
-    /// Returns the idempotency key and the amount of a count. A count leaves no trace in its
+    /// Returns the idempotency key and the amount of a count. A count leaves no marker in its
     /// counter, so the caller of [`Self::apply`] must recognize a repeated one.
     #[must_use]
     pub fn count(&self) -> Option<(CountKey, i128)> {

@@ -169,7 +169,7 @@ impl Forwarding<'_> {
     async fn round(&mut self) {
         let partitions = self.pending.iter().map(|part| part.write.id.partition());
         let (routes, _) = self.attempts.plan(partitions.collect()).await;
-        let mut groups: BTreeMap<Uuid, Vec<Part>> = BTreeMap::new();
+        let mut by_store: BTreeMap<Uuid, Vec<Part>> = BTreeMap::new();
         for mut part in mem::take(&mut self.pending) {
             let partition = part.write.id.partition();
             if self.reply_bytes >= MAX_GATHERED_BYTES {
@@ -181,7 +181,7 @@ impl Forwarding<'_> {
                 .iter()
                 .find(|(_, partitions)| partitions.contains(partition))
             {
-                groups.entry(*store).or_default().push(part);
+                by_store.entry(*store).or_default().push(part);
             } else {
                 let error = part.refusal.take();
                 let error = error.unwrap_or_else(|| self.forwarder.router.no_replica(partition));
@@ -189,7 +189,7 @@ impl Forwarding<'_> {
             }
         }
         let this = &*self;
-        let calls = groups.into_iter().map(|(store, parts)| async move {
+        let calls = by_store.into_iter().map(|(store, parts)| async move {
             let started = Instant::now();
             let response = this.call(store, &parts).await;
             (store, parts, response, started.elapsed())

@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{FieldCell, ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, Condition, EntityId, Op, Schema};
+use grapevine_model::{CommitRecord, Condition, EntityId, Op, StoreHooks};
 use grapevine_platform::{allocated_bytes, disk_space};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
@@ -70,7 +70,7 @@ pub struct Store {
 #[derive(Debug)]
 struct Inner {
     identity: Identity,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     history: HistoryLimits,
     directory: PathBuf,
     queue: mpsc::Sender<Job>,
@@ -95,10 +95,10 @@ impl Store {
         Self::open_on(options, clock, Box::<FileSystem>::default())
     }
 
-    /// Returns the schema with which the store was opened.
+    /// Returns the hooks with which the store was opened.
     #[must_use]
-    pub fn schema(&self) -> &'static Schema {
-        self.inner.schema
+    pub fn hooks(&self) -> &'static StoreHooks {
+        self.inner.hooks
     }
 
     /// Returns the limits of the history of entities.
@@ -113,7 +113,7 @@ impl Store {
         disk: Box<dyn Disk>,
     ) -> Result<Self, StoreError> {
         let limits = options.batch();
-        let schema = options.schema;
+        let hooks = options.hooks;
         let history = options.history;
         let queue_wait = Duration::from_millis(options.queue_wait_ms);
         let directory = options.directory.clone();
@@ -165,7 +165,7 @@ impl Store {
         Ok(Self {
             inner: Arc::new(Inner {
                 identity,
-                schema,
+                hooks,
                 history,
                 directory,
                 queue,

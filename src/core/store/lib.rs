@@ -1,10 +1,11 @@
 //! The store holds the data of a node. A crash loses no acknowledged write.
 //!
-//! The *kernel* (`kernel`, `layout`, `reading`, `maintenance::check`, `maintenance::clock_watch`)
-//! is pure. It computes what a write changes in rows, log, vectors and digests, over anything that
-//! implements [`Rows`]. The shell around it stores the rows in redb (`files`), commits batches of
-//! writes (`writing`) and publishes snapshots (`writing::publication`, the only place that does).
-//! The simulation runs the same kernel over rows in memory.
+//! The *kernel* (`kernel`, `row_format`, `reading`, `maintenance::check`,
+//! `maintenance::clock_watch`) is pure. It computes what a write changes in rows, log, vectors and
+//! digests, over anything that implements [`Rows`]. The shell around it stores the rows in redb
+//! (`files`), commits batches of writes (`writing`) and publishes snapshots
+//! (`writing::publication`, the only place that does). The simulation runs the same kernel over
+//! rows in memory.
 //!
 //! Invariants: rows and version vector change together. The record of a commit in the write-ahead
 //! log determines everything that the commit changes. The index `log` has a row for exactly the
@@ -23,12 +24,12 @@ mod files;
 mod handle;
 mod kernel;
 mod large_entity;
-mod layout;
 mod maintenance;
 mod options;
 mod prefetch;
 mod reading;
 mod replica_id;
+mod row_format;
 mod row_value;
 mod rows;
 mod runtime;
@@ -49,7 +50,6 @@ pub use grapevine_model::{Outcome, PartitionState, root_term, vector_term};
 pub use handle::{Store, WriteMode};
 pub(crate) use kernel::MAX_MERGED_BYTES;
 pub use kernel::{Changes, Edit, GcStats, HistoryLimits, WalEntry, WriteBatch, has_key};
-pub use layout::StoredEntity;
 pub use maintenance::check::Finding;
 pub(crate) use maintenance::check::{check_partition, check_search};
 pub use maintenance::clock_watch::{CLOCK_LEAP_MS, ClockWatch};
@@ -75,6 +75,7 @@ pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use reading::required_writes::{CompactWrites, RequiredWrites};
 pub use replica_id::has_store_mark;
+pub use row_format::StoredEntity;
 pub use row_value::RowValue;
 pub use rows::{
     MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity, require_intact,

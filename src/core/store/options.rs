@@ -3,16 +3,16 @@
 use std::{path::PathBuf, time::Duration};
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{LeafId, Schema};
+use grapevine_model::{LeafId, StoreHooks};
 use uuid::Uuid;
 
-/// The options of a store. All of them have a default, except the directory and the schema.
+/// The options of a store. All of them have a default, except the directory and the hooks.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
     /// The data directory. It is created if it does not exist.
     pub directory: PathBuf,
     /// The hooks of the collections.
-    pub schema: &'static Schema,
+    pub hooks: &'static StoreHooks,
     /// The cache of `data.redb` in bytes. Default 64 MiB.
     pub cache_bytes: usize,
     /// The number of rows that one transaction writes to `data.redb`. The memtable holds about
@@ -47,10 +47,10 @@ pub struct StoreOptions {
 impl StoreOptions {
     /// Returns the default options for a store in `directory`.
     #[must_use]
-    pub fn new(directory: impl Into<PathBuf>, schema: &'static Schema) -> Self {
+    pub fn new(directory: impl Into<PathBuf>, hooks: &'static StoreHooks) -> Self {
         Self {
             directory: directory.into(),
-            schema,
+            hooks,
             cache_bytes: 64 * 1024 * 1024,
             batch_rows: 192_000,
             batch_bytes: 64 * 1024 * 1024,

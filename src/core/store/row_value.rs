@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{StoreError, StoredEntity, large_entity::LargeEntity, layout};
+use crate::{StoreError, StoredEntity, large_entity::LargeEntity, row_format};
 
 /// The value of a row that is not in `data.redb` yet.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl RowValue {
 
     pub(crate) fn to_entity(&self) -> Result<StoredEntity, StoreError> {
         match self {
-            Self::Bytes(bytes) => layout::decode_entity(bytes),
+            Self::Bytes(bytes) => row_format::decode_entity(bytes),
             Self::Large(large) => Ok(large.stored.clone()),
         }
     }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet};
 
-use super::{PrefetchedEntity, RowRange, RowValue, StoreError, StoredEntity, Table, layout};
+use super::{PrefetchedEntity, RowRange, RowValue, StoreError, StoredEntity, Table, row_format};
 
 /// A change of a row: the new value, or `None` to delete the row.
 pub type RowChange = ((Table, Vec<u8>), Option<RowValue>);
@@ -101,7 +101,7 @@ pub trait Rows {
     /// Returns the entity in a row of [`Table::Entities`].
     fn stored_entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
         let row = self.get(Table::Entities, key)?;
-        row.map(|row| layout::decode_entity(&row)).transpose()
+        row.map(|row| row_format::decode_entity(&row)).transpose()
     }
 
     /// Returns the value of one row.
@@ -157,15 +157,15 @@ pub fn require_intact(
 /// Like [`require_intact`], for a read of the row of one entity, or of the size of one family.
 pub fn require_intact_row(rows: &dyn Rows, key: &[u8]) -> Result<(), StoreError> {
     require_intact(rows, |id| {
-        layout::entity_key(id.partition(), id) == key
-            || layout::size_key(id.partition(), id).is_some_and(|family| family == key)
+        row_format::entity_key(id.partition(), id) == key
+            || row_format::size_key(id.partition(), id).is_some_and(|family| family == key)
     })
 }
 
 /// Like [`require_intact`], for a range of entity keys.
 pub fn require_intact_range(rows: &dyn Rows, range: RowRange<'_>) -> Result<(), StoreError> {
     require_intact(rows, |id| {
-        range.contains(&layout::entity_key(id.partition(), id))
+        range.contains(&row_format::entity_key(id.partition(), id))
     })
 }
 
@@ -174,7 +174,7 @@ pub fn read_entity(rows: &dyn Rows, id: &EntityId) -> Result<Option<Entity>, Sto
     let partition = id.partition();
     require(rows, partition)?;
     require_intact(rows, |damaged| damaged == id)?;
-    let stored = rows.stored_entity(&layout::entity_key(partition, id))?;
+    let stored = rows.stored_entity(&row_format::entity_key(partition, id))?;
     Ok(stored.map(|stored| stored.entity))
 }
 

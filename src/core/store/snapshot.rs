@@ -13,14 +13,17 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, VersionVector};
-use grapevine_model::{Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet, Schema};
+use grapevine_model::{
+    Collection, Cursor, DeltaPage, EntityId, PartitionId, PartitionSet, StoreHooks,
+};
 
 use super::{
     DeltaBudget, Listing, PrefetchedEntity, RowRange, RowValue, Rows, State, StoreError,
     StoredEntity, Table, Visit,
     files::memtable::{Lookup, Memtable, ScannedRow},
-    layout, list_entities, read_delta, read_entity,
+    list_entities, read_delta, read_entity,
     reading::{history::history_keys, listing::list_indexed},
+    row_format,
     rows::{Order, require},
 };
 use crate::files::data::{Mark, long_values::MAX_SHORT_BYTES, view::DataView};
@@ -276,18 +279,18 @@ impl Snapshot {
     /// Reads the entity of a write ahead. Returns `None` unless it has a short row. After an error,
     /// the writer reads the row itself and reports the error.
     #[must_use]
-    pub fn prefetch_entity(&self, id: &EntityId, schema: &Schema) -> Option<PrefetchedEntity> {
+    pub fn prefetch_entity(&self, id: &EntityId, hooks: &StoreHooks) -> Option<PrefetchedEntity> {
         self.check_access().ok()?;
         let partition = id.partition();
-        let key = layout::entity_key(partition, id);
+        let key = row_format::entity_key(partition, id);
         let stored = match self.lookup(Table::Entities, &key) {
             Lookup::Absent => self.data.short_entity(&key).ok()??,
             Lookup::Row(RowValue::Bytes(row)) if row.len() <= MAX_SHORT_BYTES => {
-                layout::decode_entity(&row).ok()?
+                row_format::decode_entity(&row).ok()?
             }
             Lookup::Row(_) | Lookup::Deleted => return None,
         };
-        let has_history = schema.hooks(id.collection()).history.is_some();
+        let has_history = hooks.for_collection(id.collection()).history.is_some();
         let history = has_history.then(|| history_keys(self, partition, id));
         let view = Arc::downgrade(&self.data);
         Some(PrefetchedEntity {
@@ -308,7 +311,7 @@ impl Snapshot {
 
     /// Returns true for the row of a damaged entity, if this snapshot leaves them out.
     fn skips(&self, table: Table, key: &[u8]) -> bool {
-        let has_key = |id: &EntityId| layout::entity_key(id.partition(), id) == key;
+        let has_key = |id: &EntityId| row_format::entity_key(id.partition(), id) == key;
         self.access == Access::SkipDamaged
             && table == Table::Entities
             && self.state.damaged().iter().any(has_key)

@@ -23,7 +23,7 @@ pub enum Table {
     /// The search index: for each entity the rows that [`index_rows`] returns. The indexes of
     /// fields and their catalog are here too.
     ///
-    /// [`index_rows`]: grapevine_model::Schema::index_rows
+    /// [`index_rows`]: grapevine_model::StoreHooks::index_rows
     Search = 5,
     /// (partition, collection, key, 0, number) -> what a change of the entity replaced.
     History = 6,
@@ -72,7 +72,7 @@ impl Table {
         self.range(&[], &[])
     }
 
-    /// Returns the name of the table in `data.redb`. It includes the version of the layout.
+    /// Returns the name of the table in `data.redb`. It includes the version of the row format.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

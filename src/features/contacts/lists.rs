@@ -149,8 +149,8 @@ impl Contacts {
         reader
             .page(limit, move |reader| {
                 let mut page = PageBuilder::new(limit);
-                let next = list_duplicates(&reader.view, Option::clone(&after), &mut |group| {
-                    page.take(&group.value, || page_item(&group))
+                let next = list_duplicates(&reader.view, Option::clone(&after), &mut |set| {
+                    page.take(&set.value, || page_item(&set))
                 })?;
                 let items = page.finish()?.items;
                 let next = encode_cursor(next)?;

@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use grapevine_cluster::driver::Driver;
 use grapevine_config::NodeConfig;
-use grapevine_model::{FeatureName, FeatureSet, Schema};
+use grapevine_model::{FeatureName, FeatureSet, StoreHooks};
 use grapevine_service::{Endpoint, Service, ServiceOptions};
 use grapevine_store::Store;
 use grapevine_util::clock::WallClock;
 
 use crate::{NodeError, context::NodeContext};
 
-/// Returns the schema of a store on a node with `features`.
+/// Returns the hooks of a store on a node with `features`.
 #[must_use]
-pub fn schema(features: FeatureSet) -> &'static Schema {
+pub fn store_hooks(features: FeatureSet) -> &'static StoreHooks {
     #[cfg(feature = "contacts")]
     if features.contains(FeatureName::Contacts) {
-        return grapevine_contacts::SCHEMA;
+        return grapevine_contacts::STORE_HOOKS;
     }
-    Schema::CORE
+    StoreHooks::CORE
 }
 
 /// The parts of the features that exist before the service.

@@ -43,7 +43,7 @@ pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),
         },
-        ..StoreOptions::new(config.data.clone(), features::schema(config.features))
+        ..StoreOptions::new(config.data.clone(), features::store_hooks(config.features))
     }
 }
 

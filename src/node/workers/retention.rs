@@ -364,7 +364,7 @@ mod tests {
     #[tokio::test]
     async fn topics_are_kept_within_their_limits() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let now = SystemClock.unix_ms();
         let [by_count, by_age] =

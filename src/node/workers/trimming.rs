@@ -178,7 +178,9 @@ impl TrimWorker {
 #[cfg(all(test, feature = "contacts"))]
 mod tests {
     use grapevine_crdt::raw::{CausalContext, FieldCell, LwwMapView, ReplicaId};
-    use grapevine_model::{Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, Schema};
+    use grapevine_model::{
+        Claim, EntityCells, FeatureSet, MAX_CONFLICTS_PER_FIELD, Op, StoreHooks,
+    };
     use grapevine_store::StoreOptions;
     use grapevine_store::WriteMode;
     use grapevine_util::clock::SystemClock;
@@ -231,7 +233,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_chosen_member_trims_the_conflicts_and_an_idle_one_does_not_read_them() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), Schema::CORE);
+        let options = StoreOptions::new(directory.path(), StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let id = torn(&store, "ada").await;
         let count = || {

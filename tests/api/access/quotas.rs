@@ -258,7 +258,7 @@ async fn refused_edits_can_be_sent_again(site: Site) {
 }
 
 #[tokio::test]
-async fn an_offline_edit_over_the_quota_leaves_no_trace_and_is_not_overtaken() {
+async fn an_offline_edit_over_the_quota_leaves_no_marker_and_is_not_overtaken() {
     refused_edits_can_be_sent_again(Site::start().await).await;
 }
 

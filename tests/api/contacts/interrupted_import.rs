@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use grapevine_contacts::{Contacts, Import, ImportFormat, ImportOptions, SCHEMA, SortLocale};
+use grapevine_contacts::{Contacts, Import, ImportFormat, ImportOptions, STORE_HOOKS, SortLocale};
 use grapevine_secret::Keyring;
 use grapevine_service::{RequestSource, Service, ServiceOptions, Session};
 use grapevine_store::{Store, StoreOptions};
@@ -26,7 +26,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let options = StoreOptions::new(directory.path(), SCHEMA);
+        let options = StoreOptions::new(directory.path(), STORE_HOOKS);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let cluster = Arc::new(FakeCluster::default());
         let options = ServiceOptions {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_service::{
     Checkpoints, RequestSource, Service, ServiceOptions, Session, TombstoneRetention,
 };
@@ -13,10 +13,13 @@ use serde_json::json;
 use crate::support::nodes::FakeCluster;
 
 #[tokio::test]
-async fn an_edit_whose_trace_may_be_forgotten_is_too_old() {
+async fn an_edit_whose_marker_may_be_forgotten_is_too_old() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let clock = Arc::new(SystemClock);
-    let store = Store::open(StoreOptions::new(directory.path(), SCHEMA), clock.clone());
+    let store = Store::open(
+        StoreOptions::new(directory.path(), STORE_HOOKS),
+        clock.clone(),
+    );
     let store = store.expect("the directory is not in use");
     let no_space = TombstoneRetention {
         max_bytes: 0,

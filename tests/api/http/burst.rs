@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_model::{Collection, EntityId};
 use grapevine_store::{Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
@@ -83,7 +83,7 @@ async fn a_burst_on_a_slow_disk_is_refused_in_time_and_loses_no_acknowledged_wri
     drop(release);
     let acknowledged: Vec<String> = writers.join_all().await.into_iter().flatten().collect();
     assert_eq!(acknowledged.len(), QUEUE);
-    let options = StoreOptions::new(&server.data, SCHEMA);
+    let options = StoreOptions::new(&server.data, STORE_HOOKS);
     server.store().close().await;
     let again = Store::open(options, Arc::new(SystemClock)).expect("the store was closed");
     for key in acknowledged {

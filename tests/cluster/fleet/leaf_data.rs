@@ -4,7 +4,7 @@ use std::{convert::Infallible, fs, io::Cursor, sync::Arc};
 
 use grapevine_cluster::{Member, MemberList};
 use grapevine_config::NodeConfig;
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{Dot, FieldKey, ReplicaId, Seq, Value};
 use grapevine_model::{
     Claim, Collection, Cut, EntityCells, EntityId, LeafId, Op, PartitionSet, register_cell,
@@ -99,9 +99,14 @@ async fn after_a_restore_leaves_give_user_data_back_and_take_the_system_data_of_
     };
     let file = fs::File::open(file).expect("the backup exists");
     let restoring = move || {
-        restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, |_| {
-            Ok(())
-        })
+        restore(
+            &file,
+            &keys,
+            &data,
+            Arc::new(SystemClock),
+            STORE_HOOKS,
+            |_| Ok(()),
+        )
     };
     let result = spawn_blocking(restoring).await.expect("it does not panic");
     result.expect("the backup is restored");
@@ -291,7 +296,7 @@ async fn an_unfinished_transfer_of_a_thief_blocks_no_other_leaf_and_ends_with_th
 fn open(site: &TestCluster, name: &str) -> Store {
     let options = StoreOptions {
         leaf: (name == "shop").then(|| LeafId::new(name)),
-        ..StoreOptions::new(site.data(name), SCHEMA)
+        ..StoreOptions::new(site.data(name), STORE_HOOKS)
     };
     Store::open(options, Arc::new(SystemClock)).expect("the directory is new")
 }

@@ -4,7 +4,7 @@ use std::{fs, sync::Arc};
 
 use grapevine_cluster::make_copy;
 use grapevine_config::NodeConfig;
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_store::{
     Store,
     bundle::{FileKeys, restore},
@@ -69,7 +69,16 @@ async fn restored<T>(backup: &[u8], offset_s: i64, test: impl AsyncFnOnce(&TestN
     };
     let restore_clock = clock.clone();
     let file = fs::File::open(file).expect("the backup exists");
-    let restoring = move || restore(&file, &keys, &data, restore_clock, SCHEMA, forget_members);
+    let restoring = move || {
+        restore(
+            &file,
+            &keys,
+            &data,
+            restore_clock,
+            STORE_HOOKS,
+            forget_members,
+        )
+    };
     let result = spawn_blocking(restoring).await.expect("it does not panic");
     result.expect("the backup is restored");
     let config = NodeConfig {

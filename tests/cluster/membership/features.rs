@@ -245,7 +245,7 @@ async fn nodes_without_leases_cannot_vote_and_block_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_gain_leases_do_not_found_a_second_group() {
+async fn members_that_gain_leases_do_not_found_a_second_ensemble() {
     let site = TestCluster::new();
     let ann = site.start("ann", &[]).await;
     let bob = TestNode::start(slim(site.config("bob", &[&ann]))).await;
@@ -262,7 +262,7 @@ async fn members_that_gain_leases_do_not_found_a_second_group() {
     let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;
     assert!(refused.to_string().contains("from ann."), "{refused}");
 
-    // Without the feature, ann cannot report her group.
+    // Without the feature, ann cannot report her ensemble.
     let ann = TestNode::start(slim(site.config("ann", &[&bob]))).await;
     all_equal(&[&ann, &bob, &cy]).await;
     let refused = expect(send(set_voters(&bob, "bob")).await, 409).await;

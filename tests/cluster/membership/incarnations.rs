@@ -10,7 +10,7 @@ mod history;
 use std::{sync::Arc, time::Instant};
 
 use exchange::{Side, Traffic, exchange_until_equal};
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{FieldCell, LwwMapView, ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{Claim, Collection, EntityId, Frontier, Op, PartitionId, PartitionState};
 use grapevine_store::{Edit, MemoryRows, State, Store, StoreOptions, WriteBatch, WriteMode};
@@ -72,7 +72,7 @@ fn kernel(incarnations: u64) -> TestResult {
     let writer = incarnation(incarnations + 1);
     let started = Instant::now();
     for number in 0..WRITES {
-        let mut write_batch = WriteBatch::new(&rows, state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&rows, state.clone(), STORE_HOOKS);
         write_batch.write(&id(number), writer, UNIX_MS, |edit| {
             Ok::<_, core::convert::Infallible>(name(&edit))
         })??;
@@ -197,7 +197,7 @@ async fn store(incarnations: u64) -> TestResult {
     let directory = tempfile::tempdir()?;
     let open = || {
         Store::open(
-            StoreOptions::new(directory.path(), SCHEMA),
+            StoreOptions::new(directory.path(), STORE_HOOKS),
             Arc::new(SystemClock),
         )
     };
@@ -229,7 +229,7 @@ async fn store(incarnations: u64) -> TestResult {
     drop(reopened);
     let size = || std::fs::metadata(directory.path().join("data.redb"));
     let file = size()?.len();
-    grapevine_store::compact(directory.path(), SCHEMA)?;
+    grapevine_store::compact(directory.path(), STORE_HOOKS)?;
     println!("  data.redb: {file} bytes, {} compacted", size()?.len());
     let before = resident_mib();
     let started = Instant::now();

@@ -13,7 +13,7 @@ use grapevine_cluster::{
     Member, MemberList,
     driver::{Driver, DriverConfig, LocalPeer},
 };
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_model::FeatureSet;
 use grapevine_store::{Store, StoreOptions};
 use grapevine_util::clock::{AdjustableClock, SystemClock};
@@ -28,7 +28,7 @@ fn number(name: &str, default: u64) -> u64 {
 }
 
 async fn open(site: &TestCluster, name: &str) -> Store {
-    let options = StoreOptions::new(site.data(name), SCHEMA);
+    let options = StoreOptions::new(site.data(name), STORE_HOOKS);
     let store =
         Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory");
     let member = Member {

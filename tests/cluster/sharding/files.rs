@@ -4,7 +4,7 @@ use std::{fs, sync::Arc};
 
 use grapevine_client::{Client, ClientOptions, RebalanceBody};
 use grapevine_config::NodeConfig;
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_model::{PartitionId, PartitionSet};
 use grapevine_store::bundle::{FileKeys, restore, verify};
 use grapevine_util::clock::SystemClock;
@@ -102,9 +102,14 @@ async fn a_cluster_is_restored_from_one_backup_of_each_shard() {
         };
         let file = fs::File::open(file).expect("the backup exists");
         let restoring = move || {
-            restore(&file, &keys, &data, Arc::new(SystemClock), SCHEMA, |_| {
-                Ok(())
-            })
+            restore(
+                &file,
+                &keys,
+                &data,
+                Arc::new(SystemClock),
+                STORE_HOOKS,
+                |_| Ok(()),
+            )
         };
         let restored = spawn_blocking(restoring).await.expect("it does not panic");
         restored.expect("the backup is restored");

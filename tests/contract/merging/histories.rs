@@ -380,10 +380,10 @@ fn a_pushed_put_waits_for_the_delete_that_its_node_had_observed() {
         Step::Pull(1, 0),
         run(1, Put("", NEVER)),
     ]);
-    let (mut group, _) = cluster.nodes.remove(1).batch.finish(0);
+    let (mut commit, _) = cluster.nodes.remove(1).batch.finish(0);
     let outcome = cluster.nodes[1]
         .batch
-        .apply(group.ops.pop().expect("the put"), group.clock);
+        .apply(commit.ops.pop().expect("the put"), commit.clock);
     assert_eq!(outcome.ok(), Some(grapevine_model::Outcome::Gap));
 }
 

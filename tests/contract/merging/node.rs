@@ -9,7 +9,7 @@ use std::{
 };
 
 use grapevine_contacts::{
-    ContactCommand, ContactDraft, SCHEMA, conflicts::conflicts, read_contact,
+    ContactCommand, ContactDraft, STORE_HOOKS, conflicts::conflicts, read_contact,
 };
 use grapevine_crdt::raw::{Entity, OrMapView, PnCounterView, Rank, ReplicaId, VersionVector};
 use grapevine_model::{
@@ -41,7 +41,7 @@ const ONE_PAGE: DeltaBudget = DeltaBudget {
 static EMPTY: LazyLock<Arc<Snapshot>> = LazyLock::new(|| {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let store = Store::open(
-        StoreOptions::new(directory.path(), SCHEMA),
+        StoreOptions::new(directory.path(), STORE_HOOKS),
         Arc::new(SystemClock),
     );
     Box::leak(Box::new(store.expect("a new store opens"))).snapshot()
@@ -73,7 +73,7 @@ fn set_key() -> SetKey {
 
 impl Node {
     pub(super) fn new(data_type: DataType, replica: u8) -> Self {
-        let batch = WriteBatch::new(&**EMPTY, EMPTY.state().clone(), SCHEMA);
+        let batch = WriteBatch::new(&**EMPTY, EMPTY.state().clone(), STORE_HOOKS);
         Self {
             data_type,
             batch,

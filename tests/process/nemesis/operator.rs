@@ -56,20 +56,20 @@ pub(crate) async fn run(
 }
 
 /// Names voters as the guide says, after the last fault. Returns a mistake unless all nodes then
-/// follow one group that works.
+/// follow one ensemble that works.
 pub(crate) async fn recover(nodes: &[NodeClient]) -> Option<String> {
     let mut errors = Vec::new();
     for anew in [false, true] {
         let body = json!({"voters": super::VOTERS, "anew": anew});
         match nodes[0].json(Method::PUT, VOTERS, Some(body)).await {
-            Ok(set) => return other_groups(nodes, &set).await,
+            Ok(set) => return other_ensembles(nodes, &set).await,
             Err(error) => errors.push(error),
         }
     }
     Some(format!("the voters cannot be set in the end: {errors:?}"))
 }
 
-async fn other_groups(nodes: &[NodeClient], set: &Value) -> Option<String> {
+async fn other_ensembles(nodes: &[NodeClient], set: &Value) -> Option<String> {
     for node in nodes {
         let voters = node.get(VOTERS).await.expect("a healthy cluster responds");
         if voters["group"] != set["group"] || voters["working"] != true {

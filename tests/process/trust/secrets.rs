@@ -279,7 +279,7 @@ async fn the_word_none_opens_neither_a_running_node_nor_one_with_tokens() {
 
 /// Every form in which a program might print the secret: its text, and its bytes in several
 /// formats.
-fn traces(secret: &str) -> Vec<String> {
+fn printed_forms(secret: &str) -> Vec<String> {
     let body = secret.strip_prefix("gvsecret1_").expect("a secret");
     let decoded = base64_bytes(body);
     let hex = decoded.iter().map(|byte| format!("{byte:02x}"));
@@ -369,8 +369,8 @@ async fn no_log_answer_or_error_contains_a_secret() {
     }
     output.push_str(&mistakes(directory, &secret));
     for secret in [&secret, &other, &mistaken] {
-        for trace in traces(secret) {
-            assert!(!output.contains(&trace), "the output contains {trace}");
+        for form in printed_forms(secret) {
+            assert!(!output.contains(&form), "the output contains {form}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, fs, sync::Arc};
 
 use grapevine_model::{Bearer, Grant, GrantDraft};
-use grapevine_node::{BUILT_FEATURES, schema};
+use grapevine_node::{BUILT_FEATURES, store_hooks};
 use grapevine_store::{Edit, Store, StoreOptions, WriteMode};
 use grapevine_util::clock::SystemClock;
 use serde_json::json;
@@ -40,7 +40,7 @@ fn run_commands(operator: &Operator, node: &NodeProcess) {
 pub(super) async fn forge_admin(operator: &Operator, node: &str, token: &str) {
     let bearer = Bearer::parse(token.trim()).expect("a token");
     let grant = Grant::new(&bearer, GrantDraft::admin(""), 0).expect("a grant");
-    let options = StoreOptions::new(operator.path(node), schema(BUILT_FEATURES));
+    let options = StoreOptions::new(operator.path(node), store_hooks(BUILT_FEATURES));
     let store = Store::open(options, Arc::new(SystemClock)).expect("the node has stopped");
     let put = move |edit: Edit<'_>| Ok::<_, Infallible>((vec![grant.put(edit.dot, edit.time)], ()));
     store

@@ -316,7 +316,7 @@ fn claim_to_have_seen(cells: &mut [FieldCell]) {
     }
 }
 
-/// Sets one attribute and deletes all others. Like a real write, it leaves the traces of offline
+/// Sets one attribute and deletes all others. Like a real write, it leaves the markers of offline
 /// edits alone. Otherwise it would look like a duplicate of those edits.
 fn rewrite(edit: &Edit<'_>, name: &str, value: u32) -> Vec<FieldCell> {
     let map = LwwMapView::new(edit.entity);

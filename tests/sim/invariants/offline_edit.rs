@@ -62,15 +62,15 @@ fn least(decided: &DecidedEdit, field: &FieldKey) -> Rank {
 }
 
 /// Returns true if the client had read the write `dot`, or a copy of it. After a lost response, two
-/// nodes can write the same offline edit. The trace of the edit then has both dots.
+/// nodes can write the same offline edit. The marker of the edit then has both dots.
 fn was_read(decided: &DecidedEdit, dot: Dot) -> bool {
     let seen = &decided.incoming.read.seen;
     seen.covers(dot)
-        || decided.entity.fields().any(|(key, trace)| {
+        || decided.entity.fields().any(|(key, marker)| {
             key.attribute()
                 .is_some_and(|name| name.starts_with("edit/"))
-                && trace.cells().any(|cell| cell.dot == dot)
-                && trace.cells().any(|cell| seen.covers(cell.dot))
+                && marker.cells().any(|cell| cell.dot == dot)
+                && marker.cells().any(|cell| seen.covers(cell.dot))
         })
 }
 
@@ -100,9 +100,9 @@ fn check_outcome(decided: &DecidedEdit) -> Result<(), String> {
     // An edit that loses writes no value, but it cancels the increments that its client had read.
     let only_cancels =
         matches!(decided.fate, EditOutcome::Lost(_)) && timed(decided).next().is_none();
-    // An edit that changes nothing still leaves its trace.
-    let trace = FieldKey::Attribute(decided.incoming.edit.trace());
-    let changes_nothing = decided.cells.iter().all(|cell| cell.field == trace);
+    // An edit that changes nothing still leaves its marker.
+    let marker = FieldKey::Attribute(decided.incoming.edit.marker());
+    let changes_nothing = decided.cells.iter().all(|cell| cell.field == marker);
     if applied == changes_nothing && !only_cancels {
         return Err("the outcome does not match the cells".to_owned());
     }
@@ -143,7 +143,7 @@ fn check_once(world: &World, decided: &DecidedEdit) -> Result<(), String> {
     let Some(dots) = world.history.decided.get(&decided.incoming.edit.id) else {
         return Ok(());
     };
-    // A clearing also removes the traces of edits that it covers.
+    // A clearing also removes the markers of edits that it covers.
     let is_cleared = |dot: Dot| {
         let clearings = decided.entity.cells();
         let mut clearings = clearings.filter(|(key, _)| matches!(key, FieldKey::Clearing(_)));

@@ -1,6 +1,6 @@
 //! The disk of a simulated node. It keeps only what was synced.
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_model::{PartitionSet, PartitionState, Presence};
 use grapevine_store::{MemoryRows, State, WalEntry, WriteBatch};
 
@@ -42,7 +42,7 @@ impl Disk {
 
     /// Returns the rows and the state after replaying the write-ahead log.
     pub(crate) fn replay(&self) -> (MemoryRows, State) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         for commit in &self.wal {
             let commit = commit.clone();
             write_batch

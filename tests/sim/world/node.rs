@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
 };
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{Dot, ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     CellRewrite, Claim, CommitRecord, Cut, EditOutcome, EntityId, Inventory, Op, Outcome,
@@ -235,7 +235,7 @@ impl Node {
         wall_ms: u64,
         fault: Option<Fault>,
     ) -> Vec<Completion> {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         let mut completions = Vec::new();
         let mut edits = Vec::new();
         let size = size.min(self.jobs.len());

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{Entity, FieldCell, Timestamp};
 use grapevine_model::{Claim, EntityId, Op, Outcome, PartitionId, Transition};
 use grapevine_store::{Changes, MemoryRows, State, Table, WalEntry, WriteBatch, read_entity};
@@ -260,7 +260,7 @@ impl World {
             return;
         }
         let node = &self.nodes[number];
-        let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), STORE_HOOKS);
         let replayed = write_batch.replay(commit.clone());
         replayed.expect("rows in memory can be read");
         let (_, changes) = write_batch.finish(0);
@@ -352,7 +352,7 @@ impl World {
             let incarnation = self.nodes[number].incarnation;
             for op in commit.ops.iter().filter(|op| !is_local(op, incarnation)) {
                 let alone = MemoryRows::default();
-                let mut write_batch = WriteBatch::new(&alone, State::default(), SCHEMA);
+                let mut write_batch = WriteBatch::new(&alone, State::default(), STORE_HOOKS);
                 let op = Op {
                     claim: Claim::Nothing,
                     ..op.clone()

@@ -9,7 +9,7 @@ use grapevine_cluster::{
     transport::Connector,
 };
 use grapevine_config::NodeConfig;
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_http::{HttpLimits, HttpState};
 use grapevine_lease::{LeaseOptions, Leasing};
 use grapevine_model::FeatureSet;
@@ -105,7 +105,7 @@ impl NodeBuilder {
         }
         Self {
             kind,
-            store: StoreOptions::new(&config.data, SCHEMA),
+            store: StoreOptions::new(&config.data, STORE_HOOKS),
             store_clock: Arc::default(),
             service,
             limits,

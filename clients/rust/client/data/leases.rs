@@ -235,7 +235,7 @@ impl Leases<'_> {
     /// The [common errors](crate::ClientError#common-errors).
     pub async fn set_voters_with(&self, body: &VotersBody) -> Result<Voters> {
         let mut call = Call::put("/v1/cluster/voters").json(body)?;
-        // A second new group would end the leases of the first.
+        // A second new ensemble would end the leases of the first.
         call.idempotent = !body.anew;
         self.0.send(call.timeout(VOTERS_TIMEOUT)).await?.json()
     }

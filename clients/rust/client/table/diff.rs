@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     declared::Declared,
-    schema::Schema,
+    merge_paths::MergePaths,
     shape::{Kind, Shape},
 };
 use crate::Fields;
@@ -40,7 +40,7 @@ pub(super) struct Diff {
 impl Diff {
     /// Compares the versions of the object at `path`, which merges member by member.
     pub(super) fn new<T: DeserializeOwned>(
-        schema: &Schema,
+        merge_paths: &MergePaths,
         path: &[&str],
         object: Versions<'_>,
     ) -> Self {
@@ -48,7 +48,7 @@ impl Diff {
         for (name, member) in object.members() {
             if object.before.get(name) != Some(member.after) {
                 let path = [path, &[name]].concat();
-                edits.insert(name.to_owned(), edit::<T>(schema, &path, member));
+                edits.insert(name.to_owned(), edit::<T>(merge_paths, &path, member));
             }
         }
         for (name, _) in entries(object.before) {
@@ -125,16 +125,20 @@ pub(super) fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> 
 }
 
 /// Returns the edit for a member that has changed.
-fn edit<T: DeserializeOwned>(schema: &Schema, path: &[&str], mut member: Versions<'_>) -> Edit {
-    if schema.merges(path) && member.after.is_object() {
+fn edit<T: DeserializeOwned>(
+    merge_paths: &MergePaths,
+    path: &[&str],
+    mut member: Versions<'_>,
+) -> Edit {
+    if merge_paths.merges(path) && member.after.is_object() {
         if member.stored.is_object() && member.before.is_object() {
-            return Edit::Merge(Diff::new::<T>(schema, path, member));
+            return Edit::Merge(Diff::new::<T>(merge_paths, path, member));
         }
         // A patch creates a map, so that the first entries from two nodes both stay.
         let is_empty = |value| entries(value).next().is_none();
         if member.shape.kind == Kind::Map && is_empty(member.stored) && !is_empty(member.after) {
             member.before = &Value::Null;
-            return Edit::Merge(Diff::new::<T>(schema, path, member));
+            return Edit::Merge(Diff::new::<T>(merge_paths, path, member));
         }
     }
     Edit::Replace(with_unknown_fields::<T>(path, member))

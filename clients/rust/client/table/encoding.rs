@@ -10,7 +10,7 @@ use serde_path_to_error::{Path, Segment, deserialize};
 use super::{
     declared::Declared,
     diff::{Diff, Edit, Versions, entries},
-    schema::Schema,
+    merge_paths::MergePaths,
     shape::Shape,
 };
 use crate::Fields;
@@ -41,11 +41,11 @@ fn remove_null(json: &mut Value, path: &Path) -> Option<()> {
 
 /// Returns the body of the `PUT` that stores a record.
 pub(super) fn put_body<T: Serialize + DeserializeOwned>(
-    schema: &Schema,
+    merge_paths: &MergePaths,
     record: &T,
 ) -> Result<Fields> {
     let shape = Shape::new(record)?;
-    schema.check::<T>(&shape)?;
+    merge_paths.check::<T>(&shape)?;
     let json = to_value(record)?;
     let skipped = shape.skipped.iter().map(|&name| (name, &Value::Null));
     let edits = entries(&json)
@@ -60,20 +60,20 @@ pub(super) fn put_body<T: Serialize + DeserializeOwned>(
 
 /// Returns the merge patch that changes the record `before`, read from `fields`, into `record`.
 pub(super) fn patch_body<T: Serialize + DeserializeOwned>(
-    schema: &Schema,
+    merge_paths: &MergePaths,
     fields: Fields,
     before: &Value,
     record: &T,
 ) -> Result<Fields> {
     let shape = Shape::new(record)?;
-    schema.check::<T>(&shape)?;
+    merge_paths.check::<T>(&shape)?;
     let versions = Versions {
         stored: &fields.clone().into(),
         before,
         after: &to_value(record)?,
         shape: &shape,
     };
-    let diff = Diff::new::<T>(schema, &[], versions);
+    let diff = Diff::new::<T>(merge_paths, &[], versions);
     check_read::<T>(fields, &diff, versions.after, &shape)?;
     Ok(diff.into_fields(versions.stored))
 }
@@ -120,11 +120,11 @@ fn sort_arrays(json: &mut Value) {
 
 /// Returns the value of the integer `field`. That is 0 if it is `None` or omitted.
 pub(super) fn read_integer<T: Serialize + DeserializeOwned>(
-    schema: &Schema,
+    merge_paths: &MergePaths,
     record: &T,
     field: &str,
 ) -> Result<i64> {
-    schema.check::<T>(&Shape::new(record)?)?;
+    merge_paths.check::<T>(&Shape::new(record)?)?;
     let declared = Declared::at::<T>(&[]);
     let value = match &to_value(record)?[field] {
         Value::Null => Some(0),

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::{
     encoding::{decode, patch_body, put_body, read_integer},
-    schema::Schema,
+    merge_paths::MergePaths,
 };
 use crate::{
     Client, ClientError, Condition, Feed, Fields, ProblemKind,
@@ -35,7 +35,7 @@ const MAX_ATTEMPTS: usize = 1_000;
 pub struct Table<T> {
     client: Client,
     prefix: String,
-    schema: Arc<Schema>,
+    merge_paths: Arc<MergePaths>,
     record: PhantomData<fn() -> T>,
 }
 
@@ -84,7 +84,7 @@ impl Client {
         Table {
             client: self.clone(),
             prefix: prefix.to_owned(),
-            schema: Arc::default(),
+            merge_paths: Arc::default(),
             record: PhantomData,
         }
     }
@@ -119,7 +119,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// when the map has an entry.
     #[must_use]
     pub fn merge_nested(mut self, path: &str) -> Self {
-        Arc::make_mut(&mut self.schema).add(path);
+        Arc::make_mut(&mut self.merge_paths).add(path);
         self
     }
 
@@ -144,7 +144,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn put(&self, key: &str, record: &T) -> Result<()> {
         let maps = self.client.maps();
-        let fields = put_body(&self.schema, record).map_err(unstorable)?;
+        let fields = put_body(&self.merge_paths, record).map_err(unstorable)?;
         maps.put(&self.map_key(key), &fields, None, &Condition::None)
             .await
             .map(drop)
@@ -175,8 +175,8 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
             let mut record: T = decode(&stored.value).map_err(|error| partial(&key, error))?;
             let before = serde_json::to_value(&record).map_err(unstorable)?;
             change(&mut record);
-            let patch =
-                patch_body(&self.schema, stored.value, &before, &record).map_err(unstorable)?;
+            let patch = patch_body(&self.merge_paths, stored.value, &before, &record)
+                .map_err(unstorable)?;
             attempts += 1;
             match maps.patch(&key, &patch, &unchanged).await {
                 Err(error)
@@ -228,13 +228,13 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let stored = maps.get(key).await?.ok_or_else(missing)?;
         let value = {
             let record = decode::<T>(&stored.value).map_err(|error| partial(key, error))?;
-            read_integer(&self.schema, &record, field).map_err(refused)?
+            read_integer(&self.merge_paths, &record, field).map_err(refused)?
         };
         let check = |sum: i64| {
             let mut fields = stored.value.clone();
             fields.insert(field.to_owned(), sum.into());
             let record = decode::<T>(&fields).map_err(refused)?;
-            read_integer(&self.schema, &record, field)
+            read_integer(&self.merge_paths, &record, field)
                 .map(drop)
                 .map_err(refused)
         };
@@ -378,7 +378,7 @@ impl<T: DeserializeOwned> From<Fields> for Record<T> {
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
         Self {
-            schema: Arc::clone(&self.schema),
+            merge_paths: Arc::clone(&self.merge_paths),
             ..self.client.table_with_prefix(&self.prefix)
         }
     }

@@ -11,7 +11,7 @@ use crate::raw::{CausalContext, Cell, Dot, FieldCell, FieldKey, Value};
 
 impl OrMapView<'_> {
     /// This must be the view of a map after the write `dot`. Returns other cells for that write,
-    /// which leave no tombstones but traces. Returns `None` if an earlier value is left.
+    /// which leave no tombstones but edit markers. Returns `None` if an earlier value is left.
     ///
     /// Law: replicas show the same with these cells, also after merges with concurrent writes.
     #[must_use]

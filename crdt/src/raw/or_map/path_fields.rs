@@ -78,8 +78,8 @@ impl Entity {
         fields
     }
 
-    /// Returns fields of a map in groups. A group has the values at one path, or the creations
-    /// there, and the tombstones that have cancelled some of them. Groups without a selected cell
+    /// Returns fields of a map in buckets. A bucket has the values at one path, or the creations
+    /// there, and the tombstones that have cancelled some of them. Buckets without a selected cell
     /// may be missing.
     pub fn fields_by_path(
         &self,
@@ -95,19 +95,19 @@ impl Entity {
             .fields
             .extend(self.fields_with_prefix(MAP_CREATION_PREFIX.to_owned()));
         selection.add_paths(self, &paths);
-        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut buckets: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (key, field) in selection.fields {
             let name = key.attribute().unwrap_or_default();
             let suffix = name.strip_prefix(PATH_PREFIX).map_or(name, path::skip);
             if suffix.starts_with(['=', '~', '{']) {
-                let group = (
+                let bucket = (
                     split_key(key),
                     suffix.starts_with('{'),
                     is_map_creation(key),
                 );
-                groups.entry(group).or_default().push((key, field));
+                buckets.entry(bucket).or_default().push((key, field));
             }
         }
-        groups.into_values().collect()
+        buckets.into_values().collect()
     }
 }

@@ -327,7 +327,7 @@ impl<'a> OrMapView<'a> {
         entity
             .cells()
             .filter(|(key, cell)| {
-                !known.covers(cell.dot) && !key.is_trace() && !is_map_creation(key)
+                !known.covers(cell.dot) && !key.is_edit_marker() && !is_map_creation(key)
             })
             .map(|(key, _)| (is_nested(key) || value_path(key).is_some()).then(|| split_key(key).0))
             .collect()

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::{member::FORMAT, *};
 
 fn opened(directory: &TempDir) -> Store {
-    let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+    let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
     Store::open(options, Arc::new(SystemClock)).expect("no other process uses the directory")
 }
 

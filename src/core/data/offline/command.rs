@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, FieldCell, Rank, Timestamp, Value as CellValue};
 use grapevine_model::{
-    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, Schema, merged,
+    EditOutcome, EntityId, EntityVersion, MergeContext, OfflineEdit, StoreHooks, merged,
     offline_edit::writes_of,
     set::{self, SetKey},
 };
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    CommandWriter, GroupEdit, HintEdit, Reply, RequestContext, ServiceError,
+    CommandWriter, HintEdit, Reply, RequestContext, ServiceError, TransactionEdit,
     collections::sets::commands,
     idempotency::keyed_request::{KeyScope, KeyedCount, Lookup},
     schemas::judge::OfflineFacts,
@@ -36,7 +36,7 @@ pub struct OfflineCommand {
     pub source: EditSource,
     /// The time of the edit by the clock of the node that got it.
     pub requested_time: Timestamp,
-    /// Edits up to this rank are too old, because their traces may be garbage-collected.
+    /// Edits up to this rank are too old, because their markers may be garbage-collected.
     pub forgotten: Rank,
     /// The time from which nodes refuse the edit when the client sends it again.
     pub until: Timestamp,
@@ -117,8 +117,8 @@ impl EditDots {
 
 impl OfflineCommand {
     /// Does the work that needs no turn on the writer.
-    pub fn prepare(&mut self, snapshot: &Snapshot, schema: &Schema, context: &RequestContext) {
-        self.prepared = if let Some(entity) = snapshot.prefetch_entity(&self.edit.target, schema) {
+    pub fn prepare(&mut self, snapshot: &Snapshot, hooks: &StoreHooks, context: &RequestContext) {
+        self.prepared = if let Some(entity) = snapshot.prefetch_entity(&self.edit.target, hooks) {
             Some(PreparedEdit::Update(entity))
         } else {
             let index_rows = self.edit.prepare_creation(context.region.as_deref());
@@ -166,12 +166,12 @@ impl OfflineCommand {
         if writer.is_in_transaction && writer.batch.entity(id)?.data_bytes() == 0 {
             writer.new_records.insert(id.clone());
         }
-        let group = writer.is_in_transaction.then(|| GroupEdit {
+        let transaction = writer.is_in_transaction.then(|| TransactionEdit {
             is_new_record: writer.new_records.contains(id),
             deferred: RefCell::default(),
         });
         let reply = writer.write(id, |edit| {
-            self.merge(edit, context, group.as_ref(), |cells| {
+            self.merge(edit, context, transaction.as_ref(), |cells| {
                 if (!has_space && self.deletes_unknown_key(edit, cells))
                     || (is_exhausted && self.deletes_nothing(edit, cells))
                 {
@@ -183,7 +183,9 @@ impl OfflineCommand {
                 Ok(())
             })
         })?;
-        writer.deferred_errors = group.map(|group| group.deferred.take()).unwrap_or_default();
+        writer.deferred_errors = transaction
+            .map(|transaction| transaction.deferred.take())
+            .unwrap_or_default();
         if let Some((keyed, &dot)) = keyed.zip(writes(&reply).first()) {
             keyed.finish(dot, None, writer)?;
         }
@@ -215,7 +217,7 @@ impl OfflineCommand {
         &self,
         edit: &Edit<'_>,
         context: &RequestContext,
-        group: Option<&GroupEdit>,
+        transaction: Option<&TransactionEdit>,
         complete: impl FnOnce(&mut Vec<FieldCell>) -> Result<(), ServiceError>,
     ) -> Result<(Vec<FieldCell>, Reply), ServiceError> {
         let own = lock(&self.own);
@@ -232,7 +234,7 @@ impl OfflineCommand {
             region: context.region.as_deref(),
             protected: judge.protected_fields(),
         });
-        let mut cells = judge.admit_edit(edit, cells, self.facts(group))?;
+        let mut cells = judge.admit_edit(edit, cells, self.facts(transaction))?;
         if let EditOutcome::Applied(later) | EditOutcome::Hidden(later) = &mut outcome {
             later.retain(|winner| !judge.is_reserved(&winner.field));
         }
@@ -255,13 +257,13 @@ impl OfflineCommand {
         ))
     }
 
-    fn facts<'a>(&'a self, group: Option<&'a GroupEdit>) -> Option<OfflineFacts<'a>> {
+    fn facts<'a>(&'a self, transaction: Option<&'a TransactionEdit>) -> Option<OfflineFacts<'a>> {
         let version = &self.edit.version;
         match &self.source {
             EditSource::Client(json) => Some(OfflineFacts {
                 json,
                 version,
-                group,
+                transaction,
             }),
             // No write to a map can wait as a hint.
             EditSource::Hint(_) => None,

@@ -51,7 +51,7 @@ struct ErrorList {
 impl ErrorList {
     fn add(&mut self, error: &ValidationError<'_, '_>) -> Option<()> {
         match &error.kind {
-            kind if is_group(kind) => error.causes.iter().try_for_each(|cause| self.add(cause)),
+            kind if is_composite(kind) => error.causes.iter().try_for_each(|cause| self.add(cause)),
             _ if is_rounding_error(error) => Some(()),
             ErrorKind::Required { want: missing }
             | ErrorKind::Dependency { missing, .. }
@@ -87,7 +87,7 @@ impl ErrorList {
     }
 }
 
-const fn is_group(kind: &ErrorKind<'_, '_>) -> bool {
+const fn is_composite(kind: &ErrorKind<'_, '_>) -> bool {
     matches!(
         kind,
         ErrorKind::Group
@@ -118,7 +118,7 @@ fn is_rounding_error(error: &ValidationError<'_, '_>) -> bool {
     match &error.kind {
         ErrorKind::MultipleOf { got, want } => want.is_f64() && is_multiple(got, want),
         ErrorKind::AnyOf | ErrorKind::OneOf(None) => error.causes.iter().any(is_rounding_error),
-        kind => is_group(kind) && error.causes.iter().all(is_rounding_error),
+        kind => is_composite(kind) && error.causes.iter().all(is_rounding_error),
     }
 }
 

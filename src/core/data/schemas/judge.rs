@@ -24,7 +24,8 @@ use crate::{MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, author};
 
 /// The stamp of a write without an access token.
 const ANONYMOUS: &str = "anonymous";
-/// The client chooses the names in a path, and each edit of a refused group repeats the errors.
+/// The client chooses the names in a path, and each edit of a refused transaction repeats the
+/// errors.
 const MAX_PATH_CHARS: usize = 200;
 /// Maximum number of errors in the text of a refusal.
 const MAX_DESCRIBED_ERRORS: usize = 5;
@@ -49,10 +50,10 @@ struct Rules<'a> {
     defaults: Vec<&'a (String, Value)>,
 }
 
-/// The place of an offline edit in its group.
+/// The place of an offline edit in its transaction.
 #[derive(Debug)]
-pub struct GroupEdit {
-    /// True if the record had no data before the group.
+pub struct TransactionEdit {
+    /// True if the record had no data before the transaction.
     pub(crate) is_new_record: bool,
     /// A later edit may correct this one. So the errors of the visible record do not refuse the
     /// edit. They go here, for [`RecordJudge::check_corrected`].
@@ -65,7 +66,7 @@ pub(crate) struct OfflineFacts<'a> {
     /// The edit as the client has sent it.
     pub(crate) json: &'a Value,
     pub(crate) version: &'a EntityVersion,
-    pub(crate) group: Option<&'a GroupEdit>,
+    pub(crate) transaction: Option<&'a TransactionEdit>,
 }
 
 impl<'a> RecordJudge<'a> {
@@ -139,7 +140,7 @@ impl<'a> RecordJudge<'a> {
         self.admit_edit(edit, cells, None)
     }
 
-    /// Refuses a group if `entity`, its result, still has some of the `deferred` errors.
+    /// Refuses a transaction if `entity`, its result, still has some of the `deferred` errors.
     pub(crate) fn check_corrected(
         &self,
         entity: &Entity,
@@ -174,7 +175,7 @@ impl<'a> RecordJudge<'a> {
         let mut errors = write.reserved_errors(&cells);
         if rules.is_immutable && errors.is_empty() && !write.is_plain_creation(&cells) {
             let is_repeat = write.is_repeat(&cells);
-            cells.retain(|cell| cell.field.is_trace());
+            cells.retain(|cell| cell.field.is_edit_marker());
             return is_repeat.then_some(cells).ok_or_else(immutable);
         }
         if !rules.reserved.is_empty() {
@@ -261,8 +262,9 @@ impl<'a> JudgedWrite<'a> {
     /// Returns true if the write creates the record, and only adds values. This node may lack the
     /// real record. A cancellation or an increment would then change it without a conflict.
     fn is_plain_creation(&self, cells: &[FieldCell]) -> bool {
-        let group = self.offline.and_then(|facts| facts.group);
-        let is_new = self.before.is_none() || group.is_some_and(|group| group.is_new_record);
+        let transaction = self.offline.and_then(|facts| facts.transaction);
+        let is_new = self.before.is_none()
+            || transaction.is_some_and(|transaction| transaction.is_new_record);
         let only_adds = |FieldCell { field, cell }: &FieldCell| {
             let is_reserved = field
                 .map_field()
@@ -270,7 +272,7 @@ impl<'a> JudgedWrite<'a> {
             let mut stored = self.edit.entity.cells_of(field);
             let replaces = stored.any(|old| old.bytes().is_some() && cell.seen.covers(old.dot));
             let is_value = cell.bytes().is_some() || (field.is_creation() && !cell.is_marker());
-            is_reserved || field.is_trace() || (is_value && !replaces)
+            is_reserved || field.is_edit_marker() || (is_value && !replaces)
         };
         is_new && self.remains && cells.iter().all(only_adds)
     }
@@ -450,8 +452,8 @@ impl<'a> JudgedWrite<'a> {
         }
         let is_complete = !is_incomplete(&added) && !is_incomplete(&named);
         added.append(&mut named);
-        if is_complete && let Some(group) = self.offline.and_then(|facts| facts.group) {
-            group
+        if is_complete && let Some(transaction) = self.offline.and_then(|facts| facts.transaction) {
+            transaction
                 .deferred
                 .borrow_mut()
                 .extend(added.extract_if(.., |error| visible.contains(error)));

@@ -123,7 +123,7 @@ impl Write {
         }
     }
 
-    /// Returns this offline edit, or those of this group.
+    /// Returns this offline edit, or those of this transaction.
     pub fn offline_edits(&self) -> impl Iterator<Item = &OfflineCommand> {
         self.parts().iter().filter_map(|part| match &part.command {
             Command::Offline(command) => Some(&**command),
@@ -132,7 +132,7 @@ impl Write {
     }
 
     /// Returns true for a transaction of offline edits.
-    pub fn is_group(&self) -> bool {
+    pub fn is_edit_transaction(&self) -> bool {
         matches!(self.command, Command::Transaction(_)) && self.offline_edits().next().is_some()
     }
 

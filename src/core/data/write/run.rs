@@ -15,7 +15,7 @@ use crate::{
     check_reply_size,
     collections::sets::commands::refuse_large_sets,
     idempotency::keyed_request::reserve_key,
-    offline::{command::EditDots, group::run_group},
+    offline::{command::EditDots, transaction::run_edit_transaction},
 };
 
 /// The approximate size limit for all replies of a batch. Once it is reached, the remaining writes
@@ -200,7 +200,7 @@ fn run(
         }
         Command::ReserveKey(key) => reserve_key(id, key, writer),
         Command::Transaction(parts) if parts.iter().any(Write::is_client_edit) => {
-            run_group(parts, writer, &|part, writer| {
+            run_edit_transaction(parts, writer, &|part, writer| {
                 run(
                     part.command,
                     &part.id,

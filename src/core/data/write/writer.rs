@@ -14,7 +14,7 @@ use grapevine_model::{
     json_size::{MAX_ESCAPED_BYTES, adds_too_many_escapes},
     kv,
     map::{MAX_VALUES, MapEdit, VALUES_PER_OBJECT, adds_too_many_values},
-    offline_edit::{MAX_TRACE_BYTES, cancel_duplicates, has_stale_duplicates},
+    offline_edit::{MAX_EDIT_MARKER_BYTES, cancel_duplicates, has_stale_duplicates},
     set::SetKey,
 };
 use grapevine_store::{BatchWriter, Edit, Rows, TimeUncertainty, read_entity};
@@ -108,9 +108,9 @@ pub struct CommandWriter<'a, 'w> {
     writes_values: bool,
     /// True if the command is a part of a transaction, so it cannot continue in another commit.
     pub(crate) is_in_transaction: bool,
-    /// The errors that the last edit of a group has added to its record.
+    /// The errors that the last edit of a transaction has added to its record.
     pub(crate) deferred_errors: BTreeSet<SchemaError>,
-    /// The entities of a group that had no data before it.
+    /// The entities of a transaction that had no data before it.
     pub(crate) new_records: BTreeSet<EntityId>,
     /// The number of members of the sets that were deleted.
     pub(crate) cleared_members: u64,
@@ -253,8 +253,8 @@ impl<'a, 'w> CommandWriter<'a, 'w> {
         deletion: impl FnOnce(&Edit<'_>) -> Vec<FieldCell>,
     ) -> Result<(), ServiceError> {
         let entity = self.entity(id)?;
-        // A new epoch also drops the traces, so that the key accepts offline edits again.
-        if entity.binding().is_some() || entity.trace_bytes() > MAX_TRACE_BYTES {
+        // A new epoch also drops the edit markers, so that the key accepts offline edits again.
+        if entity.binding().is_some() || entity.edit_marker_bytes() > MAX_EDIT_MARKER_BYTES {
             self.unbind(id, self.context.now_ms)?;
         }
         self.write(id, |edit| Ok((deletion(edit), ())))

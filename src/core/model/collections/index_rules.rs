@@ -8,7 +8,7 @@ use grapevine_crdt::raw::Entity;
 /// The rules for the index rows of a collection.
 ///
 /// A row has a key and no value. Its first byte names the index. A feature must not use one of
-/// [`Schema::CORE_INDEX_TAGS`](crate::Schema::CORE_INDEX_TAGS).
+/// [`StoreHooks::CORE_INDEX_TAGS`](crate::StoreHooks::CORE_INDEX_TAGS).
 #[derive(Debug)]
 pub struct IndexRules {
     /// Returns the version of these rules. After a change, the index is built again.

@@ -14,7 +14,7 @@ pub struct Usage {
     pub stored_bytes: i64,
     /// The values and their names among `stored_bytes`. No deletion adds to them.
     pub data_bytes: i64,
-    /// Deleted data, the traces of offline edits, and the history.
+    /// Deleted data, the markers of offline edits, and the history.
     pub remembered_bytes: i64,
     /// Idempotency records.
     pub record_bytes: i64,

@@ -1,7 +1,7 @@
 //! Key-values: a content type and bytes, in the register of an [`OrMapView`].
 //!
 //! The register has the length of the content type (one byte), the content type, and the bytes of
-//! the value. This layout is written by hand, so that a read borrows and a write copies once.
+//! the value. This encoding is written by hand, so that a read borrows and a write copies once.
 
 mod offline;
 

@@ -5,7 +5,7 @@
 //! "second" replaces only its own "first". When the nodes merge, the "first" of node 1 is still
 //! there.
 //!
-//! The trace of the edit then has both dots. The rule: a write that has replaced or removed one
+//! The marker of the edit then has both dots. The rule: a write that has replaced or removed one
 //! duplicate has observed the edit, so the others are *stale*. An ordinary write cancels them. It
 //! has no values, so any number of nodes can make it. Duplicates that nobody has replaced all stay:
 //! equal values are no conflict.
@@ -16,22 +16,22 @@ use grapevine_crdt::raw::{
     CausalContext, Cell, Dot, Entity, Field, FieldCell, FieldKey, LwwMapView, ReplicaId, Seq,
 };
 
-use super::trace::{dots, duplicated_traces};
+use super::edit_marker::{dots, duplicated_markers};
 use crate::{Collection, data::register::marker, merged};
 
 /// The attribute of a contact with a marker for each write that has cancelled stale duplicates.
 const CANCELLATIONS: &str = "duplicates";
 
-/// For each write that has duplicates, the trace of its edit.
+/// For each write that has duplicates, the marker of its edit.
 pub(crate) struct Duplicates<'a>(BTreeMap<Dot, &'a Field>);
 
 impl<'a> Duplicates<'a> {
     pub(crate) fn new(entity: &'a Entity) -> Self {
         let mut by_dot = BTreeMap::new();
-        // Most entities have no tombstone, and so no trace.
+        // Most entities have no tombstone, and so no edit marker.
         if entity.is_garbage() {
-            for trace in duplicated_traces(entity) {
-                by_dot.extend(dots(trace).map(|dot| (dot, trace)));
+            for marker in duplicated_markers(entity) {
+                by_dot.extend(dots(marker).map(|dot| (dot, marker)));
             }
         }
         Self(by_dot)
@@ -41,12 +41,12 @@ impl<'a> Duplicates<'a> {
     pub(crate) fn is_same_edit(&self, one: Dot, other: Dot) -> bool {
         self.0
             .get(&one)
-            .is_some_and(|trace| dots(trace).any(|dot| dot == other))
+            .is_some_and(|marker| dots(marker).any(|dot| dot == other))
     }
 
     /// Returns true if `context` covers the write `dot`, or a duplicate of it.
     fn is_covered(&self, dot: Dot, context: &CausalContext) -> bool {
-        let has_covered = |trace: &&Field| dots(trace).any(|dot| context.covers(dot));
+        let has_covered = |marker: &&Field| dots(marker).any(|dot| context.covers(dot));
         context.covers(dot) || self.0.get(&dot).is_some_and(has_covered)
     }
 
@@ -59,7 +59,7 @@ impl<'a> Duplicates<'a> {
                 |dot| later.seen.covers(dot) && values().all(|value| value.dot != dot);
             self.0
                 .get(&cell.dot)
-                .is_some_and(|trace| dots(trace).any(is_replaced))
+                .is_some_and(|marker| dots(marker).any(is_replaced))
         };
         // Two nodes can apply two edits in opposite orders. They must not cancel each other.
         let mut latest = cells.to_vec();
@@ -91,9 +91,9 @@ impl<'a> Duplicates<'a> {
     }
 }
 
-/// Returns the fields of `entity` in groups: each has the concurrent cells of one value. Counts,
+/// Returns the fields of `entity` in buckets: each has the concurrent cells of one value. Counts,
 /// deadlines and masks are left out, because their cells have the work of other writers too.
-fn value_groups<'a>(
+fn fields_by_value<'a>(
     collection: Collection,
     entity: &'a Entity,
     duplicates: &Duplicates<'_>,
@@ -143,8 +143,8 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
         !is_contact || cell.seen.iter().all(is_known)
     };
     let mut cells = Vec::new();
-    for group in value_groups(collection, entity, &duplicates) {
-        let concurrent: Vec<_> = group.iter().flat_map(|(_, field)| field.cells()).collect();
+    for bucket in fields_by_value(collection, entity, &duplicates) {
+        let concurrent: Vec<_> = bucket.iter().flat_map(|(_, field)| field.cells()).collect();
         let mut stale = duplicates.stale(&concurrent, can_replace);
         // In a map, a clearing stands for the tombstones that have removed a duplicate.
         for cleared in entity
@@ -154,7 +154,7 @@ pub fn cancel_duplicates(collection: Collection, entity: &Entity, dot: Dot) -> V
             let dots = concurrent.iter().map(|cell| cell.dot);
             stale.extend(dots.filter(|dot| duplicates.is_covered(*dot, cleared)));
         }
-        for (key, field) in group {
+        for (key, field) in bucket {
             cells.extend(replacing(field, &stale).map(|seen| marker(key.clone(), dot, seen)));
         }
     }

@@ -1,16 +1,17 @@
-//! Uses the traces when a client sends edits again, or sends its next ones without a response.
+//! Uses the edit markers when a client sends edits again, or sends its next ones without a
+//! response.
 
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{
-    CausalContext, Dot, Entity, FieldCell, FieldKey, HiddenValues, Observation, OfflineWrite,
-    TRACE_PREFIX, Timestamp,
+    CausalContext, Dot, EDIT_MARKER_PREFIX, Entity, FieldCell, FieldKey, HiddenValues, Observation,
+    OfflineWrite, Timestamp,
 };
 use uuid::Version;
 
 use super::{
     EditOutcome, MergeContext, OfflineEdit,
-    trace::{dots, duplicated_traces, find, trace_name},
+    edit_marker::{dots, duplicated_markers, find, marker_name},
 };
 use crate::data::register::marker;
 
@@ -18,15 +19,15 @@ use crate::data::register::marker;
 /// each of its edits.
 const CLIENT_DIGITS: usize = 20;
 
-/// An entity with more traces accepts no offline edit. This is below the limit of the store, so
-/// online writes still work.
-pub const MAX_TRACE_BYTES: usize = 16 * 1_024 * 1_024;
+/// An entity with more edit markers accepts no offline edit. This is below the limit of the store,
+/// so online writes still work.
+pub const MAX_EDIT_MARKER_BYTES: usize = 16 * 1_024 * 1_024;
 
 impl OfflineEdit {
     /// Returns the name of the attribute that records that the edit was applied.
     #[must_use]
-    pub fn trace(&self) -> String {
-        trace_name(self.id)
+    pub fn marker(&self) -> String {
+        marker_name(self.id)
     }
 
     /// Returns the writes that the client had observed although its version lacks them: those of
@@ -36,32 +37,32 @@ impl OfflineEdit {
         if self.operation.assumes_absence() && self.version.observation.is_empty() {
             return request.clone();
         }
-        // Traces are tombstones.
+        // Edit markers are tombstones.
         if !entity.is_garbage() {
             return request.clone();
         }
         let observation = self.observation(request);
         // A write of which only markers are left has nothing that an edit could replace.
         let mut own =
-            observation.unobserved_among(entity, self.traced_writes(entity, &observation));
+            observation.unobserved_among(entity, self.marked_writes(entity, &observation));
         own.append(&mut request.clone());
         own
     }
 
     /// Returns the earlier edits of the client, and the duplicates of the writes in `observation`.
-    fn traced_writes(
+    fn marked_writes(
         &self,
         entity: &Entity,
         observation: &Observation,
     ) -> impl Iterator<Item = Dot> {
-        let ours = self.trace();
+        let ours = self.marker();
         let names_client = self.id.get_version() == Some(Version::Custom);
         let earlier = entity
-            .attributes(&ours[..TRACE_PREFIX.len() + CLIENT_DIGITS])
+            .attributes(&ours[..EDIT_MARKER_PREFIX.len() + CLIENT_DIGITS])
             .take_while(move |(name, _)| names_client && *name < &*ours)
-            .map(|(_, trace)| trace);
-        let duplicates = duplicated_traces(entity)
-            .filter(|trace| dots(trace).any(|dot| observation.covers(dot)));
+            .map(|(_, marker)| marker);
+        let duplicates = duplicated_markers(entity)
+            .filter(|marker| dots(marker).any(|dot| observation.covers(dot)));
         earlier.chain(duplicates).flat_map(dots)
     }
 
@@ -69,8 +70,8 @@ impl OfflineEdit {
     #[must_use]
     pub fn observed_writes(&self, context: MergeContext<'_>) -> Observation {
         let mut observation = self.observation(context.own);
-        let traced: Vec<_> = self.traced_writes(context.entity, &observation).collect();
-        observation.extend(traced);
+        let marked: Vec<_> = self.marked_writes(context.entity, &observation).collect();
+        observation.extend(marked);
         observation
     }
 
@@ -102,34 +103,34 @@ impl OfflineEdit {
         if hidden.is_truncated() {
             hidden.append(current());
         }
-        for trace in duplicated_traces(entity) {
-            for original in dots(trace) {
-                dots(trace).for_each(|duplicate| hidden.add_duplicate(original, duplicate));
+        for marker in duplicated_markers(entity) {
+            for original in dots(marker) {
+                dots(marker).for_each(|duplicate| hidden.add_duplicate(original, duplicate));
             }
         }
         hidden
     }
 }
 
-/// Applies an edit that leaves a trace. Writes nothing if the trace exists already.
-pub fn traced(
+/// Applies an edit that leaves a marker. Writes nothing if the marker exists already.
+pub fn apply_once(
     offline: &OfflineWrite<'_>,
-    trace: FieldKey,
+    key: FieldKey,
     dot: Dot,
     decide: impl FnOnce() -> (Vec<FieldCell>, EditOutcome),
 ) -> (Vec<FieldCell>, EditOutcome) {
-    let name = trace.attribute().unwrap_or_default();
+    let name = key.attribute().unwrap_or_default();
     if find(offline.entity, name).is_some() {
         return (Vec::new(), EditOutcome::AlreadyThere);
     }
-    if offline.entity.trace_bytes() > MAX_TRACE_BYTES {
+    if offline.entity.edit_marker_bytes() > MAX_EDIT_MARKER_BYTES {
         let why = "this item has too many recent offline edits; change it with an ordinary request";
         return (Vec::new(), EditOutcome::Rejected(why.to_owned()));
     }
     let (mut cells, outcome) = decide();
     // An edit that changes nothing now could undo the client's next edit when it comes again.
     if !cells.is_empty() || outcome == EditOutcome::AlreadyThere {
-        cells.push(marker(trace, dot, CausalContext::default()));
+        cells.push(marker(key, dot, CausalContext::default()));
     }
     (cells, outcome)
 }

@@ -1,7 +1,7 @@
 //! Placement: chooses the owners of each partition for a new layout.
 //!
 //! The goals are, in this order: copies in different zones, loads in proportion to the weights,
-//! few moved copies, and few different groups of owners. The result depends only on the input.
+//! few moved copies, and few different sets of owners. The result depends only on the input.
 
 use std::{cmp::Reverse, collections::VecDeque};
 

@@ -44,7 +44,7 @@ mod tests {
 
     use grapevine_crdt::raw::LARGE_ENTITY_FIELDS;
     use grapevine_model::{
-        Schema,
+        StoreHooks,
         map::{FieldChanges, FieldValue, MapEdit},
     };
     use grapevine_store::{Edit, Store, StoreOptions};
@@ -55,7 +55,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_large_map_that_changes_again_is_skipped() -> Result<(), Box<dyn Error>> {
         let directory = tempfile::tempdir()?;
-        let options = StoreOptions::new(directory.path(), Schema::CORE);
+        let options = StoreOptions::new(directory.path(), StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock))?;
         let id = EntityId::new(Collection::Maps, "a")?;
         let mut commits = Vec::new();

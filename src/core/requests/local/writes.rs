@@ -114,7 +114,7 @@ impl LocalReplicas {
         let prefetched = match &writes[..] {
             [Ok(write)] if matches!(write.command, Command::Kv(_)) => {
                 let store = &self.local.store;
-                store.snapshot().prefetch_entity(&write.id, store.schema())
+                store.snapshot().prefetch_entity(&write.id, store.hooks())
             }
             _ => None,
         };

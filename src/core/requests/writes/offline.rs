@@ -15,7 +15,7 @@ use grapevine_api::{MergeResult, MergeResults};
 use grapevine_crdt::raw::{Dot, Rank, Timestamp};
 use grapevine_data::{
     Caller, Command, EditSource, Features, MAX_LATER_BYTES, OfflineCommand, ParsedEdit, Receipts,
-    Reply, ServiceError, VersionSigner, Write, read_parts, refuse_invalid_groups, to_api,
+    Reply, ServiceError, VersionSigner, Write, read_parts, refuse_invalid_transactions, to_api,
     unit_ranges, with_user_ids,
 };
 use grapevine_model::{Collection, EditOutcome, EntityVersion, OfflineEdit, PartitionSet, Role};
@@ -34,7 +34,7 @@ const MAX_AGE_ERROR_MS: u64 = 60 * 60 * 1_000;
 pub struct OfflineWindow {
     now_ms: u64,
     max_age_ms: u64,
-    /// If deletions take too much space, they are forgotten earlier. The traces of edits of the
+    /// If deletions take too much space, they are forgotten earlier. The markers of edits of the
     /// same age are then forgotten too.
     forgotten: Rank,
 }
@@ -212,7 +212,7 @@ impl OfflineEdits {
 /// Completes the result of an edit that is not stored. Returns `error` if it ends the request.
 fn set_refusal(result: &mut MergeResult, error: ServiceError) -> Result<(), ServiceError> {
     match error {
-        ServiceError::GroupRefused(outcome) => set_status(result, *outcome),
+        ServiceError::EditTransactionRefused(outcome) => set_status(result, *outcome),
         ServiceError::Conflict { .. }
         | ServiceError::TooLarge { .. }
         | ServiceError::LeaseNotHeld { .. } => {
@@ -259,7 +259,7 @@ fn read_edits(
         Ok(parts)
     };
     let mut candidates: Vec<ParsedEdit> = given.iter().map(read).collect();
-    refuse_invalid_groups(given, &mut candidates);
+    refuse_invalid_transactions(given, &mut candidates);
     let mut results = vec![MergeResult::default(); given.len()];
     let mut edits = Vec::new();
     for (index, (candidate, result)) in candidates.into_iter().zip(&mut results).enumerate() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use grapevine_data::{
     Caller, Command, CommitContext, RequestContext, SchemaCache, ServiceError, Write, WriteList,
 };
-use grapevine_model::Schema;
+use grapevine_model::StoreHooks;
 use grapevine_store::{Snapshot, run_blocking};
 use tokio::sync::Semaphore;
 
@@ -102,10 +102,10 @@ impl Preparation {
         }
         let context = self.context(caller)?.request;
         let snapshot = self.local.store.snapshot();
-        let schema = self.local.store.schema();
+        let hooks = self.local.store.hooks();
         map_in_tasks(&self.threads, writes, move |mut entry| {
             if let Ok(write) = &mut entry {
-                prepare(write, &snapshot, schema, &context);
+                prepare(write, &snapshot, hooks, &context);
             }
             entry
         })
@@ -113,18 +113,18 @@ impl Preparation {
     }
 }
 
-fn prepare(write: &mut Write, snapshot: &Snapshot, schema: &Schema, context: &RequestContext) {
-    let is_group = write.is_group();
+fn prepare(write: &mut Write, snapshot: &Snapshot, hooks: &StoreHooks, context: &RequestContext) {
+    let is_edit_transaction = write.is_edit_transaction();
     match &mut write.command {
         Command::Feature(command) => {
             if let Some(faster) = Arc::clone(command).prepare(&write.id, snapshot, context) {
                 *command = faster;
             }
         }
-        Command::Offline(command) => command.prepare(snapshot, schema, context),
-        Command::Transaction(parts) if is_group => {
+        Command::Offline(command) => command.prepare(snapshot, hooks, context),
+        Command::Transaction(parts) if is_edit_transaction => {
             for part in parts {
-                prepare(part, snapshot, schema, context);
+                prepare(part, snapshot, hooks, context);
             }
         }
         _ => {}

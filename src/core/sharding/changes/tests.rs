@@ -32,7 +32,7 @@ fn partition() -> PartitionId {
 impl Replica {
     fn open() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), grapevine_model::Schema::CORE);
+        let options = StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE);
         Self {
             store: Store::open(options, Arc::new(SystemClock)).expect("the store opens"),
             _directory: directory,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use grapevine_cluster::calls::{Call, Handler};
 use grapevine_crdt::raw::Entity;
 use grapevine_data::ServiceError;
-use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, Schema};
+use grapevine_model::{Collection, EntityId, PartitionId, PartitionSet, Partitioning, StoreHooks};
 use grapevine_requests::ServiceCall;
 use grapevine_store::{
     Listing, RequiredWrites, Rows, Snapshot, StoreError, Table, break_on_error, list_families,
@@ -43,23 +43,27 @@ impl Handler<RowsCall> for ReadServer {
         let owner = self.clients.admit_owner();
         self.wait_for_required(&owner, call.partitions, &call.needs)
             .await?;
-        let schema = self.local.store.schema();
+        let hooks = self.local.store.hooks();
         let is_get = |query: &RowQuery| matches!(query, RowQuery::Get(..));
         if call.queries.len() <= MAX_INLINE_ROWS && call.queries.iter().all(is_get) {
-            return Ok(call.read(&self.local.store.snapshot(), schema)?);
+            return Ok(call.read(&self.local.store.snapshot(), hooks)?);
         }
         let permit = self.row_reads.clone().acquire_owned().await;
         let snapshot = self.local.store.snapshot();
         let pages = run_blocking(move || {
             let _permit = permit;
-            call.read(&snapshot, schema)
+            call.read(&snapshot, hooks)
         });
         Ok(pages.await.map_err(ServiceError::internal)??)
     }
 }
 
 impl RowsCall {
-    fn read(&self, snapshot: &Snapshot, schema: &'static Schema) -> Result<RowPages, StoreError> {
+    fn read(
+        &self,
+        snapshot: &Snapshot,
+        hooks: &'static StoreHooks,
+    ) -> Result<RowPages, StoreError> {
         snapshot.require(self.partitions)?;
         let intact = self.skips_damaged.then(|| snapshot.without_damaged());
         let snapshot = intact.as_ref().unwrap_or(snapshot);
@@ -69,7 +73,7 @@ impl RowsCall {
             if bytes >= MAX_RESPONSE_BYTES {
                 break;
             }
-            let mut page = RowPageBuilder::new(schema, self.partitions, query);
+            let mut page = RowPageBuilder::new(hooks, self.partitions, query);
             match query {
                 RowQuery::Get(table, key) => {
                     require_intact_row(snapshot, key)?;
@@ -91,7 +95,7 @@ impl RowsCall {
 
 /// Fills a page with the rows of some partitions.
 struct RowPageBuilder {
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     partitions: PartitionSet,
     limit: usize,
     page: RowPage,
@@ -100,9 +104,9 @@ struct RowPageBuilder {
 }
 
 impl RowPageBuilder {
-    fn new(schema: &'static Schema, partitions: PartitionSet, query: &RowQuery) -> Self {
+    fn new(hooks: &'static StoreHooks, partitions: PartitionSet, query: &RowQuery) -> Self {
         Self {
-            schema,
+            hooks,
             partitions,
             limit: match query {
                 RowQuery::Get(..) => 1,
@@ -150,7 +154,7 @@ impl RowPageBuilder {
                     id.collection().feature().is_some() && self.partitions.contains(id.partition())
                 })?;
                 snapshot.scan(Table::Search.range(from, to), &mut |key, value| {
-                    let entity = self.schema.indexed_entity(key);
+                    let entity = self.hooks.indexed_entity(key);
                     self.add(entity.map(|id| id.partition()), key, value)
                 })
             }

@@ -19,7 +19,7 @@ use std::{
     sync::Arc,
 };
 
-use grapevine_model::{Claim, Op, PartitionSet, Schema, Transition};
+use grapevine_model::{Claim, Op, PartitionSet, StoreHooks, Transition};
 use grapevine_platform::{create_private_directory, sync_directory};
 use grapevine_util::clock::WallClock;
 use tokio::runtime::Handle;
@@ -78,7 +78,7 @@ pub fn restore(
     keys: &FileKeys,
     directory: &Path,
     clock: Arc<dyn WallClock>,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     finish: impl FnOnce(&Store) -> io::Result<()>,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut open = || {
@@ -92,7 +92,7 @@ pub fn restore(
     };
     let created = prepare(directory)?;
     let partial = directory.join(PARTIAL);
-    let restored = create_store(&partial, open()?, &header, clock, schema, |store| {
+    let restored = create_store(&partial, open()?, &header, clock, hooks, |store| {
         finish(store).map_err(failed)
     })
     .and_then(|()| install_files(&partial, directory).map_err(failed));
@@ -140,11 +140,11 @@ fn create_store(
     input: BundleFile<BufReader<&File>>,
     header: &BundleHeader,
     clock: Arc<dyn WallClock>,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     finish: impl FnOnce(&Store) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     let now_unix_ms = clock.unix_ms();
-    let store = Store::open(StoreOptions::new(partial, schema), clock)?;
+    let store = Store::open(StoreOptions::new(partial, hooks), clock)?;
     let importer = Importer {
         store: store.clone(),
         cluster: header.cluster.clone(),
@@ -193,7 +193,7 @@ mod tests {
     use tokio::task::spawn_blocking;
 
     use super::*;
-    use crate::tests::schema::SCHEMA;
+    use crate::tests::hooks::STORE_HOOKS;
     use crate::{
         Edit,
         bundle::{Export, tests::whole},
@@ -225,7 +225,7 @@ mod tests {
     }
 
     fn opened(directory: &Path) -> Store {
-        let options = StoreOptions::new(directory, SCHEMA);
+        let options = StoreOptions::new(directory, STORE_HOOKS);
         Store::open(options, Arc::new(SystemClock)).expect("the directory is not in use")
     }
 
@@ -247,7 +247,7 @@ mod tests {
         let restore = move || {
             let keys = FileKeys::default();
             let clock = Arc::new(SystemClock);
-            restore(&file, &keys, &directory, clock, SCHEMA, |_| Ok(()))
+            restore(&file, &keys, &directory, clock, STORE_HOOKS, |_| Ok(()))
         };
         spawn_blocking(restore)
             .await

@@ -16,10 +16,10 @@ use super::{
     format::{BundleWriter, PartitionHead, Section},
     verify,
 };
-use crate::{Store, StoreOptions, WriteMode, read_entity, tests::schema::SCHEMA};
+use crate::{Store, StoreOptions, WriteMode, read_entity, tests::hooks::STORE_HOOKS};
 
 fn open(directory: &tempfile::TempDir, name: &str) -> Store {
-    let options = StoreOptions::new(directory.path().join(name), SCHEMA);
+    let options = StoreOptions::new(directory.path().join(name), STORE_HOOKS);
     Store::open(options, Arc::new(SystemClock)).expect("the directory is not in use")
 }
 

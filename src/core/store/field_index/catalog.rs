@@ -12,7 +12,7 @@ use super::{
     reader::IndexReader,
     stored_index::{Phase, StoredIndex},
 };
-use crate::{RowRange, Rows, StoreError, Table, layout, rows::try_scan};
+use crate::{RowRange, Rows, StoreError, Table, row_format, rows::try_scan};
 
 /// The indexes of fields on this node. This is a copy in memory of rows of the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,11 +156,11 @@ impl IndexCatalog {
 /// Reads the rows directly, because a damaged definition must not stop the replay of the log.
 fn read_definitions(rows: &dyn Rows) -> Result<BTreeSet<FieldIndex>, StoreError> {
     let (collection, prefix) = FieldIndex::DEFINITIONS;
-    let [from, to] = layout::prefix_bounds(PartitionId::tokens(), collection, prefix);
+    let [from, to] = row_format::prefix_bounds(PartitionId::tokens(), collection, prefix);
     let mut definitions = BTreeSet::new();
     try_scan(rows, Table::Entities.range(&from, &to), &mut |key, row| {
-        let id = layout::parse_entity_key(key)?;
-        let entity = layout::decode_entity(row)?.entity;
+        let id = row_format::parse_entity_key(key)?;
+        let entity = row_format::decode_entity(row)?.entity;
         definitions.extend(FieldIndex::defined_by(&id, &entity));
         Ok(ControlFlow::Continue(()))
     })?;

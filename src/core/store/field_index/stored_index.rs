@@ -1,4 +1,4 @@
-//! One index of this store, and the layout of its rows in [`Table::Search`](crate::Table::Search).
+//! One index of this store, and the format of its rows in [`Table::Search`](crate::Table::Search).
 //!
 //! The key of an entry is the tag, the number of the index, a folder, the byte 255, the term, and
 //! the key of the entity. UTF-8 has no byte 255.

@@ -27,7 +27,7 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Layout, LeafId, PartitionId, Schema, StoredLayout};
+use grapevine_model::{Layout, LeafId, PartitionId, StoreHooks, StoredLayout};
 use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
@@ -54,8 +54,8 @@ use super::{
 use crate::{
     IndexCatalog, PartitionState, State, StoreError, Table,
     field_index::stored_index::StoredIndex,
-    layout,
     maintenance::alarm::{Alarm, FileAlarm},
+    row_format,
     rows::Order,
 };
 
@@ -67,7 +67,7 @@ const SEARCH_BATCH_ROWS: usize = 64_000;
 pub(crate) struct Data {
     pub(crate) database: Database,
     pub(super) alarm: Arc<FileAlarm>,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     folders: Arc<FolderFilter>,
     pub(super) pages: Weak<PageChecksums>,
 }
@@ -79,12 +79,12 @@ impl Data {
         database: Database,
         new_store_id: Uuid,
         alarm: Arc<Alarm>,
-        schema: &'static Schema,
+        hooks: &'static StoreHooks,
     ) -> Result<Self, StoreError> {
         let mut data = Self {
             database,
             alarm: Arc::new(FileAlarm::new(alarm)),
-            schema,
+            hooks,
             folders: Arc::new(FolderFilter::new(false)),
             pages: Weak::new(),
         };
@@ -116,7 +116,7 @@ impl Data {
             };
             put_meta(&transaction, IDENTITY, &identity)?;
             put_meta(&transaction, MARK, &mark)?;
-            put_meta(&transaction, SEARCH, &schema.index_version())?;
+            put_meta(&transaction, SEARCH, &hooks.index_version())?;
             transaction.commit()?;
         } else {
             transaction.abort()?;
@@ -174,7 +174,7 @@ impl Data {
 
     /// Returns true if the search index exists in the format of this version.
     pub(crate) fn has_current_search(&self) -> Result<bool, StoreError> {
-        Ok(self.meta::<Vec<u8>>(SEARCH)? == self.schema.index_version())
+        Ok(self.meta::<Vec<u8>>(SEARCH)? == self.hooks.index_version())
     }
 
     /// Builds the search index from the entities, unless a current one exists. It uses many
@@ -196,12 +196,12 @@ impl Data {
         let mut batch = BTreeSet::new();
         let mut entities_read: u64 = 0;
         while let Some(row) = rows.next()? {
-            let id = layout::parse_entity_key(row.key)?;
-            if !self.schema.is_indexed(&id) {
+            let id = row_format::parse_entity_key(row.key)?;
+            if !self.hooks.is_indexed(&id) {
                 continue;
             }
-            let stored = layout::decode_entity(&row.value()?)?;
-            batch.extend(self.schema.index_rows(&id, &stored.entity));
+            let stored = row_format::decode_entity(&row.value()?)?;
+            batch.extend(self.hooks.index_rows(&id, &stored.entity));
             entities_read += 1;
             if batch.len() >= SEARCH_BATCH_ROWS {
                 self.put_search(&core::mem::take(&mut batch), false)?;
@@ -216,12 +216,12 @@ impl Data {
     fn put_search(&self, rows: &BTreeSet<Bytes>, is_complete: bool) -> Result<(), StoreError> {
         let transaction = self.begin()?;
         put_rows(&transaction, Table::Search, |packs| {
-            let value = layout::index_value();
+            let value = row_format::index_value();
             rows.iter()
                 .try_for_each(|key| Ok(packs.put(key, Some(&value))?))
         })?;
         if is_complete {
-            put_meta(&transaction, SEARCH, &self.schema.index_version())?;
+            put_meta(&transaction, SEARCH, &self.hooks.index_version())?;
         }
         Ok(transaction.commit()?)
     }
@@ -232,7 +232,7 @@ impl Data {
         let id = Layout::entity_id();
         if let Some(stored) = self
             .view()?
-            .entity(&layout::entity_key(id.partition(), &id))?
+            .entity(&row_format::entity_key(id.partition(), &id))?
         {
             let mut member_list = PartitionState::clone(state.partition(id.partition()));
             member_list.layout = StoredLayout::from_entity(&stored.entity);

@@ -199,7 +199,7 @@ impl Opener {
                 ..Snapshot::from_file(view.clone(), State::default(), number)
             };
             let mut write_batch =
-                WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.schema)
+                WriteBatch::new(&snapshot, core::mem::take(&mut state), self.options.hooks)
                     .with_history(self.options.history);
             write_batch.replay(commit)?;
             let (_, changes) = write_batch.finish(number);
@@ -280,7 +280,7 @@ impl Opener {
             database,
             new_store_id,
             self.alarm.clone(),
-            self.options.schema,
+            self.options.hooks,
         )?;
         data.pages = self.disk.page_checksums();
         Ok(data)

@@ -4,7 +4,7 @@ use grapevine_crdt::raw::{Dot, Entity, Timestamp, VersionVector};
 use grapevine_model::{Collection, Frontier, Op};
 use serde::{Deserialize, Serialize};
 
-use crate::{RowChange, Rows, State, Table, layout};
+use crate::{RowChange, Rows, State, Table, row_format};
 
 /// The content of one record in the write-ahead log: everything that a commit applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Changes {
         let mut rows = self.rows.iter();
         rows.any(|((table, key), _)| {
             *table == Table::Entities
-                && layout::collection_of(key).is_some_and(Collection::is_of_users)
+                && row_format::collection_of(key).is_some_and(Collection::is_of_users)
         })
     }
 }

@@ -8,7 +8,7 @@ use grapevine_model::{
 };
 
 use super::{WriteBatch, replace::PreviousRows};
-use crate::{Rows, StoreError, Table, layout, require_intact_row};
+use crate::{Rows, StoreError, Table, require_intact_row, row_format};
 
 impl WriteBatch<'_> {
     /// Updates the counts after a change of an entity, which now has `hash`.
@@ -22,18 +22,18 @@ impl WriteBatch<'_> {
     ) -> Result<(), StoreError> {
         // The hash of a hidden entity is 0.
         let [mut existed, mut exists] = [old.hash != 0, hash != 0];
-        if let Some(key) = layout::size_key(partition, id) {
-            let generations = layout::counted_generations(id, hash, entity);
+        if let Some(key) = row_format::size_key(partition, id) {
+            let generations = row_format::counted_generations(id, hash, entity);
             if generations == old.generations {
                 return Ok(());
             }
             let row = self.get(Table::Sizes, &key)?;
             existed = row.is_some();
-            let mut size = layout::parse_size_value(&row.unwrap_or_default());
+            let mut size = row_format::parse_size_value(&row.unwrap_or_default());
             size.remove(id.key(), &old.generations);
             size.add(id.key(), generations);
             exists = !size.is_empty();
-            self.put(Table::Sizes, key, layout::size_value(&size)?);
+            self.put(Table::Sizes, key, row_format::size_value(&size)?);
         }
         if existed == exists {
             return Ok(());
@@ -59,7 +59,7 @@ impl WriteBatch<'_> {
                 is_alone = !is_counted(
                     self,
                     collection,
-                    &layout::collection_key(partition, collection, name),
+                    &row_format::collection_key(partition, collection, name),
                 )?;
             }
         }
@@ -80,7 +80,7 @@ fn key_name(id: &EntityId) -> Option<(usize, &str)> {
         .position(|other| *other == collection)?;
     let name = match collection.rules().partitioning {
         Partitioning::Families { .. } => {
-            layout::size_key(id.partition(), id)?;
+            row_format::size_key(id.partition(), id)?;
             collection.rules().partitioning.family_of(id.key())?
         }
         Partitioning::Keys | Partitioning::OnePartition(_) | Partitioning::Prefix => id.key(),
@@ -95,7 +95,7 @@ pub fn has_key(
     collection: Collection,
     name: &str,
 ) -> Result<bool, StoreError> {
-    let key = layout::collection_key(partition, collection, name);
+    let key = row_format::collection_key(partition, collection, name);
     require_intact_row(rows, &key)?;
     is_counted(rows, collection, &key)
 }
@@ -105,14 +105,14 @@ fn is_counted(rows: &dyn Rows, collection: Collection, key: &[u8]) -> Result<boo
         return Ok(rows.get(Table::Sizes, key)?.is_some());
     }
     let row = rows.get(Table::Entities, key)?;
-    Ok(row.is_some_and(|row| layout::stored_hash(&row) != 0))
+    Ok(row.is_some_and(|row| row_format::stored_hash(&row) != 0))
 }
 
 /// Returns false for a visible entity of a family that does not count in its size.
 fn counts_for_its_key(id: &EntityId, row: &[u8]) -> bool {
-    layout::size_key(id.partition(), id).is_none()
-        || layout::decode_entity(row).is_ok_and(|stored| {
-            !layout::counted_generations(id, stored.hash, &stored.entity).is_empty()
+    row_format::size_key(id.partition(), id).is_none()
+        || row_format::decode_entity(row).is_ok_and(|stored| {
+            !row_format::counted_generations(id, stored.hash, &stored.entity).is_empty()
         })
 }
 
@@ -120,10 +120,10 @@ fn counts_for_its_key(id: &EntityId, row: &[u8]) -> bool {
 pub(crate) fn count_keys(rows: &dyn Rows, partition: PartitionId) -> Result<KeyCounts, StoreError> {
     let mut names: [BTreeSet<String>; KEY_COLLECTIONS.len()] = Default::default();
     let from = [partition.get()];
-    let to = layout::partition_end(partition);
+    let to = row_format::partition_end(partition);
     rows.scan(Table::Entities.range(&from, &to), &mut |key, row| {
-        if layout::stored_hash(row) != 0
-            && let Ok(id) = layout::parse_entity_key(key)
+        if row_format::stored_hash(row) != 0
+            && let Ok(id) = row_format::parse_entity_key(key)
             && let Some((index, name)) = key_name(&id)
             && counts_for_its_key(&id, row)
         {

@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 
 use super::WriteBatch;
 use crate::{
-    RowValue, Rows, StoreError, Table, break_if, layout, prefetch::HistoryKeys,
-    reading::history::history_keys,
+    RowValue, Rows, StoreError, Table, break_if, prefetch::HistoryKeys,
+    reading::history::history_keys, row_format,
 };
 
 /// The maximum number of expired versions that each new version deletes.
@@ -31,13 +31,13 @@ impl WriteBatch<'_> {
     ) -> Result<(), StoreError> {
         let versions = self.versions(partition, id)?;
         let last = versions.last();
-        let number = last.map_or(0, |(key, _)| layout::history_number(key)) + 1;
+        let number = last.map_or(0, |(key, _)| row_format::history_number(key)) + 1;
         let surplus = (versions.len() + 1).saturating_sub(self.history.versions);
         for (key, time) in versions.into_iter().take(surplus) {
             self.forget_version(key, time)?;
         }
-        let key = layout::history_key(partition, id, number);
-        let row = layout::version_value(replaced);
+        let key = row_format::history_key(partition, id, number);
+        let row = row_format::version_value(replaced);
         self.add_usage(
             id.collection(),
             id.key(),
@@ -64,9 +64,9 @@ impl WriteBatch<'_> {
     /// Returns the keys and times of the versions of an entity, the oldest first.
     fn versions(&self, partition: PartitionId, id: &EntityId) -> Result<HistoryKeys, StoreError> {
         if let Some((key, versions)) = self.prefetched_history.take()
-            && key == layout::entity_key(partition, id)
+            && key == row_format::entity_key(partition, id)
         {
-            let [from, end] = layout::history_range(partition, id);
+            let [from, end] = row_format::history_range(partition, id);
             let mut changes = self.dirty[Table::History.index()].range(from..end);
             if changes.next().is_none() {
                 debug_assert_eq!(versions, history_keys(self, partition, id)?);
@@ -88,7 +88,7 @@ impl WriteBatch<'_> {
         let Some(row) = row.transpose()?.flatten() else {
             return Ok(None);
         };
-        let (time, version) = layout::decode_version(&row)?;
+        let (time, version) = row_format::decode_version(&row)?;
         // A version of this commit has no time yet.
         let is_retained = time == Timestamp::ZERO || time >= self.history.forgotten_before(now);
         Ok(is_retained.then_some(version))
@@ -102,11 +102,11 @@ impl WriteBatch<'_> {
         if self.usage.is_some()
             && let Some(row) = self.get(Table::History, &key)?
         {
-            let id = layout::parse_history_key(&key)?;
+            let id = row_format::parse_history_key(&key)?;
             let usage = Usage::from_version(&id, row.len());
             self.add_usage(id.collection(), id.key(), Usage::default() - usage);
         }
-        let time_key = layout::history_time_key(time, &key);
+        let time_key = row_format::history_time_key(time, &key);
         self.put(Table::HistoryTimes, time_key, None);
         self.put(Table::History, key, None);
         Ok(())
@@ -123,7 +123,7 @@ impl WriteBatch<'_> {
             break_if(old.len() == MAX_SWEPT_VERSIONS)
         })?;
         for key in old {
-            if let Some((time, version)) = layout::parse_history_time(&key) {
+            if let Some((time, version)) = row_format::parse_history_time(&key) {
                 self.forget_version(version, time)?;
             }
             self.history_cursor = key;
@@ -138,14 +138,14 @@ impl WriteBatch<'_> {
         let mut times = Vec::new();
         for (key, row) in &mut self.dirty[Table::History.index()] {
             if let Some(RowValue::Bytes(row)) = row
-                && layout::history_time(row) == Timestamp::ZERO
+                && row_format::history_time(row) == Timestamp::ZERO
             {
-                *row = layout::with_history_time(row, now);
-                times.push(layout::history_time_key(now, key));
+                *row = row_format::with_history_time(row, now);
+                times.push(row_format::history_time_key(now, key));
             }
         }
         for key in times {
-            self.put(Table::HistoryTimes, key, Some(layout::index_value()));
+            self.put(Table::HistoryTimes, key, Some(row_format::index_value()));
         }
     }
 }

@@ -11,7 +11,7 @@ use super::WriteBatch;
 use crate::{
     IndexCatalog, Rows, StoreError, Table, break_if,
     field_index::stored_index::{Phase, StoredIndex, add_entries},
-    layout,
+    row_format,
     rows::try_scan,
 };
 
@@ -62,15 +62,15 @@ impl WriteBatch<'_> {
             .collect();
         let mut entries = BTreeSet::new();
         let phase = self.visit_next_entities(pattern.literal_prefix(), cursor, |key, row| {
-            let id = layout::parse_entity_key(key)?;
+            let id = row_format::parse_entity_key(key)?;
             if pattern.matches(id.key()) {
-                let entity = layout::decode_entity(row)?.entity;
+                let entity = row_format::decode_entity(row)?.entity;
                 add_entries(&indexes, id.key(), &entity, &mut entries);
             }
             Ok(())
         })?;
         for entry in entries {
-            self.put(Table::Search, entry.into(), Some(layout::index_value()));
+            self.put(Table::Search, entry.into(), Some(row_format::index_value()));
         }
         let advanced = indexes.iter().map(|index| index.with_phase(phase.clone()));
         self.store_indexes(&advanced.collect::<Vec<_>>())
@@ -88,7 +88,7 @@ impl WriteBatch<'_> {
         let mut bytes = 0;
         let mut next = None;
         for partition in PartitionId::all().skip(cursor.first().copied().map_or(0, usize::from)) {
-            let [from, to] = layout::prefix_bounds(partition, FieldIndex::COLLECTION, prefix);
+            let [from, to] = row_format::prefix_bounds(partition, FieldIndex::COLLECTION, prefix);
             let range = Table::Entities.range(cursor.max(from.as_slice()), &to);
             try_scan(self, range, &mut |key, row| {
                 if entities >= MAX_STEP_ENTITIES || bytes >= MAX_STEP_BYTES {

@@ -2,7 +2,7 @@
 //! of other clients and peers cannot get between the two states of an item.
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{EntityId, ItemSummary, Schema, short_hash};
+use grapevine_model::{EntityId, ItemSummary, StoreHooks, short_hash};
 
 /// Two different states of one item. `None` means that users see nothing.
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub(crate) struct ItemChanges {
 }
 
 impl ItemChanges {
-    pub(super) fn record(&mut self, schema: &Schema, id: &EntityId, states: [&Entity; 2]) {
-        let summarize = schema.hooks(id.collection()).summary;
+    pub(super) fn record(&mut self, hooks: &StoreHooks, id: &EntityId, states: [&Entity; 2]) {
+        let summarize = hooks.for_collection(id.collection()).summary;
         let [before, after] = states.map(|entity| summarize(id.key(), entity, self.now_ms));
         if before != after
             && let Some(kind) = before.as_ref().or(after.as_ref()).map(|item| item.kind)

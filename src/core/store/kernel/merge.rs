@@ -13,7 +13,7 @@ use super::{
     replace::{PreviousRows, difference},
 };
 use crate::{
-    Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, layout, rows::try_scan,
+    Rows, StoreError, StoredEntity, Table, large_entity::FieldChange, row_format, rows::try_scan,
 };
 
 /// The reason for a refusal while the disk is nearly full.
@@ -153,7 +153,7 @@ impl WriteBatch<'_> {
     }
 
     fn keeps_history(&self, id: &EntityId) -> bool {
-        self.history.versions > 0 && self.schema.hooks(id.collection()).history.is_some()
+        self.history.versions > 0 && self.hooks.for_collection(id.collection()).history.is_some()
     }
 
     /// Adds the values that a change has replaced to the history of the entity.
@@ -164,7 +164,7 @@ impl WriteBatch<'_> {
         old: Option<&Entity>,
         new: &Entity,
     ) -> Result<(), StoreError> {
-        if let Some(replaced_values) = self.schema.hooks(id.collection()).history {
+        if let Some(replaced_values) = self.hooks.for_collection(id.collection()).history {
             if new.value_bytes() == 0 {
                 // A deletion only hides the values. An entity without any was purged.
                 self.forget_history(partition, id)?;
@@ -221,7 +221,7 @@ impl WriteBatch<'_> {
         }
         let before = self.state().partition(partition);
         for dot in difference(&old.dots_after(entity), &old.dots) {
-            let key = layout::log_key(partition, *dot);
+            let key = row_format::log_key(partition, *dot);
             // Without unclaimed dots, the vector covers every dot on the disk. This saves a read.
             let is_new = before.unclaimed == 0 && !before.vector.covers(*dot);
             if is_new && !self.dirty[Table::Log.index()].contains_key(&key) {
@@ -230,7 +230,7 @@ impl WriteBatch<'_> {
             let Some(row) = self.get(Table::Log, &key)? else {
                 continue;
             };
-            let other = layout::parse_log_value(partition, &row)?;
+            let other = row_format::parse_log_value(partition, &row)?;
             if other != *id {
                 return Err(StoreError::TwoEntities {
                     dot: *dot,
@@ -250,15 +250,15 @@ impl WriteBatch<'_> {
         last: Dot,
     ) -> Result<(u64, u128), StoreError> {
         let after = Dot::new(last.replica, state.vector.get(last.replica));
-        let from = layout::log_key(partition, after);
-        let mut end = layout::log_key(partition, last);
+        let from = row_format::log_key(partition, after);
+        let mut end = row_format::log_key(partition, last);
         end.push(0);
         let mut count: u64 = 0;
         let mut terms: u128 = 0;
         let range = Table::Log.range_after(&from, &end);
         try_scan(self, range, &mut |key, _| {
             count += 1;
-            terms = terms.wrapping_add(state.unclaimed_term(layout::parse_log_key(key)?));
+            terms = terms.wrapping_add(state.unclaimed_term(row_format::parse_log_key(key)?));
             Ok(ControlFlow::Continue(()))
         })?;
         Ok((count, terms))

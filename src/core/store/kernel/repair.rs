@@ -8,7 +8,7 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{DamagedEntities, EntityCells, EntityId, PartitionId, PartitionState};
 
 use super::{WriteBatch, replace::PreviousRows};
-use crate::{StoreError, Table, layout};
+use crate::{StoreError, Table, row_format};
 
 impl WriteBatch<'_> {
     /// Merges cells even if the vector covers them. Returns true if anything changed.
@@ -82,8 +82,12 @@ impl WriteBatch<'_> {
     /// Stores rows of the history, with their rows in the index of times.
     pub(crate) fn copy_history(&mut self, rows: Vec<(Vec<u8>, Vec<u8>)>) {
         for (key, row) in rows {
-            let time_key = layout::history_time_key(layout::history_time(&row), &key);
-            self.put(Table::HistoryTimes, time_key, Some(layout::index_value()));
+            let time_key = row_format::history_time_key(row_format::history_time(&row), &key);
+            self.put(
+                Table::HistoryTimes,
+                time_key,
+                Some(row_format::index_value()),
+            );
             self.put(Table::History, key, Some(row.into()));
         }
     }

@@ -16,7 +16,7 @@ use crate::{
     entity_row::hash_and_encode,
     field_index::stored_index::add_entries,
     large_entity::{FieldChange, LargeEntity},
-    layout, read_entity,
+    read_entity, row_format,
 };
 
 /// A debug build encodes a row again to check it, up to this size. With a longer row, the check
@@ -82,12 +82,17 @@ impl PreviousRows {
             affected,
             deleted: GarbageKind::new(id, &stored.entity),
             has_conflicts,
-            found_by: if batch.schema.hooks(id.collection()).has_same_rows.is_some() {
+            found_by: if batch
+                .hooks
+                .for_collection(id.collection())
+                .has_same_rows
+                .is_some()
+            {
                 PreviousIndexRows::Deferred(stored.entity.clone())
             } else {
                 PreviousIndexRows::Computed(batch.index_rows(id, &stored.entity))
             },
-            generations: layout::counted_generations(id, stored.hash, &stored.entity),
+            generations: row_format::counted_generations(id, stored.hash, &stored.entity),
         }
     }
 
@@ -124,7 +129,7 @@ impl WriteBatch<'_> {
         self.record_item_change(partition, id, entity)?;
         let dots = old.dots_after(entity);
         for dot in difference(&old.dots, &dots) {
-            self.put(Table::Log, layout::log_key(partition, *dot), None);
+            self.put(Table::Log, row_format::log_key(partition, *dot), None);
             let uncovered = !state.vector.covers(*dot);
             state.unclaimed = state.unclaimed.saturating_sub(u64::from(uncovered));
             state.unclaimed_hash = state
@@ -132,14 +137,18 @@ impl WriteBatch<'_> {
                 .wrapping_sub(state.unclaimed_term(*dot));
         }
         for dot in difference(&dots, &old.dots) {
-            let value = layout::log_value(id);
-            self.put(Table::Log, layout::log_key(partition, *dot), Some(value));
+            let value = row_format::log_value(id);
+            self.put(
+                Table::Log,
+                row_format::log_key(partition, *dot),
+                Some(value),
+            );
             state.unclaimed += u64::from(!state.vector.covers(*dot));
             state.unclaimed_hash = state
                 .unclaimed_hash
                 .wrapping_add(state.unclaimed_term(*dot));
         }
-        let key = layout::entity_key(partition, id);
+        let key = row_format::entity_key(partition, id);
         let deleted = GarbageKind::new(id, entity);
         if deleted != old.deleted {
             for (deleted, is_stored) in [(old.deleted, false), (deleted, true)] {
@@ -153,7 +162,7 @@ impl WriteBatch<'_> {
             None => has_conflicts(entity),
         };
         if conflicts != old.has_conflicts {
-            let row = conflicts.then(layout::index_value);
+            let row = conflicts.then(row_format::index_value);
             self.put(Table::Conflicts, key.clone(), row);
         }
         self.update_index(id, &old.found_by, entity);
@@ -169,10 +178,10 @@ impl WriteBatch<'_> {
             (hash, row.len(), RowValue::Bytes(row))
         };
         if row_bytes <= MAX_ASSERTED_BYTES {
-            debug_assert_eq!(hash, layout::entity_hash(id, entity)?);
+            debug_assert_eq!(hash, row_format::entity_hash(id, entity)?);
             debug_assert_eq!(
                 row.clone().into_bytes(),
-                layout::encode_entity(hash, entity)?
+                row_format::encode_entity(hash, entity)?
             );
         }
         state.digest = state.digest.wrapping_sub(old.hash).wrapping_add(hash);
@@ -199,7 +208,7 @@ impl WriteBatch<'_> {
         entity: &Entity,
     ) -> Result<(), StoreError> {
         if let Some(mut changes) = self.item_changes.take() {
-            changes.record(self.schema, id, [&self.load(partition, id)?.entity, entity]);
+            changes.record(self.hooks, id, [&self.load(partition, id)?.entity, entity]);
             self.item_changes = Some(changes);
         }
         Ok(())
@@ -209,7 +218,7 @@ impl WriteBatch<'_> {
     fn update_index(&mut self, id: &EntityId, old: &PreviousIndexRows, entity: &Entity) {
         let old_rows = match old {
             PreviousIndexRows::Computed(rows) => rows,
-            PreviousIndexRows::Deferred(old) if self.schema.keeps_index_rows(id, old, entity) => {
+            PreviousIndexRows::Deferred(old) if self.hooks.keeps_index_rows(id, old, entity) => {
                 debug_assert_eq!(self.index_rows(id, old), self.index_rows(id, entity));
                 return;
             }
@@ -220,13 +229,13 @@ impl WriteBatch<'_> {
             self.put_index_row(row, None);
         }
         for row in found_by.difference(old_rows) {
-            self.put_index_row(row, Some(layout::index_value()));
+            self.put_index_row(row, Some(row_format::index_value()));
         }
     }
 
     /// Returns the rows of an entity in [`Table::Search`].
     pub(super) fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
-        let mut rows = self.schema.index_rows(id, entity);
+        let mut rows = self.hooks.index_rows(id, entity);
         let indexes = self.state.indexes().covering(id);
         add_entries(&indexes, id.key(), entity, &mut rows);
         rows
@@ -248,7 +257,7 @@ impl WriteBatch<'_> {
         entity: &Entity,
     ) -> Result<bool, StoreError> {
         if entity.is_large() && entity.may_hide_edits() {
-            let key = layout::entity_key(id.partition(), id);
+            let key = row_format::entity_key(id.partition(), id);
             return Ok(self.get(Table::Conflicts, &key)?.is_some());
         }
         Ok(has_conflicts(entity))
@@ -267,10 +276,14 @@ impl WriteBatch<'_> {
             return;
         };
         let (table, row, count) = match deleted {
-            GarbageKind::Passing => (Table::Garbage, layout::index_value(), &mut state.garbage),
+            GarbageKind::Passing => (
+                Table::Garbage,
+                row_format::index_value(),
+                &mut state.garbage,
+            ),
             GarbageKind::Remembered(bytes) => (
                 Table::Remembered,
-                layout::bytes_value(bytes),
+                row_format::bytes_value(bytes),
                 &mut state.remembered,
             ),
         };
@@ -296,7 +309,7 @@ impl WriteBatch<'_> {
         partition: PartitionId,
         id: &EntityId,
     ) -> Result<StoredEntity, StoreError> {
-        let key = layout::entity_key(partition, id);
+        let key = row_format::entity_key(partition, id);
         let stored = match (
             self.dirty[Table::Entities.index()].get(&key),
             self.last_read.take(),
@@ -310,10 +323,10 @@ impl WriteBatch<'_> {
 
     /// Returns the entities of a partition, in order.
     pub(super) fn ids(&self, partition: PartitionId) -> Result<Vec<EntityId>, StoreError> {
-        let [from, end] = layout::keys_after(partition, None);
+        let [from, end] = row_format::keys_after(partition, None);
         let mut ids = Vec::new();
         self.scan(Table::Entities.range(&from, &end), &mut |key, _| {
-            ids.push(layout::parse_entity_key(key));
+            ids.push(row_format::parse_entity_key(key));
             ControlFlow::Continue(())
         })?;
         ids.into_iter().collect()

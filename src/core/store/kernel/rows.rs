@@ -91,7 +91,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::tests::schema::SCHEMA;
+    use crate::tests::hooks::STORE_HOOKS;
     use crate::{MemoryRows, State};
 
     /// Values of a few keys; `None` deletes the row.
@@ -132,7 +132,7 @@ mod tests {
             };
             let mut rows = MemoryRows::default();
             rows.apply(encode(stored));
-            let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
+            let mut write_batch = WriteBatch::new(&rows, State::default(), STORE_HOOKS);
             for ((table, key), row) in encode(changed.clone()) {
                 write_batch.put_value(table, key, row);
             }

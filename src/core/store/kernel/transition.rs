@@ -10,7 +10,7 @@ use grapevine_model::{
 };
 
 use super::{ONLY_DELETIONS, WriteBatch, frontier::raise_frontier, origin::CellOrigin};
-use crate::{Rows, StoreError, Table, break_if, layout};
+use crate::{Rows, StoreError, Table, break_if, row_format};
 
 /// Maximum number of rows of each table that one purge deletes.
 const MAX_PURGED_ROWS: usize = 512;
@@ -152,7 +152,7 @@ impl WriteBatch<'_> {
     ) -> Result<Vec<[Vec<u8>; 2]>, StoreError> {
         let mut rows = Vec::new();
         let mut bytes = 0;
-        let end = layout::partition_end(partition);
+        let end = row_format::partition_end(partition);
         self.scan(table.range(&[partition.get()], &end), &mut |key, row| {
             rows.push([key.to_vec(), row.to_vec()]);
             bytes += row.len();
@@ -166,14 +166,14 @@ impl WriteBatch<'_> {
         for table in PARTITIONED {
             for [key, row] in self.first_rows(table, partition, MAX_PURGED_ROWS)? {
                 if table == Table::History {
-                    self.forget_version(key, layout::history_time(&row))?;
+                    self.forget_version(key, row_format::history_time(&row))?;
                     continue;
                 }
                 if table == Table::Entities
-                    && let Ok(id) = layout::parse_entity_key(&key)
-                    && (self.schema.is_indexed(&id) || self.usage.is_some())
+                    && let Ok(id) = row_format::parse_entity_key(&key)
+                    && (self.hooks.is_indexed(&id) || self.usage.is_some())
                 {
-                    let entity = layout::decode_entity(&row)?.entity;
+                    let entity = row_format::decode_entity(&row)?.entity;
                     let usage = Usage::new(&id, &entity, row.len());
                     self.add_usage(id.collection(), id.key(), Usage::default() - usage);
                     for index_row in self.index_rows(&id, &entity) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
     CellRewrite, Claim, Collection, EntityId, Op, Outcome, PartitionId, PartitionState, PrefixRow,
-    RewriteKind, Schema, Usage,
+    RewriteKind, StoreHooks, Usage,
 };
 
 use super::{
@@ -29,7 +29,7 @@ use crate::{
 /// The stored rows and state, with the operations of one commit on top.
 pub struct WriteBatch<'a> {
     pub(super) rows: &'a dyn Rows,
-    pub(super) schema: &'static Schema,
+    pub(super) hooks: &'static StoreHooks,
     /// The changed rows of each table; `None` for a deleted row.
     pub(super) dirty: [BTreeMap<Vec<u8>, Option<RowValue>>; Table::ALL.len()],
     /// The entity of `rows` that a command has read last, with its key. A write to it often
@@ -37,7 +37,7 @@ pub struct WriteBatch<'a> {
     pub(super) last_read: Cell<Option<(Vec<u8>, Option<StoredEntity>)>>,
     /// The key of the last prefetched entity, and its history in `rows`.
     pub(super) prefetched_history: Cell<Option<(Vec<u8>, HistoryKeys)>>,
-    /// The undo log of the current operation or transaction. One that fails leaves no trace.
+    /// The undo log of the current operation or transaction. One that fails changes nothing.
     undo: Vec<Undo>,
     savepoint: Option<Savepoint>,
     bytes: usize,
@@ -88,10 +88,10 @@ enum Undo {
 impl<'a> WriteBatch<'a> {
     /// Creates a write batch over `rows`. `state` must be the state of these rows.
     #[must_use]
-    pub fn new(rows: &'a dyn Rows, state: State, schema: &'static Schema) -> Self {
+    pub fn new(rows: &'a dyn Rows, state: State, hooks: &'static StoreHooks) -> Self {
         Self {
             rows,
-            schema,
+            hooks,
             dirty: [const { BTreeMap::new() }; Table::ALL.len()],
             last_read: Cell::new(None),
             prefetched_history: Cell::new(None),

@@ -13,13 +13,13 @@ use std::{
 
 use grapevine_crdt::raw::{Dot, Timestamp};
 use grapevine_model::{
-    EntityId, FamilySize, GarbageKind, HashedVector, PartitionId, Presence, Schema,
+    EntityId, FamilySize, GarbageKind, HashedVector, PartitionId, Presence, StoreHooks,
     map::has_conflicts,
 };
 
 use crate::{
     IndexCatalog, RowRange, Rows, State, StoreError, Table, field_index::stored_index::add_entries,
-    layout, rows::try_scan,
+    row_format, rows::try_scan,
 };
 
 /// An error in a store.
@@ -76,7 +76,7 @@ pub(crate) fn check_partition(
     let mut find = |what| find(Finding::new(Some(partition), what));
     let mut sums = Sums::default();
     let mut entities = 0;
-    let [from, end] = layout::keys_after(partition, None);
+    let [from, end] = row_format::keys_after(partition, None);
     try_scan(rows, Table::Entities.range(&from, &end), &mut |key, row| {
         entities += 1;
         check_entity(rows, state, partition, (key, row), &mut sums, &mut find)?;
@@ -95,23 +95,23 @@ fn check_entity(
     find: &mut dyn FnMut(String),
 ) -> Result<(), StoreError> {
     // The digest is the sum of the hashes in the rows. The check of each hash comes later.
-    sums.digest = sums.digest.wrapping_add(layout::stored_hash(row));
-    let Ok(id) = layout::parse_entity_key(key) else {
+    sums.digest = sums.digest.wrapping_add(row_format::stored_hash(row));
+    let Ok(id) = row_format::parse_entity_key(key) else {
         find(format!("the key {key:02x?} names no entity"));
         return Ok(());
     };
     if id.partition() != partition {
         find(format!("{id} belongs to partition {}", id.partition()));
     }
-    let stored = match layout::decode_entity(row) {
+    let stored = match row_format::decode_entity(row) {
         Ok(stored) => stored,
         Err(error) => {
             find(format!("{id} cannot be read: {error}"));
             return Ok(());
         }
     };
-    layout::count_in(&mut sums.sizes, &id, &stored);
-    let hash = layout::entity_hash(&id, &stored.entity)?;
+    row_format::count_in(&mut sums.sizes, &id, &stored);
+    let hash = row_format::entity_hash(&id, &stored.entity)?;
     if stored.hash != hash {
         find(format!("the cells of {id} do not match its hash"));
     }
@@ -120,7 +120,7 @@ fn check_entity(
         sums.dots += 1;
         sums.unclaimed += u64::from(!recorded.vector.covers(dot));
         sums.digest = sums.digest.wrapping_add(recorded.unclaimed_term(dot));
-        let row = rows.get(Table::Log, &layout::log_key(partition, dot))?;
+        let row = rows.get(Table::Log, &row_format::log_key(partition, dot))?;
         if let Some(problem) = log_problem(row.as_deref(), &id, dot) {
             find(problem);
         }
@@ -156,7 +156,7 @@ fn check_entity(
 pub(crate) fn check_search(
     rows: &dyn Rows,
     find: &mut dyn FnMut(Finding),
-    schema: &Schema,
+    hooks: &StoreHooks,
 ) -> Result<(), StoreError> {
     let catalog = IndexCatalog::read(rows)?;
     let mut present = catalog.all().count() as u64;
@@ -169,11 +169,13 @@ pub(crate) fn check_search(
     let index = Table::Search.name();
     try_scan(rows, Table::Entities.full_range(), &mut |key, row| {
         // `check_partition` reports unreadable rows.
-        let (Ok(id), Ok(stored)) = (layout::parse_entity_key(key), layout::decode_entity(row))
-        else {
+        let (Ok(id), Ok(stored)) = (
+            row_format::parse_entity_key(key),
+            row_format::decode_entity(row),
+        ) else {
             return Ok(ControlFlow::Continue(()));
         };
-        let mut required = schema.index_rows(&id, &stored.entity);
+        let mut required = hooks.index_rows(&id, &stored.entity);
         let mut optional = BTreeSet::new();
         for index in catalog.covering(&id) {
             let is_built = index.build_cursor().is_none_or(|cursor| key < cursor);
@@ -203,7 +205,7 @@ pub(crate) fn check_search(
 
 /// Returns what is wrong with `row`, the row of the log for the write `dot` of `id`.
 fn log_problem(row: Option<&[u8]>, id: &EntityId, dot: Dot) -> Option<String> {
-    let named = row.map(|row| layout::parse_log_value(id.partition(), row));
+    let named = row.map(|row| row_format::parse_log_value(id.partition(), row));
     Some(match named {
         Some(Ok(other)) if other == *id => return None,
         Some(Ok(other)) => format!("the log says that write {dot:?} of {id} belongs to {other}"),
@@ -223,7 +225,7 @@ fn check_sums(
     sums: &Sums,
     find: &mut dyn FnMut(String),
 ) -> Result<(), StoreError> {
-    let [from, end] = layout::keys_after(partition, None);
+    let [from, end] = row_format::keys_after(partition, None);
     for (table, belong) in [
         (Table::Log, sums.dots),
         (Table::Garbage, sums.garbage),
@@ -235,7 +237,7 @@ fn check_sums(
     let mut wrong = 0;
     let mut sizes = sums.sizes.clone();
     rows.scan(Table::Sizes.range(&from, &end), &mut |key, row| {
-        let right = sizes.remove(key) == Some(layout::parse_size_value(row));
+        let right = sizes.remove(key) == Some(row_format::parse_size_value(row));
         wrong += usize::from(!right);
         ControlFlow::Continue(())
     })?;

@@ -7,7 +7,7 @@ use std::{path::Path, sync::Arc};
 
 use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
 use grapevine_model::{
-    CellRewrite, Claim, Op, PartitionId, PartitionState, Rejoin, RewriteKind, Schema,
+    CellRewrite, Claim, Op, PartitionId, PartitionState, Rejoin, RewriteKind, StoreHooks,
 };
 use uuid::Uuid;
 
@@ -27,7 +27,7 @@ use crate::{
         wal::Wal,
     },
     integrity::catch_corruption,
-    layout,
+    row_format,
 };
 
 /// The size of both files together, in bytes.
@@ -50,11 +50,11 @@ pub struct ClockRepair {
     pub clock_after: Timestamp,
 }
 
-fn opener(directory: &Path, schema: &'static Schema) -> Result<Opener, StoreError> {
+fn opener(directory: &Path, hooks: &'static StoreHooks) -> Result<Opener, StoreError> {
     let opener = Opener {
         options: StoreOptions {
             cache_bytes: 64 * 1024 * 1024,
-            ..StoreOptions::new(directory, schema)
+            ..StoreOptions::new(directory, hooks)
         },
         disk: Box::<FileSystem>::default(),
         alarm: Arc::new(Alarm::new(|| ())),
@@ -76,14 +76,14 @@ pub fn verify(
     directory: &Path,
     find: &mut dyn FnMut(Finding),
     progress: &mut dyn FnMut(PartitionId),
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
 ) -> Result<u64, StoreError> {
-    let opener = opener(directory, schema)?;
+    let opener = opener(directory, hooks)?;
     let wal = opener.open_wal(None)?;
     let mut database = opener.open_database()?;
     if is_intact(&mut database)? {
         let data = opener.use_data(database, wal.store_id())?;
-        match check_files(&data, wal, find, progress, schema) {
+        match check_files(&data, wal, find, progress, hooks) {
             Err(StoreError::Corrupted(what)) => find(Finding::new(None, what)),
             result => return result,
         }
@@ -113,7 +113,7 @@ fn check_files(
     mut wal: Wal,
     find: &mut dyn FnMut(Finding),
     progress: &mut dyn FnMut(PartitionId),
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
 ) -> Result<u64, StoreError> {
     check_same_store(wal.store_id(), data)?;
     let (mark, state) = data.load()?;
@@ -142,7 +142,7 @@ fn check_files(
     }
     // The next start rebuilds an index of another version.
     if data.has_current_search()? {
-        check_search(&snapshot, find, schema)?;
+        check_search(&snapshot, find, hooks)?;
     }
     Ok(entities)
 }
@@ -152,9 +152,9 @@ fn check_files(
 pub fn salvage(
     directory: &Path,
     lose: &mut dyn FnMut(Finding),
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
 ) -> Result<(), StoreError> {
-    let opener = opener(directory, schema)?;
+    let opener = opener(directory, hooks)?;
     // The open log locks the directory while `data.redb` is replaced.
     let wal = match opener.open_wal(None) {
         Err(StoreError::WalHeader) => None,
@@ -202,8 +202,11 @@ pub fn salvage(
 }
 
 /// Compacts both files of a closed store.
-pub fn compact(directory: &Path, schema: &'static Schema) -> Result<CompactionStats, StoreError> {
-    let opener = opener(directory, schema)?;
+pub fn compact(
+    directory: &Path,
+    hooks: &'static StoreHooks,
+) -> Result<CompactionStats, StoreError> {
+    let opener = opener(directory, hooks)?;
     let mut files = opener.open()?;
     let size = || {
         let sizes = STORE_FILES.map(|name| directory.join(name).metadata().map(|file| file.len()));
@@ -231,9 +234,9 @@ pub fn repair_clock(
     earliest: Timestamp,
     latest: Timestamp,
     now_unix_ms: u64,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
 ) -> Result<ClockRepair, StoreError> {
-    let opener = opener(directory, schema)?;
+    let opener = opener(directory, hooks)?;
     let mut files = opener.open()?;
     // Everything goes to `data.redb` first. A later replay would raise the clock again.
     let (mut mark, mut state) = flush_log(&opener, &mut files)?;
@@ -247,7 +250,7 @@ pub fn repair_clock(
     let replica = ReplicaId::from_bytes(*Uuid::now_v7().as_bytes());
     for partition in state.present().iter() {
         let snapshot = view(&files.data, State::default(), mark)?;
-        let mut write_batch = WriteBatch::new(&snapshot, state.clone(), schema);
+        let mut write_batch = WriteBatch::new(&snapshot, state.clone(), hooks);
         let mut clock = HybridClock::resume(state.clock());
         let time = clock.tick(now_unix_ms).map_err(|_| StoreError::Exhausted)?;
         let rewrite = CellRewrite {
@@ -313,7 +316,7 @@ fn latest_within(
         see(partition.frontier.rank);
     }
     snapshot.scan(Table::Entities.full_range(), &mut |_, row| {
-        if let Ok(stored) = layout::decode_entity(row) {
+        if let Ok(stored) = row_format::decode_entity(row) {
             let timed = stored.entity.cells().filter(|(field, _)| field.is_timed());
             timed.for_each(|(_, cell)| see(cell.rank));
         }

@@ -7,7 +7,7 @@ use std::{
 
 use grapevine_model::{Collection, EntityId, PartitionId};
 
-use crate::{Rows, StoreError, Table, layout};
+use crate::{Rows, StoreError, Table, row_format};
 
 /// The counts of one collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub fn count_entities(
     after: Option<&EntityId>,
     limit: usize,
 ) -> Result<CensusPage, StoreError> {
-    let [from, end] = layout::keys_after(partition, after);
+    let [from, end] = row_format::keys_after(partition, after);
     let mut page = CensusPage::default();
     let mut last = None;
     let mut read = 0;
@@ -56,18 +56,18 @@ pub fn count_entities(
             page.next = last.take();
             return ControlFlow::Break(());
         }
-        let Some(collection) = layout::collection_of(key) else {
+        let Some(collection) = row_format::collection_of(key) else {
             return ControlFlow::Continue(());
         };
         read += 1;
-        let hidden = u64::from(layout::stored_hash(row) == 0);
+        let hidden = u64::from(row_format::stored_hash(row) == 0);
         *page.counts.entry(collection).or_default() += EntityCounts {
             visible: 1 - hidden,
             hidden,
             bytes: u64::try_from(key.len() + row.len()).unwrap_or(u64::MAX),
         };
         if read >= limit {
-            last = layout::parse_entity_key(key).ok();
+            last = row_format::parse_entity_key(key).ok();
         }
         ControlFlow::Continue(())
     })?;
@@ -94,7 +94,7 @@ mod tests {
             let hash = u128::from(!number.is_multiple_of(3));
             let mut row = vec![1];
             row.extend_from_slice(&hash.to_be_bytes());
-            let key = layout::entity_key(partition, id);
+            let key = row_format::entity_key(partition, id);
             rows.apply([(
                 (Table::Entities, key),
                 Some(crate::RowValue::Bytes(Bytes::from(row))),

@@ -20,9 +20,8 @@ use grapevine_model::{
 };
 
 use crate::{
-    MAX_MERGED_BYTES, Rows, StoreError, Table,
-    layout::{self, parse_log_key, parse_log_value},
-    require_intact,
+    MAX_MERGED_BYTES, Rows, StoreError, Table, require_intact,
+    row_format::{self, parse_log_key, parse_log_value},
     rows::require,
 };
 
@@ -156,7 +155,7 @@ impl<'a> UncoveredLog<'a> {
             if page.entities.len() >= budget.entities || bytes >= budget.bytes {
                 return Ok(end_full_page(page, before));
             }
-            let key = layout::entity_key(partition, &id);
+            let key = row_format::entity_key(partition, &id);
             let Some(stored) = rows.stored_entity(&key)? else {
                 continue;
             };
@@ -247,11 +246,11 @@ impl<'a> UncoveredLog<'a> {
         position: Option<Dot>,
         visit: &mut dyn FnMut(Dot, EntityId) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let end = layout::partition_end(self.partition);
+        let end = row_format::partition_end(self.partition);
         let mut next = position.or_else(|| self.skip_covered(ReplicaId::from_bytes([0; 16])));
         let mut result = Ok(());
         while let Some(after) = next.take() {
-            let from = layout::log_key(self.partition, after);
+            let from = row_format::log_key(self.partition, after);
             rows.scan(Table::Log.range_after(&from, &end), &mut |key, value| {
                 match (parse_log_key(key), parse_log_value(self.partition, value)) {
                     (Ok(dot), _) if self.base.covers(dot) => next = self.skip_covered(dot.replica),

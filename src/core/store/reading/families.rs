@@ -7,7 +7,7 @@ use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, FamilySize, PartitionId, Partitioning};
 
 use crate::{
-    RowRange, Rows, StoreError, Table, Visit, break_on_error, layout,
+    RowRange, Rows, StoreError, Table, Visit, break_on_error, row_format,
     rows::{require, require_intact, require_intact_range, require_intact_row},
 };
 
@@ -19,12 +19,12 @@ impl EntityRow<'_> {
     /// Returns true if the entity is hidden. This reads only the hash, not the cells.
     #[must_use]
     pub fn is_hidden(self) -> bool {
-        layout::stored_hash(self.0) == 0
+        row_format::stored_hash(self.0) == 0
     }
 
     /// Decodes the entity.
     pub fn read(self) -> Result<Entity, StoreError> {
-        layout::decode_entity(self.0).map(|stored| stored.entity)
+        row_format::decode_entity(self.0).map(|stored| stored.entity)
     }
 }
 
@@ -88,14 +88,14 @@ fn scan_range(
     visit: &mut VisitEntityRow<'_>,
     scan: impl FnOnce(RowRange<'_>, &mut Visit<'_>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let from = layout::collection_key(range.partition, range.collection, range.from);
-    let to = layout::collection_key(range.partition, range.collection, range.to);
+    let from = row_format::collection_key(range.partition, range.collection, range.from);
+    let to = row_format::collection_key(range.partition, range.collection, range.to);
     let keys = RowRange::new(Table::Entities, &from, range.exclusive, &to);
     require(rows, range.partition)?;
     require_intact_range(rows, keys)?;
     let mut result = Ok(());
     scan(keys, &mut |key, row| {
-        let flow = layout::parse_entity_key(key).map(|id| visit(id, EntityRow(row)));
+        let flow = row_format::parse_entity_key(key).map(|id| visit(id, EntityRow(row)));
         break_on_error(flow, &mut result)
     })?;
     result
@@ -162,10 +162,12 @@ pub fn family_size(
     family: &str,
 ) -> Result<FamilySize, StoreError> {
     require(rows, partition)?;
-    let key = layout::collection_key(partition, collection, family);
+    let key = row_format::collection_key(partition, collection, family);
     require_intact_row(rows, &key)?;
     let row = rows.get(Table::Sizes, &key)?;
-    Ok(row.map_or_else(FamilySize::default, |row| layout::parse_size_value(&row)))
+    Ok(row.map_or_else(FamilySize::default, |row| {
+        row_format::parse_size_value(&row)
+    }))
 }
 
 fn first_key(
@@ -174,11 +176,11 @@ fn first_key(
     partition: PartitionId,
     from: &str,
 ) -> Result<Option<String>, StoreError> {
-    let start = layout::collection_key(partition, collection, from);
-    let end = layout::partition_end(partition);
+    let start = row_format::collection_key(partition, collection, from);
+    let end = row_format::partition_end(partition);
     let mut first = None;
     rows.scan(Table::Entities.range(&start, &end), &mut |key, _row| {
-        first = Some(layout::parse_entity_key(key));
+        first = Some(row_format::parse_entity_key(key));
         ControlFlow::Break(())
     })?;
     let first = first.transpose()?;
@@ -202,7 +204,7 @@ mod tests {
             for rest in ["!", "0", "f", "~"] {
                 let id = EntityId::new(Collection::Topics, format!("{name}/{rest}"))
                     .expect("a valid key");
-                let key = layout::entity_key(id.partition(), &id);
+                let key = row_format::entity_key(id.partition(), &id);
                 rows.apply([(
                     (Table::Entities, key),
                     Some(crate::RowValue::Bytes(Bytes::from_static(&[1]))),

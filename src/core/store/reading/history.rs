@@ -6,7 +6,7 @@ use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EntityId, PartitionId};
 use serde::de::DeserializeOwned;
 
-use crate::{Rows, StoreError, Table, layout, prefetch::HistoryKeys, rows::require};
+use crate::{Rows, StoreError, Table, prefetch::HistoryKeys, row_format, rows::require};
 
 /// Returns the stored versions of an entity, the newest change first, each with the time when this
 /// node received the change. `V` is the type that the collection encodes for its history. The
@@ -16,10 +16,10 @@ pub fn read_history<V: DeserializeOwned>(
     id: &EntityId,
 ) -> Result<Vec<(Timestamp, V)>, StoreError> {
     require(rows, id.partition())?;
-    let [from, end] = layout::history_range(id.partition(), id);
+    let [from, end] = row_format::history_range(id.partition(), id);
     let mut read = Vec::new();
     rows.scan(Table::History.range_after(&from, &end), &mut |_, row| {
-        read.push(layout::decode_version(row));
+        read.push(row_format::decode_version(row));
         ControlFlow::Continue(())
     })?;
     read.into_iter().rev().collect()
@@ -31,10 +31,10 @@ pub(crate) fn history_keys(
     partition: PartitionId,
     id: &EntityId,
 ) -> Result<HistoryKeys, StoreError> {
-    let [from, end] = layout::history_range(partition, id);
+    let [from, end] = row_format::history_range(partition, id);
     let mut versions = Vec::new();
     rows.scan(Table::History.range(&from, &end), &mut |key, value| {
-        versions.push((key.to_vec(), layout::history_time(value)));
+        versions.push((key.to_vec(), row_format::history_time(value)));
         ControlFlow::Continue(())
     })?;
     Ok(versions)

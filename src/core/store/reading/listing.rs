@@ -7,7 +7,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{Collection, EntityId, PartitionSet, Partitioning};
 
-use crate::{RowRange, Rows, StoreError, Table, layout, require_intact, rows::Order};
+use crate::{RowRange, Rows, StoreError, Table, require_intact, row_format, rows::Order};
 
 /// The entities to list.
 #[derive(Clone, Debug)]
@@ -75,19 +75,19 @@ pub(crate) fn list_indexed(
     })?;
     // Returns the next entity of a partition, with its row unless that must be read later.
     let head = |partition, after: Option<&str>| {
-        let row_key = |key: &str| layout::collection_key(partition, listing.collection, key);
+        let row_key = |key: &str| row_format::collection_key(partition, listing.collection, key);
         let mut first = None;
         let visit_row = &mut |key: &[u8], row: &[u8]| {
             let is_read = table == Table::Entities && (1..=MAX_HEAD_BYTES).contains(&row.len());
             let row = is_read.then(|| Bytes::copy_from_slice(row));
-            first = Some(layout::parse_entity_key(key).map(|id| (id, row)));
+            first = Some(row_format::parse_entity_key(key).map(|id| (id, row)));
             ControlFlow::Break(())
         };
         match order {
             Order::Ascending => {
                 let after = after.filter(|after| *after >= listing.prefix);
                 let from = row_key(after.unwrap_or(listing.prefix));
-                let end = layout::partition_end(partition);
+                let end = row_format::partition_end(partition);
                 rows.scan_short(
                     RowRange::new(table, &from, after.is_some(), &end),
                     visit_row,
@@ -119,8 +119,8 @@ pub(crate) fn list_indexed(
     } {
         heads.extend(head(id.partition(), Some(id.key()))?);
         let stored = match row {
-            Some(row) => Some(layout::decode_entity(&row)?),
-            None => rows.stored_entity(&layout::entity_key(id.partition(), &id))?,
+            Some(row) => Some(row_format::decode_entity(&row)?),
+            None => rows.stored_entity(&row_format::entity_key(id.partition(), &id))?,
         };
         if stored.is_some_and(|stored| visit(id, stored.entity).is_break()) {
             break;

@@ -14,9 +14,8 @@ use grapevine_model::{
 };
 
 use crate::{
-    DeltaBudget, Rows, StoreError, Table,
-    layout::{self, parse_entity_key},
-    require_intact,
+    DeltaBudget, Rows, StoreError, Table, require_intact,
+    row_format::{self, parse_entity_key},
     rows::{require, try_scan},
 };
 
@@ -48,7 +47,7 @@ pub fn read_state(
             page.next = page.entities.last().map(|last| last.id.clone());
             return Ok(ControlFlow::Break(()));
         }
-        let stored = layout::decode_entity(row)?;
+        let stored = row_format::decode_entity(row)?;
         let names = CellName::all(&stored.entity);
         let cells = stored.entity.delta(vector);
         bytes += id.key().len() + names.len() * DOT_BYTES;
@@ -82,7 +81,7 @@ pub fn read_listing(
             page.next = page.entries.last().map(|(last, _)| last.clone());
             return Ok(ControlFlow::Break(()));
         }
-        let hash = layout::stored_hash(row);
+        let hash = row_format::stored_hash(row);
         if hash != 0 {
             bytes += id.key().len() + ENTRY_BYTES;
             page.entries.push((id, hash));
@@ -108,7 +107,7 @@ pub fn read_entities(
         if rows.damaged().contains(id) {
             continue;
         }
-        let Some(row) = rows.get(Table::Entities, &layout::entity_key(partition, id))? else {
+        let Some(row) = rows.get(Table::Entities, &row_format::entity_key(partition, id))? else {
             entities.push(EntityCells {
                 id: id.clone(),
                 fence: None,
@@ -119,7 +118,7 @@ pub fn read_entities(
         if handled > 0 && (bytes + row.len() > budget.bytes || handled >= budget.entities) {
             return Ok((handled, entities));
         }
-        let stored = layout::decode_entity(&row)?;
+        let stored = row_format::decode_entity(&row)?;
         bytes += row.len();
         let nothing = VersionVector::default();
         entities.push(EntityCells::delta(id.clone(), &stored.entity, &nothing));
@@ -142,7 +141,7 @@ pub fn compare_listing(
     let mut differing = Vec::new();
     for_each_entity(rows, partition, after, upto, &mut |id, row| {
         let their_hash = listed.remove(&id).unwrap_or(0);
-        if layout::stored_hash(row) != their_hash {
+        if row_format::stored_hash(row) != their_hash {
             differing.push(id);
         }
         Ok(ControlFlow::Continue(()))
@@ -165,9 +164,9 @@ fn for_each_entity(
     require(rows, partition)?;
     // A peer would take a damaged entity for a deleted one.
     require_intact(rows, |id| id.partition() == partition)?;
-    let [from, mut end] = layout::keys_after(partition, after);
+    let [from, mut end] = row_format::keys_after(partition, after);
     if let Some(upto) = upto {
-        end = [&layout::entity_key(partition, upto)[..], &[0]].concat();
+        end = [&row_format::entity_key(partition, upto)[..], &[0]].concat();
     }
     let range = Table::Entities.range_after(&from, &end);
     try_scan(rows, range, &mut |key, row| {

@@ -12,7 +12,7 @@ use grapevine_crdt::raw::{Dot, VersionVector};
 use grapevine_model::{EntityId, KeyRanges, PartitionId, PartitionState, file};
 
 use super::delta::UncoveredLog;
-use crate::{Rows, StoreError, Table, break_if, break_on_error, layout, read_entity};
+use crate::{Rows, StoreError, Table, break_if, break_on_error, read_entity, row_format};
 
 /// The cost of finding the start of a range.
 const SEEK_COST: usize = 16;
@@ -59,7 +59,8 @@ impl SelectedLog<'_> {
         let ranges = self.ranges.as_slice();
         ranges.len() > MAX_FILTERED_RANGES
             || ranges.iter().any(|range| {
-                let key = layout::collection_key(self.partition, range.collection, &range.prefix);
+                let key =
+                    row_format::collection_key(self.partition, range.collection, &range.prefix);
                 self.rows.may_have_prefix(&key)
             })
     }
@@ -125,7 +126,7 @@ impl SelectedLog<'_> {
             let entity = if row.is_empty() {
                 read_entity(self.rows, &id)?.unwrap_or_default()
             } else {
-                layout::decode_entity(&row)?.entity
+                row_format::decode_entity(&row)?.entity
             };
             let dots = entity.dots().into_iter();
             let new = dots.filter(|dot| Some(*dot) > after && !self.base.covers(*dot));
@@ -140,14 +141,14 @@ impl SelectedLog<'_> {
         &self,
         visit: &mut dyn FnMut(EntityId, &[u8]) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let end = layout::partition_end(self.partition);
+        let end = row_format::partition_end(self.partition);
         let mut next = self.ranges.as_slice().first();
         let mut result = Ok(());
         while let Some(range) = next.take() {
-            let from = layout::collection_key(self.partition, range.collection, &range.prefix);
+            let from = row_format::collection_key(self.partition, range.collection, &range.prefix);
             let keys = Table::Entities.range(&from, &end);
             self.rows.scan_short(keys, &mut |key, row| {
-                let flow = layout::parse_entity_key(key).map(|id| {
+                let flow = row_format::parse_entity_key(key).map(|id| {
                     if self.ranges.contains(&id) {
                         return visit(id, row);
                     }

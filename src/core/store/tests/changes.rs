@@ -10,7 +10,7 @@ use grapevine_crdt::raw::{Entity, LwwMapView, ReplicaId};
 use grapevine_model::{Claim, Cut, EntityId, KeyRanges, Op, PartitionId};
 use proptest::prelude::*;
 
-use super::{fixture::kv, schema::SCHEMA};
+use super::{fixture::kv, hooks::STORE_HOOKS};
 use crate::{
     ChangesCursor, ChangesPage, DeltaBudget, MemoryRows, State, WriteBatch, read_changes,
     read_delta, read_entity,
@@ -49,7 +49,7 @@ struct Node {
 
 impl Node {
     fn commit(&mut self, act: impl FnOnce(&mut WriteBatch<'_>)) {
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         act(&mut write_batch);
         self.commits += 1;
         let (_, changes) = write_batch.finish(self.commits);

@@ -14,11 +14,11 @@ use super::{
     fixture::{
         TestResult, check_state, copy_files, get, open, options, put, register, rows, until,
     },
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{
     DeltaBudget, Listing, MemoryRows, ScrubCursor, State, Store, StoreError, StoreOptions,
-    WriteBatch, layout, list_entities, read_entities, read_entity, read_state, salvage, scrub,
+    WriteBatch, list_entities, read_entities, read_entity, read_state, row_format, salvage, scrub,
     verify,
 };
 
@@ -95,12 +95,12 @@ async fn scrub_and_rebuild(store: &Store) {
 
 fn losses(directory: &Path) -> Result<Vec<String>, StoreError> {
     let mut losses = Vec::new();
-    salvage(directory, &mut |loss| losses.push(loss.what), SCHEMA)?;
+    salvage(directory, &mut |loss| losses.push(loss.what), STORE_HOOKS)?;
     verify(
         directory,
         &mut |error| panic!("{error}"),
         &mut |_| (),
-        SCHEMA,
+        STORE_HOOKS,
     )?;
     Ok(losses)
 }
@@ -183,7 +183,7 @@ async fn a_damaged_key_does_not_make_its_entity_seem_absent() -> TestResult {
     flip(
         directory.path(),
         "data.redb",
-        &layout::entity_key(PARTITION, &ids[0]),
+        &row_format::entity_key(PARTITION, &ids[0]),
     )?;
     assert!(store.snapshot().entity(&ids[0]).is_err());
     until(|| store.stats().reopens > 0).await;
@@ -198,7 +198,7 @@ async fn a_damaged_index_or_vector_is_repaired_without_a_peer() -> TestResult {
         let snapshot = store.snapshot();
         let before = rows(&*snapshot);
         let pattern = if is_index {
-            layout::log_value(&ids[2]).to_vec()
+            row_format::log_value(&ids[2]).to_vec()
         } else {
             let vector = &snapshot.state().partition(PARTITION).vector;
             let (replica, _) = vector.iter().next().ok_or("the vector is empty")?;
@@ -216,7 +216,11 @@ async fn a_damaged_index_or_vector_is_repaired_without_a_peer() -> TestResult {
 #[tokio::test]
 async fn a_store_that_cannot_name_its_losses_serves_nothing_until_it_is_salvaged() -> TestResult {
     let (directory, store, ids) = filled().await?;
-    flip(directory.path(), "data.redb", &layout::log_value(&ids[2]))?;
+    flip(
+        directory.path(),
+        "data.redb",
+        &row_format::log_value(&ids[2]),
+    )?;
     flip(directory.path(), "data.redb", &value_of(&ids[2]))?;
     until(|| {
         matches!(
@@ -245,7 +249,7 @@ async fn a_store_that_cannot_name_its_losses_serves_nothing_until_it_is_salvaged
 #[tokio::test]
 async fn a_salvage_keeps_the_records_before_the_damage_in_the_write_ahead_log() -> TestResult {
     let directory = tempdir()?;
-    let store = open(StoreOptions::new(directory.path(), SCHEMA))?;
+    let store = open(StoreOptions::new(directory.path(), STORE_HOOKS))?;
     for key in ["first", "second", "third"] {
         put(&store, key, b"value").await?;
     }
@@ -272,7 +276,7 @@ async fn a_page_of_zeros_loses_only_its_own_entities() -> TestResult {
         put(&store, id.key(), &value_of(id).repeat(50)).await?;
     }
     store.close().await;
-    crate::compact(directory.path(), SCHEMA)?;
+    crate::compact(directory.path(), STORE_HOOKS)?;
     let path = directory.path().join("data.redb");
     let mut bytes = fs::read(&path)?;
     let mut erased = BTreeSet::new();
@@ -320,7 +324,7 @@ fn of_two_cells_with_the_same_dot_one_stays() {
     let greater = clearing(own);
     assert!(greater.cell > lesser.cell);
     let rows = MemoryRows::default();
-    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
+    let mut write_batch = WriteBatch::new(&rows, State::default(), STORE_HOOKS);
     for cell in [&lesser, &greater] {
         let entities = vec![EntityCells {
             id: id.clone(),
@@ -342,7 +346,7 @@ fn of_two_cells_with_the_same_dot_one_stays() {
 #[test]
 fn large_rows_are_listed_in_order() {
     let mut rows = MemoryRows::default();
-    let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
+    let mut write_batch = WriteBatch::new(&rows, State::default(), STORE_HOOKS);
     let keys: Vec<String> = (0..40).map(|number| format!("k{number:02}")).collect();
     let size = |number: usize| if number.is_multiple_of(3) { 10_000 } else { 10 };
     for (number, key) in keys.iter().enumerate() {

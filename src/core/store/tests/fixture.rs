@@ -18,7 +18,7 @@ use grapevine_crdt::raw::{
 use grapevine_model::{Collection, EntityId, GarbageKind, PartitionId, map::has_conflicts};
 use grapevine_util::{clock::WallClock, codec};
 
-use super::schema::SCHEMA;
+use super::hooks::STORE_HOOKS;
 use crate::{
     Edit, MemoryRows, RowRange, Rows, STORE_FILES, Snapshot, State, Store, StoreError,
     StoreOptions, Table, WalEntry, WriteBatch, WriteError, WriteMode, entity_hash,
@@ -28,8 +28,8 @@ use crate::{
         memtable::Memtable,
         wal::Wal,
     },
-    layout,
     maintenance::alarm::Alarm,
+    row_format,
     rows::Order,
     vector_term,
 };
@@ -59,7 +59,7 @@ pub(super) fn options(directory: &Path) -> StoreOptions {
     StoreOptions {
         cache_bytes: 8 * 1024 * 1024,
         idle_apply_bytes: 0,
-        ..StoreOptions::new(directory, SCHEMA)
+        ..StoreOptions::new(directory, STORE_HOOKS)
     }
 }
 
@@ -158,7 +158,7 @@ pub(super) fn apply_commit<T>(
     state: &mut State,
     take: impl FnOnce(&mut WriteBatch<'_>) -> Result<T, StoreError>,
 ) -> T {
-    let mut write_batch = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
+    let mut write_batch = WriteBatch::new(stored_rows, state.clone(), STORE_HOOKS);
     let result = take(&mut write_batch).expect("rows in memory do not fail");
     assert_eq!(write_batch.clashes, 0);
     if write_batch.is_empty() {
@@ -169,7 +169,7 @@ pub(super) fn apply_commit<T>(
     let read: WalEntry = codec::decode(&logged).expect("the commit can be decoded");
     let again = codec::encode(&read).expect("the commit can be encoded");
     assert_eq!(again, logged);
-    let mut again = WriteBatch::new(stored_rows, state.clone(), SCHEMA);
+    let mut again = WriteBatch::new(stored_rows, state.clone(), STORE_HOOKS);
     again.replay(read).expect("the commit can be replayed");
     let (_, repeated) = again.finish(1);
     let mut replayed = stored_rows.clone();
@@ -206,9 +206,9 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
         let partition = PartitionId::new(key[0]);
         match table {
             Table::Entities => {
-                let id = layout::parse_entity_key(&key).expect("the key is valid");
+                let id = row_format::parse_entity_key(&key).expect("the key is valid");
                 assert_eq!(id.partition(), partition);
-                let stored = layout::decode_entity(&value).expect("the row can be read");
+                let stored = row_format::decode_entity(&value).expect("the row can be read");
                 let hash = entity_hash(&id, &stored.entity).expect("the value can be encoded");
                 assert_eq!(stored.hash, hash, "the hash in the row");
                 let sum = digests.entry(partition).or_default();
@@ -219,42 +219,42 @@ pub(super) fn check_state(stored_rows: &dyn Rows, state: &State) {
                         expected_garbage.insert(key.clone());
                     }
                     Some(GarbageKind::Remembered(bytes)) => {
-                        expected_remembered.insert(key.clone(), layout::bytes_value(bytes));
+                        expected_remembered.insert(key.clone(), row_format::bytes_value(bytes));
                         *remembered_bytes.entry(partition).or_default() += bytes;
                     }
                     None => {}
                 }
-                expected_found_by.extend(SCHEMA.index_rows(&id, &stored.entity));
+                expected_found_by.extend(STORE_HOOKS.index_rows(&id, &stored.entity));
                 if has_conflicts(&stored.entity) {
                     expected_conflicts.insert(key.clone());
                 }
                 for dot in stored.entity.dots() {
-                    dots.insert(layout::log_key(partition, dot), id.clone());
+                    dots.insert(row_format::log_key(partition, dot), id.clone());
                     let covered = state.partition(partition).vector.covers(dot);
                     *unclaimed.entry(partition).or_default() += u64::from(!covered);
                 }
             }
             Table::Log => {
-                let id = layout::parse_log_value(PartitionId::new(key[0]), &value)
+                let id = row_format::parse_log_value(PartitionId::new(key[0]), &value)
                     .expect("the row can be read");
                 log.insert(key, id);
             }
             Table::Garbage => {
-                assert_eq!(value, layout::index_value());
+                assert_eq!(value, row_format::index_value());
                 garbage.insert(key);
             }
             Table::Remembered => {
                 remembered.insert(key, Bytes::from(value));
             }
             Table::Conflicts => {
-                assert_eq!(value, layout::index_value());
+                assert_eq!(value, row_format::index_value());
                 conflicts.insert(key);
             }
             // The history does not follow from the current entities, and `check_partition` compares
             // the sizes with them.
             Table::History | Table::HistoryTimes | Table::Sizes => {}
             Table::Search => {
-                assert_eq!(value, layout::index_value());
+                assert_eq!(value, row_format::index_value());
                 found_by.insert(Bytes::from(key));
             }
         }
@@ -320,7 +320,7 @@ pub(super) fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
 pub(super) fn open_data(directory: &Path) -> Result<Data, Box<dyn std::error::Error>> {
     let database = redb::Database::create(directory.join("data.redb"))?;
     let alarm = Arc::new(Alarm::new(|| ()));
-    Ok(Data::new(database, uuid::Uuid::nil(), alarm, SCHEMA)?)
+    Ok(Data::new(database, uuid::Uuid::nil(), alarm, STORE_HOOKS)?)
 }
 
 /// Returns all rows of a table in `data.redb`.

@@ -10,7 +10,7 @@ use super::fixture::{TestResult, kv};
 use crate::{
     WalEntry, entity_hash,
     files::{data::Mark, wal::format::encode_record},
-    layout,
+    row_format,
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -44,11 +44,11 @@ fn the_stored_bytes_of_an_entity_stay_the_same() -> TestResult {
     let hash = entity_hash(&kv("k"), &entity)?;
     assert_eq!(format!("{hash:032x}"), "6d442c21ce3704889e3145d6ba51c1e0");
     assert_eq!(
-        hex(&layout::encode_entity(hash, &entity)?),
+        hex(&row_format::encode_entity(hash, &entity)?),
         "016d442c21ce3704889e3145d6ba51c1e00001000176fc0403020110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000102eeff00"
     );
     assert_eq!(
-        hex(&layout::entity_key(kv("k").partition(), &kv("k"))),
+        hex(&row_format::entity_key(kv("k").partition(), &kv("k"))),
         "d3036b"
     );
     Ok(())
@@ -57,10 +57,10 @@ fn the_stored_bytes_of_an_entity_stay_the_same() -> TestResult {
 #[test]
 fn the_stored_bytes_of_the_log_stay_the_same() {
     assert_eq!(
-        hex(&layout::log_key(kv("k").partition(), dot())),
+        hex(&row_format::log_key(kv("k").partition(), dot())),
         "d3a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1000000000000012c"
     );
-    assert_eq!(hex(&layout::log_value(&kv("k"))), "01036b");
+    assert_eq!(hex(&row_format::log_value(&kv("k"))), "01036b");
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResu
         .finish();
     entity.merge_under(None, cells);
     assert_eq!(
-        hex(&layout::encode_entity(0, &entity)?),
+        hex(&row_format::encode_entity(0, &entity)?),
         "01000000000000000000000000000000000003010e2b6e6131613161316131613161310910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000301a1a1a1a1a1a1fb2c01000001fb2c01fb2c0103090109a1a1a1a1a1a10001023d760910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003000109a1a1a1a1a1a101ee0001096c69666574696d65730910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003020109a1a1a1a1a1a110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c0100070110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010000"
     );
     Ok(())

@@ -152,7 +152,7 @@ impl Node {
             if table != Table::Entities {
                 continue;
             }
-            let id = crate::layout::parse_entity_key(&key).expect("a valid key");
+            let id = crate::row_format::parse_entity_key(&key).expect("a valid key");
             let entity = from.entity(&id);
             cell_names.push((id.clone(), grapevine_model::CellName::all(&entity)));
             let cells = entity.delta(&ours.vector);
@@ -197,7 +197,7 @@ impl Node {
             .into_iter()
             .filter(|(table, _, _)| *table == Table::Entities)
             .map(|(_, key, _)| {
-                let id = crate::layout::parse_entity_key(&key).expect("a valid key");
+                let id = crate::row_format::parse_entity_key(&key).expect("a valid key");
                 let cells = from.entity(&id).delta(&nothing);
                 EntityCells {
                     id,

@@ -1,7 +1,7 @@
 //! The history of contacts: its limits, and its replay after a crash.
 
 use grapevine_crdt::raw::LwwMapView;
-use grapevine_model::{Attributes, Collection, EntityId, Schema};
+use grapevine_model::{Attributes, Collection, EntityId, StoreHooks};
 use tempfile::tempdir;
 
 use super::fixture::{SetClock, TestResult, copy_files, open, options, rows};
@@ -142,7 +142,7 @@ async fn a_limit_of_zero_versions_turns_the_history_off() -> TestResult {
 }
 
 #[tokio::test]
-async fn a_change_that_the_schema_cannot_record_ends_the_history_of_that_entity() -> TestResult {
+async fn a_change_that_the_hook_cannot_record_ends_the_history_of_that_entity() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
     for key in ["ada", "bob"] {
@@ -150,7 +150,7 @@ async fn a_change_that_the_schema_cannot_record_ends_the_history_of_that_entity(
         name(&store, key, "twice").await?;
     }
     store.close().await;
-    let store = open(StoreOptions::new(directory.path(), Schema::CORE))?;
+    let store = open(StoreOptions::new(directory.path(), StoreHooks::CORE))?;
     name(&store, "ada", "three times").await?;
     let snapshot = store.snapshot();
     assert_eq!(
@@ -178,7 +178,7 @@ async fn a_prefetched_history_is_outdated_after_one_of_its_versions_has_expired(
     let store = Store::open(options, SetClock::at(NOW_MS + 10_000))?;
     let ada = store
         .snapshot()
-        .prefetch_entity(&contact("ada"), store.schema());
+        .prefetch_entity(&contact("ada"), store.hooks());
     let ada = ada.expect("the row is short");
     name(&store, "z", "once").await?;
     assert!(store.snapshot().is_current(&ada));

@@ -11,7 +11,7 @@ use tempfile::tempdir;
 
 use super::{
     fixture::{TestResult, kv, open, options, register, until},
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{
     MemoryRows, Outcome, State, Store, StoreOptions, WriteBatch, WriteMode,
@@ -137,7 +137,7 @@ async fn a_commit_without_row_changes_is_written_to_data_redb() -> TestResult {
 fn a_logged_operation_names_only_new_incarnations() -> TestResult {
     let rows = MemoryRows::default();
     let partition = PartitionId::new(9);
-    let begin = |state: &State| WriteBatch::new(&rows, state.clone(), SCHEMA);
+    let begin = |state: &State| WriteBatch::new(&rows, state.clone(), STORE_HOOKS);
     let mut write_batch = begin(&State::default());
     let all = incarnations(INCARNATIONS);
     write_batch.apply(

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 
 use super::{
     fixture::{apply_commit, rows},
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{
     DeltaBudget, Edit, MemoryRows, Outcome, State, StoreError, WriteBatch, read_delta, read_entity,
@@ -411,7 +411,7 @@ fn a_failed_operation_changes_nothing() {
     let mut node = Node::new(0);
     node.write(&keys[0], Kind::Register(1), 1);
     // The row of the second entity cannot be read.
-    let broken = crate::layout::entity_key(PARTITIONS[0], &keys[1]);
+    let broken = crate::row_format::entity_key(PARTITIONS[0], &keys[1]);
     let key = (crate::Table::Entities, broken);
     node.rows.apply([(
         key,
@@ -453,7 +453,7 @@ fn a_failed_operation_changes_nothing() {
             frontier: Frontier::default(),
         },
     };
-    let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), SCHEMA);
+    let mut write_batch = WriteBatch::new(&node.rows, node.state.clone(), STORE_HOOKS);
     assert!(matches!(
         write_batch.apply(op, Timestamp::MAX),
         Err(StoreError::Row { .. })
@@ -472,7 +472,7 @@ fn a_unit_that_does_not_stay_changes_nothing() {
     let rows = MemoryRows::default();
     let replica = ReplicaId::from_bytes([1; 16]);
     let finished = |has_failed_unit: bool| {
-        let mut write_batch = WriteBatch::new(&rows, State::default(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&rows, State::default(), STORE_HOOKS);
         let write = |batch: &mut WriteBatch<'_>, id: &EntityId, value: u8| {
             let decide = |edit: Edit<'_>| Ok::<_, ()>(cells(&edit, Kind::Attribute(value)));
             let written = batch.write(id, replica, 1, decide);

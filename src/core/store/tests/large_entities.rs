@@ -17,7 +17,7 @@ use super::fixture::{TestResult, apply_commit, check_state, open, options};
 use crate::{
     DeltaBudget, Edit, MAX_MERGED_BYTES, MemoryRows, State, Store, StoreError, WriteMode,
     large_entity::{FieldChange, LargeEntity},
-    layout, read_delta,
+    read_delta, row_format,
 };
 
 const REPLICA: ReplicaId = ReplicaId::from_bytes([1; 16]);
@@ -112,8 +112,8 @@ fn the_largest_entity_that_a_merge_stores_can_be_read() {
     let dot = Dot::new(REPLICA, Seq::new(1));
     let cells = LwwMapView::new(&entity).set("a", &value, dot, Timestamp::ZERO);
     entity.merge_under(None, cells);
-    let row = layout::encode_entity(0, &entity).expect("the entity can be encoded");
-    assert!(layout::decode_entity(&row).is_ok_and(|read| read.entity == entity));
+    let row = row_format::encode_entity(0, &entity).expect("the entity can be encoded");
+    assert!(row_format::decode_entity(&row).is_ok_and(|read| read.entity == entity));
 }
 
 fn shares_fields(one: &Entity, other: &Entity) -> bool {
@@ -198,7 +198,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
             .entity(&id)?
             .is_some_and(|again| shares_fields(&again, &old))
     );
-    let encoded = layout::encode_entity(0, &old)?;
+    let encoded = row_format::encode_entity(0, &old)?;
     // The log keeps the dot of a write until its last field is replaced.
     for (fields, value) in [
         (0..2, Some(&b"new"[..])),
@@ -212,7 +212,7 @@ async fn a_large_map_is_decoded_once_and_each_snapshot_has_its_own_version() -> 
         assert!(snapshot.entity(&id)?.is_some_and(|new| new != old));
     }
     assert_eq!(
-        layout::encode_entity(0, &before.entity(&id)?.ok_or("no map")?)?,
+        row_format::encode_entity(0, &before.entity(&id)?.ok_or("no map")?)?,
         encoded
     );
     Ok(())
@@ -229,7 +229,7 @@ async fn a_large_map_stays_decoded_after_its_flush() -> TestResult {
     while store.snapshot().memtable_rows() > 0 {
         tokio::task::yield_now().await;
     }
-    let key = layout::entity_key(id.partition(), &id);
+    let key = row_format::entity_key(id.partition(), &id);
     let cached = store
         .snapshot()
         .data
@@ -308,9 +308,9 @@ proptest! {
             }
             let change = earlier.map(|before| FieldChange { before, keys });
             let large = LargeEntity::new(&id, &entity, 0, change.as_ref())?;
-            prop_assert_eq!(large.stored.hash, layout::entity_hash(&id, &entity)?);
+            prop_assert_eq!(large.stored.hash, row_format::entity_hash(&id, &entity)?);
             prop_assert_eq!(large.stored.row_bytes, large.to_row().len());
-            prop_assert!(layout::decode_entity(&large.to_row())?.entity == entity);
+            prop_assert!(row_format::decode_entity(&large.to_row())?.entity == entity);
             earlier = Some(large.stored);
         }
     }

@@ -10,11 +10,11 @@ use tempfile::tempdir;
 
 use super::{
     fixture::{check_state, kv, open, options, put, range, rows},
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{
-    Listing, MemoryRows, RowRange, Rows, State, Store, StoreOptions, Table, WriteBatch, layout,
-    list_entities, rows::Order,
+    Listing, MemoryRows, RowRange, Rows, State, Store, StoreOptions, Table, WriteBatch,
+    list_entities, row_format, rows::Order,
 };
 
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Bound {
         if self.whole_partition {
             vec![id.partition().get()]
         } else {
-            layout::entity_key(id.partition(), &id)
+            row_format::entity_key(id.partition(), &id)
         }
     }
 }
@@ -127,13 +127,13 @@ async fn run(steps: Vec<Step>, batch_rows: usize) {
                     .await
                     .expect("the write succeeds");
                 let records = commits.recv().await.expect("the commit is reported");
-                let mut write_batch = WriteBatch::new(&model.rows, model.state.clone(), SCHEMA);
+                let mut batch = WriteBatch::new(&model.rows, model.state.clone(), STORE_HOOKS);
                 for record in records.iter() {
-                    write_batch
+                    batch
                         .apply(record.clone().into_op(), Timestamp::ZERO)
                         .expect("the commit can be applied");
                 }
-                let (_, changes) = write_batch.finish(1);
+                let (_, changes) = batch.finish(1);
                 model.rows.apply(changes.rows);
                 model.state = changes.state;
             }

@@ -11,7 +11,7 @@ use super::{
     fixture::{
         SetClock, TestResult, change_rows, check_state, get, kv, open, options, put, visible_value,
     },
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{
     DeltaBudget, Outcome, Store, StoreError, Table, WriteError, WriteMode, compact, indexed,
@@ -24,7 +24,7 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
         directory,
         &mut |finding| found.push(finding.what),
         &mut |_| (),
-        SCHEMA,
+        STORE_HOOKS,
     )?;
     Ok(found)
 }
@@ -176,7 +176,7 @@ async fn garbage_collection_and_compaction_keep_the_file_small() -> TestResult {
     store.close().await;
     assert_eq!(findings(directory.path())?, [""; 0]);
     let raw = (KEYS * 2_000 * 6) as u64;
-    let compacted = compact(directory.path(), SCHEMA)?;
+    let compacted = compact(directory.path(), STORE_HOOKS)?;
     assert!(compacted.after < raw / 2, "{compacted:?}, {sizes:?}");
     assert!(compacted.after <= compacted.before);
     assert_eq!(findings(directory.path())?, [""; 0]);
@@ -204,12 +204,12 @@ async fn writes_from_a_clock_in_the_year_2100_can_be_repaired() -> TestResult {
     wrong.close().await;
     let earliest = time(NOW - 1_000_000);
     let latest = time(NOW + 1_000_000);
-    let repaired = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
+    let repaired = repair_clock(directory.path(), earliest, latest, NOW, STORE_HOOKS)?;
     assert_eq!(repaired.entities, 2);
     assert!(repaired.clock_before >= time(YEAR_2100));
     assert!(repaired.clock_after < latest, "{repaired:?}");
     assert_eq!(findings(directory.path())?, [""; 0]);
-    let again = repair_clock(directory.path(), earliest, latest, NOW, SCHEMA)?;
+    let again = repair_clock(directory.path(), earliest, latest, NOW, STORE_HOOKS)?;
     assert_eq!(
         (again.entities, again.clock_after),
         (0, repaired.clock_after)

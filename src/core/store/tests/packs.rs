@@ -11,7 +11,7 @@ use tempfile::tempdir;
 use super::fixture::{
     StoredRows, TestResult, get, kv, open, open_data, options, put, read_rows, write_rows,
 };
-use super::schema::SCHEMA;
+use super::hooks::STORE_HOOKS;
 use crate::{Listing, Table, compact};
 
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -167,7 +167,7 @@ async fn large_values_take_the_space_that_they_need() -> TestResult {
         put(&store, &format!("k{number}"), &value).await?;
     }
     store.close().await;
-    compact(directory.path(), SCHEMA)?;
+    compact(directory.path(), STORE_HOOKS)?;
     let bytes = directory.path().join("data.redb").metadata()?.len();
     assert!(bytes < 8 * 2_100_000 * 11 / 10, "{bytes} bytes");
     // A list that ends after the first one finds all of them.

@@ -8,7 +8,7 @@ use std::sync::{
 use tempfile::tempdir;
 
 use super::fixture::{TestResult, get, kv, open, options, put, range, rows, until, visible_value};
-use crate::{PrefetchedEntity, Rows, Store, StoreOptions, Table, WriteMode, layout};
+use crate::{PrefetchedEntity, Rows, Store, StoreOptions, Table, WriteMode, row_format};
 
 const KEYS: usize = 8;
 
@@ -31,8 +31,8 @@ fn read(store: &Store, acknowledged: &[AtomicU64], stop: &AtomicBool) {
             assert!(value >= *last, "{key} went back from {last} to {value}");
             *last = value;
             let partition = kv(&key).partition();
-            let row = layout::entity_key(partition, &kv(&key));
-            let end = layout::partition_end(partition);
+            let row = row_format::entity_key(partition, &kv(&key));
+            let end = row_format::partition_end(partition);
             let scanned = range(&*snapshot, Table::Entities, &row, false, &end);
             let first = scanned.first().map(|(_, _, value)| value.clone());
             let got = snapshot
@@ -121,7 +121,7 @@ async fn value_after_offer(store: &Store, entity: PrefetchedEntity) -> Option<Ve
 async fn a_write_ignores_a_prefetched_entity_that_has_changed() -> TestResult {
     let directory = tempdir()?;
     let store = open(options(directory.path()))?;
-    let prefetch = || store.snapshot().prefetch_entity(&kv("k"), store.schema());
+    let prefetch = || store.snapshot().prefetch_entity(&kv("k"), store.hooks());
     let is_flushed = || store.snapshot().memtable_rows() == 0;
     put(&store, "k", &[1]).await?;
     until(is_flushed).await;

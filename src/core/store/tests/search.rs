@@ -8,7 +8,7 @@ use tempfile::tempdir;
 
 use super::{
     fixture::{TestResult, change_rows, check_state, open, open_data, options, rows, until},
-    schema::SCHEMA,
+    hooks::STORE_HOOKS,
 };
 use crate::{Store, StoreError, Table, WriteError, WriteMode, salvage, verify};
 
@@ -51,7 +51,7 @@ fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
         directory,
         &mut |finding| found.push(finding.what),
         &mut |_| (),
-        SCHEMA,
+        STORE_HOOKS,
     )?;
     Ok(found)
 }
@@ -116,7 +116,7 @@ async fn a_damaged_search_index_is_reported_and_repaired() -> TestResult {
         found.contains("1 rows of search_v1 belong to no stored data"),
         "{found}"
     );
-    salvage(directory.path(), &mut |loss| panic!("{loss}"), SCHEMA)?;
+    salvage(directory.path(), &mut |loss| panic!("{loss}"), STORE_HOOKS)?;
     let store = open(options(directory.path()))?;
     let snapshot = store.snapshot();
     check_state(&*snapshot, snapshot.state());

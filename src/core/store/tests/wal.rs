@@ -149,7 +149,7 @@ async fn few_writes_stay_in_the_wal_until_they_are_worth_a_flush() -> TestResult
     let directory = tempdir()?;
     let store = open(StoreOptions {
         idle_apply_after_ms: 0,
-        ..StoreOptions::new(directory.path(), super::schema::SCHEMA)
+        ..StoreOptions::new(directory.path(), super::hooks::STORE_HOOKS)
     })?;
     for number in 0..100 {
         put(&store, &format!("k{number}"), &[1; 100]).await?;

@@ -6,7 +6,7 @@ use grapevine_model::{
     Collection, EntityId, PartitionId, PartitionSet, PrefixRow, Usage, counts_for,
 };
 
-use crate::{Rows, StoreError, Table, layout, rows::try_scan};
+use crate::{Rows, StoreError, Table, row_format, rows::try_scan};
 
 /// No UTF-8 text has this byte, so it ends the range of a prefix.
 const AFTER_TEXT: u8 = u8::MAX;
@@ -54,16 +54,16 @@ fn visit_entities(
         }
         let is_whole = counts_for(prefix, collection, "");
         let start = if is_whole { "" } else { prefix };
-        let from = layout::collection_key(partition, collection, start);
+        let from = row_format::collection_key(partition, collection, start);
         let to = [&from[..], &[AFTER_TEXT]].concat();
         try_scan(rows, Table::Entities.range(&from, &to), &mut |key, row| {
-            let id = layout::parse_entity_key(key)?;
-            let entity = layout::decode_entity(row)?.entity;
+            let id = row_format::parse_entity_key(key)?;
+            let entity = row_format::decode_entity(row)?.entity;
             visit(collection, id.key(), Usage::new(&id, &entity, row.len()));
             Ok(ControlFlow::Continue(()))
         })?;
         try_scan(rows, Table::History.range(&from, &to), &mut |key, row| {
-            let id = layout::parse_history_key(key)?;
+            let id = row_format::parse_history_key(key)?;
             visit(collection, id.key(), Usage::from_version(&id, row.len()));
             Ok(ControlFlow::Continue(()))
         })?;
@@ -78,14 +78,14 @@ pub fn visit_deletions(
     partition: PartitionId,
     visit: &mut dyn FnMut(&EntityId, u64),
 ) -> Result<(), StoreError> {
-    let [from, to] = layout::keys_after(partition, None);
+    let [from, to] = row_format::keys_after(partition, None);
     try_scan(
         rows,
         Table::Remembered.range(&from, &to),
         &mut |key, row| {
             visit(
-                &layout::parse_entity_key(key)?,
-                layout::parse_bytes_value(row),
+                &row_format::parse_entity_key(key)?,
+                row_format::parse_bytes_value(row),
             );
             Ok(ControlFlow::Continue(()))
         },

@@ -33,8 +33,8 @@ use crate::{
         opener::Opener,
         wal::Wal,
     },
-    layout,
     maintenance::{confirmed_clock::ConfirmedClock, watched_clock::WatchedClock},
+    row_format,
     usage::changes::UsageChanges,
 };
 
@@ -129,7 +129,7 @@ impl Writer {
         }
         let snapshot = self.publication.snapshot();
         let options = &self.opener.options;
-        let mut batch = WriteBatch::new(&*snapshot, snapshot.state().clone(), options.schema)
+        let mut batch = WriteBatch::new(&*snapshot, snapshot.state().clone(), options.hooks)
             .with_history(options.history);
         if let Some(confirmed) = self.confirmed_clock.age_limit() {
             batch.limit_history_time(confirmed);
@@ -348,6 +348,6 @@ fn changed_ids(changes: &Changes) -> Vec<EntityId> {
         .filter(|((table, key), _)| {
             *table == Table::Entities && key.first().is_some_and(is_present)
         })
-        .filter_map(|((_, key), _)| layout::parse_entity_key(key).ok())
+        .filter_map(|((_, key), _)| row_format::parse_entity_key(key).ok())
         .collect()
 }

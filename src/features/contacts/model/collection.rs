@@ -1,7 +1,7 @@
 //! The address book as a collection: what the store has to know of it.
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::{Hooks, IndexRules, ItemSummary, Schema};
+use grapevine_model::{Hooks, IndexRules, ItemSummary, StoreHooks};
 use grapevine_util::codec::{self, CodecError};
 use serde_json::json;
 
@@ -16,8 +16,8 @@ use crate::{
     undo::history::ContactVersion,
 };
 
-/// The schema of every node: that of the model, with the hooks of the address book.
-pub const SCHEMA: &Schema = &Schema {
+/// The hooks of the store: those of the model, and those of the address book.
+pub const STORE_HOOKS: &StoreHooks = &StoreHooks {
     contacts: Hooks {
         index: Some(IndexRules {
             version: index_version,

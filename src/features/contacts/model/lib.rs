@@ -22,7 +22,7 @@ mod search;
 mod undo;
 pub mod vcard;
 
-pub use collection::SCHEMA;
+pub use collection::STORE_HOOKS;
 pub use contact::{Contact, read_contact, read_draft};
 pub use editing::authors::add_author;
 pub use editing::conflicts;
@@ -44,7 +44,7 @@ pub use fields::rules::contact_key;
 pub use identity::{CardIdentity, ImportedCards};
 pub use new_contact::NewContact;
 pub use phone::region::Region;
-pub use search::duplicates::duplicate_groups;
+pub use search::duplicates::duplicate_sets;
 pub use search::fold;
 pub use search::fold::is_same_text;
 pub use search::index;

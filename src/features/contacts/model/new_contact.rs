@@ -59,7 +59,7 @@ impl NewContact {
         if !cells.iter().all(sets_value) || !is_contact(&entity) {
             return None;
         }
-        // One write has no duplicates, so the schema adds no row to these.
+        // One write has no duplicates, so the hooks add no row to these.
         let rows = contact_rows(id.key(), &entity);
         let index_rows = (rows.len() <= MAX_INDEX_ROWS).then_some(rows);
         Some((Self { cells, index_rows }, entity))
@@ -105,7 +105,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{Creation, SCHEMA, read_contact};
+    use crate::{Creation, STORE_HOOKS, read_contact};
 
     #[test]
     fn a_prepared_contact_equals_one_that_the_writer_makes() {
@@ -137,6 +137,6 @@ mod tests {
             edits::create(&empty, &draft, &[1; 32], stamp)
         );
         assert_eq!(Some(contact), read_contact("ada", &entity));
-        assert_eq!(index_rows, Some(SCHEMA.index_rows(&id, &entity)));
+        assert_eq!(index_rows, Some(STORE_HOOKS.index_rows(&id, &entity)));
     }
 }

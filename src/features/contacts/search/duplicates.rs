@@ -1,10 +1,10 @@
 //! Finds contacts that may be the same person: they share a phone number, an e-mail address or a
-//! name. [`duplicate_groups`] decides which of them belong together.
+//! name. [`duplicate_sets`] decides which of them belong together.
 
 use std::{mem, ops::ControlFlow};
 
 use grapevine_api::{ContactName, DuplicateReason as Reason, Duplicates};
-use grapevine_contacts_model::{Contact, IndexList, duplicate_groups, read_contact};
+use grapevine_contacts_model::{Contact, IndexList, duplicate_sets, read_contact};
 use grapevine_store::{Rows, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +12,8 @@ use super::walk::{
     Budget, CONTACT_WORK, FoundContact, after_prefix, load_contact, walk, walk_prefix,
 };
 
-/// Maximum number of contacts that one group lists.
-pub(crate) const MAX_DUPLICATES_PER_GROUP: usize = 100;
+/// Maximum number of contacts that one set lists.
+pub(crate) const MAX_DUPLICATES_PER_SET: usize = 100;
 
 const fn list(reason: Reason) -> IndexList {
     match reason {
@@ -23,16 +23,16 @@ const fn list(reason: Reason) -> IndexList {
     }
 }
 
-/// The end of a page: all groups up to `value` were visited.
+/// The end of a page: all sets up to `value` were visited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DuplicateCursor {
     reason: Reason,
     value: String,
-    /// The number of visited groups of the next value.
+    /// The number of visited sets of the next value.
     visited: usize,
 }
 
-/// Calls `visit` for each group after `after`: first by phone number, then by e-mail address, then
+/// Calls `visit` for each set after `after`: first by phone number, then by e-mail address, then
 /// by name. Returns the cursor after which the next page begins, or `None` if this was the last
 /// page.
 ///
@@ -59,9 +59,9 @@ pub fn list_duplicates(
                 ScanEnd::Shared(value) => value,
                 ScanEnd::Spent(value) => return Ok(Some(DuplicateCursor { value, ..cursor })),
             };
-            let groups = read_groups(rows, reason, &value, &mut budget)?;
-            for group in groups.into_iter().skip(cursor.visited) {
-                if visit(group).is_break() {
+            let sets = read_sets(rows, reason, &value, &mut budget)?;
+            for set in sets.into_iter().skip(cursor.visited) {
+                if visit(set).is_break() {
                     return Ok(Some(cursor));
                 }
                 cursor.visited += 1;
@@ -107,8 +107,8 @@ fn next_shared(
     })
 }
 
-/// Returns the groups among the contacts that share `value`.
-fn read_groups(
+/// Returns the sets among the contacts that share `value`.
+fn read_sets(
     rows: &dyn Rows,
     reason: Reason,
     value: &str,
@@ -117,7 +117,7 @@ fn read_groups(
     let start = list(reason).start(value, false);
     let mut contacts = Vec::new();
     let more = walk_prefix(rows, &start, &mut |_, row| {
-        if contacts.len() == MAX_DUPLICATES_PER_GROUP {
+        if contacts.len() == MAX_DUPLICATES_PER_SET {
             return Ok(ControlFlow::Break(()));
         }
         budget.spend(CONTACT_WORK);
@@ -129,14 +129,14 @@ fn read_groups(
         id: contact.id.clone(),
         name: contact.name.clone(),
     };
-    let groups = duplicate_groups(&contacts, reason, value).into_iter();
-    let groups = groups.map(|group| Duplicates {
+    let sets = duplicate_sets(&contacts, reason, value).into_iter();
+    let sets = sets.map(|set| Duplicates {
         reason,
         value: value.to_owned(),
-        more: more.is_some() && group.len() == contacts.len(),
-        contacts: group.into_iter().map(name).collect(),
+        more: more.is_some() && set.len() == contacts.len(),
+        contacts: set.into_iter().map(name).collect(),
     });
-    Ok(groups.collect())
+    Ok(sets.collect())
 }
 
 fn has(contact: &FoundContact, reason: Reason, value: &str) -> bool {

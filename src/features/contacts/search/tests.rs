@@ -10,8 +10,8 @@ use std::{
 
 use grapevine_api::DuplicateReason;
 use grapevine_contacts_model::{
-    ContactDraft, ContactOrder, ContactQuery, ContactTerms, SCHEMA, SortBy, SortLocale, WriteStamp,
-    duplicate_groups, edits, read_contact,
+    ContactDraft, ContactOrder, ContactQuery, ContactTerms, STORE_HOOKS, SortBy, SortLocale,
+    WriteStamp, duplicate_sets, edits, read_contact,
 };
 use grapevine_crdt::raw::{Entity, ReplicaId};
 use grapevine_model::{Collection, EntityId};
@@ -65,7 +65,7 @@ impl Book {
         });
         let draft =
             json.map(|json| ContactDraft::from_json(None, &json).expect("the contact is valid"));
-        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.state.clone(), STORE_HOOKS);
         let replica = ReplicaId::from_bytes([1; 16]);
         let written = write_batch.write(&id(number), replica, 1, |edit| {
             let stamp = WriteStamp {
@@ -361,21 +361,21 @@ proptest! {
         };
         let expected = expected.into_iter().flat_map(|(key, ids)| {
             let contacts: Vec<_> = ids.iter().filter_map(read).collect();
-            let groups = duplicate_groups(&contacts, key.0, &key.1).into_iter();
-            let ids = groups.map(|group| group.iter().map(|contact| contact.id.clone()).collect());
+            let sets = duplicate_sets(&contacts, key.0, &key.1).into_iter();
+            let ids = sets.map(|set| set.iter().map(|contact| contact.id.clone()).collect());
             ids.map(|ids: BTreeSet<String>| (key.clone(), ids)).collect::<Vec<_>>()
         });
         let mut found = Vec::new();
         let mut after = None;
         loop {
             let mut count = 0;
-            let next = list_duplicates(&book.rows, after, &mut |group| {
+            let next = list_duplicates(&book.rows, after, &mut |set| {
                 if count == limit {
                     return ControlFlow::Break(());
                 }
                 count += 1;
-                let ids = group.contacts.into_iter().map(|named| named.id).collect();
-                found.push(((group.reason, group.value), ids));
+                let ids = set.contacts.into_iter().map(|named| named.id).collect();
+                found.push(((set.reason, set.value), ids));
                 ControlFlow::Continue(())
             });
             after = next.expect("the rows are readable");

@@ -171,7 +171,7 @@ impl Handler<ClaimCall> for IdKeeper {
 #[cfg(test)]
 mod tests {
     use grapevine_crdt::raw::Timestamp;
-    use grapevine_model::Schema;
+    use grapevine_model::StoreHooks;
     use grapevine_store::{Store, StoreOptions};
     use grapevine_util::clock::SystemClock;
     use uuid::Uuid;
@@ -211,7 +211,7 @@ mod tests {
     #[tokio::test]
     async fn a_hub_stores_only_the_latest_permit_of_each_leaf() {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let options = StoreOptions::new(directory.path(), Schema::CORE);
+        let options = StoreOptions::new(directory.path(), StoreHooks::CORE);
         let store = Store::open(options, Arc::new(SystemClock)).expect("a new store opens");
         let keeper = IdKeeper::new(Arc::new(SystemClock), MemberList::new(store.clone()));
         let honest = deposit(&keeper, "honest").await;

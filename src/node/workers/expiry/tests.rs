@@ -28,7 +28,7 @@ impl Fixture {
     async fn new(max_retained_bytes: u64) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let store = Store::open(
-            StoreOptions::new(directory.path(), grapevine_model::Schema::CORE),
+            StoreOptions::new(directory.path(), grapevine_model::StoreHooks::CORE),
             Arc::new(SystemClock),
         );
         let store = store.expect("a new store opens");

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap, convert::Infallible, fs, ops::ControlFlow, path::Path, sync::Arc,
 };
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{FieldIndex, map::MapEdit};
 use grapevine_store::{Rows as _, Store, StoreOptions, Table, WriteMode};
@@ -25,7 +25,7 @@ type Ranks = BTreeMap<String, usize>;
 fn open(directory: &Path) -> Store {
     let options = StoreOptions {
         idle_apply_after_ms: 3_600_000,
-        ..StoreOptions::new(directory, SCHEMA)
+        ..StoreOptions::new(directory, STORE_HOOKS)
     };
     Store::open(options, Arc::new(SystemClock)).expect("the store opens")
 }

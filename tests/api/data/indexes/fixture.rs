@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, path::Path};
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_model::{Collection, EntityId, RecordSchema, map::Patch};
 use grapevine_store::{Store, WriteMode, verify};
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ pub(super) fn assert_sound(directory: &Path) {
         directory,
         &mut |finding| panic!("{finding}"),
         &mut |_| (),
-        SCHEMA,
+        STORE_HOOKS,
     )
     .expect("the store reads");
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Claim, EntityId, Frontier, Op, PartitionId, PartitionState, PartitionSummary, Root,
@@ -88,7 +88,7 @@ impl Side {
     }
 
     fn change<T>(&mut self, change: impl FnOnce(&mut WriteBatch<'_>) -> T) -> T {
-        let mut write_batch = WriteBatch::new(&self.rows, self.view.0.clone(), SCHEMA);
+        let mut write_batch = WriteBatch::new(&self.rows, self.view.0.clone(), STORE_HOOKS);
         let result = change(&mut write_batch);
         let (_, changes) = write_batch.finish(1);
         self.rows.apply(changes.rows);

@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::Arc, time::Instant};
 
-use grapevine_contacts::SCHEMA;
+use grapevine_contacts::STORE_HOOKS;
 use grapevine_crdt::raw::{Dot, Entity, PnCounterView, Seq, Timestamp, VersionVector};
 use grapevine_model::{
     Checkpoint, CheckpointKey, Claim, Collection, Cut, EntityCells, EntityId, Frontier, Op,
@@ -70,7 +70,10 @@ async fn write_history(directory: &Path, starts: u64, crashes: u64) -> TestResul
         }
     }
     entities.push((EntityId::new(Collection::Counters, "aged")?, counts));
-    let store = Store::open(StoreOptions::new(directory, SCHEMA), Arc::new(SystemClock))?;
+    let store = Store::open(
+        StoreOptions::new(directory, STORE_HOOKS),
+        Arc::new(SystemClock),
+    )?;
     for partition in PartitionId::all().filter(|partition| *partition != PartitionId::tokens()) {
         let count = starts
             + if partition == PartitionId::member_list() {

@@ -26,11 +26,11 @@ impl EventLoop {
                 by_peer.entry(*replica).or_default().push(index);
             }
         }
-        let mut groups = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
+        let mut by_indexes = BTreeMap::<Vec<usize>, Vec<ReplicaId>>::new();
         for (replica, indexes) in by_peer {
-            groups.entry(indexes).or_default().push(replica);
+            by_indexes.entry(indexes).or_default().push(replica);
         }
-        for (indexes, replicas) in groups {
+        for (indexes, replicas) in by_indexes {
             let records = indexes.iter().flat_map(|index| pushes[*index].1.iter());
             self.push_records(&replicas, clock, &records.collect::<Vec<_>>());
         }

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use grapevine_crdt::raw::{PnCounterView, ReplicaId, VersionVector};
-use grapevine_model::{Claim, Collection, EntityId, IdempotencyKey, Op, Schema};
+use grapevine_model::{Claim, Collection, EntityId, IdempotencyKey, Op, StoreHooks};
 use grapevine_store::{BatchWriter, DeltaBudget, MemoryRows, State, WriteBatch, read_delta};
 
 use crate::{
@@ -35,7 +35,7 @@ struct Node {
 impl Node {
     fn new(number: u8) -> Self {
         Self {
-            batch: WriteBatch::new(&*EMPTY, State::default(), Schema::CORE),
+            batch: WriteBatch::new(&*EMPTY, State::default(), StoreHooks::CORE),
             replica: ReplicaId::from_bytes([number; 16]),
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit,
     json_size::{MAX_ESCAPED_BYTES, MAX_EXPANSION, json_bytes},
     merged,
-    offline_edit::traced,
+    offline_edit::apply_once,
     rfc3339,
 };
 
@@ -40,31 +40,32 @@ impl OfflineOperation for Operation {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let dot = context.dot;
         let bytes = self.0.as_deref();
-        let (mut cells, outcome) = traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
-            let map = OrMapView::new(context.entity);
-            let (cells, winner) = edit.write(&map, offline, context, |write| {
-                let winner =
-                    write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
-                let winner = winner.filter(|cell| cell.bytes() != bytes);
-                winner.map(|cell| (cell.rank.time(), cell.dot.replica))
+        let (mut cells, outcome) =
+            apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
+                let map = OrMapView::new(context.entity);
+                let (cells, winner) = edit.write(&map, offline, context, |write| {
+                    let winner =
+                        write.set_register(bytes.map(|bytes| (bytes.to_vec(), Deadline::Never)));
+                    let winner = winner.filter(|cell| cell.bytes() != bytes);
+                    winner.map(|cell| (cell.rank.time(), cell.dot.replica))
+                });
+                let outcome = match winner {
+                    None if cells.is_empty() => EditOutcome::AlreadyThere,
+                    None => EditOutcome::Applied(Vec::new()),
+                    Some((time, replica)) => {
+                        let after = merged(offline.entity, &cells);
+                        let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
+                        EditOutcome::Lost(WinningEdit {
+                            field: "value".to_owned(),
+                            value: value.unwrap_or_default(),
+                            members: Vec::new(),
+                            at: Some(rfc3339(time)),
+                            by: Some(replica.to_string()),
+                        })
+                    }
+                };
+                (cells, outcome)
             });
-            let outcome = match winner {
-                None if cells.is_empty() => EditOutcome::AlreadyThere,
-                None => EditOutcome::Applied(Vec::new()),
-                Some((time, replica)) => {
-                    let after = merged(offline.entity, &cells);
-                    let value = kv_json(&after, context.time.unix_ms(), MAX_WINNER_BYTES);
-                    EditOutcome::Lost(WinningEdit {
-                        field: "value".to_owned(),
-                        value: value.unwrap_or_default(),
-                        members: Vec::new(),
-                        at: Some(rfc3339(time)),
-                        by: Some(replica.to_string()),
-                    })
-                }
-            };
-            (cells, outcome)
-        });
         if bytes.is_some() && offline.entity.is_empty() && !context.frontier.is_empty() {
             // A later value may have been collected here and still be held elsewhere.
             let collected = &context.frontier.vector;

@@ -192,7 +192,7 @@ impl<'a> MapEdit<'a> {
 
     /// Returns `cells`, or cells with the same result that also free a map full of tombstones.
     fn compacted(&self, cells: Vec<FieldCell>) -> Vec<FieldCell> {
-        if self.entity.tombstone_bytes() - self.entity.trace_bytes() <= COMPACTION_BYTES {
+        if self.entity.tombstone_bytes() - self.entity.edit_marker_bytes() <= COMPACTION_BYTES {
             return cells;
         }
         let after = merged(self.entity, &cells);

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     EditOutcome, EntityVersion, MergeContext, OfflineEdit, OfflineOperation, WinningEdit, merged,
-    offline_edit::traced, rfc3339,
+    offline_edit::apply_once, rfc3339,
 };
 
 /// An offline edit of a map.
@@ -62,7 +62,7 @@ impl OfflineOperation for Operation {
         let entity = context.entity;
         let dot = context.dot;
         let now_ms = context.time.unix_ms();
-        traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
+        apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
             let before = LazyOrMap::new(entity, now_ms);
             let (mut cells, ()) = edit.write(&self.view(&before), offline, context, |write| {
                 self.write(write, edit, context);
@@ -94,7 +94,7 @@ impl OfflineOperation for Operation {
                 if later.is_empty() {
                     return (cells, EditOutcome::AlreadyThere);
                 }
-                // The edit cancels nothing, but it has a result, so it leaves its trace.
+                // The edit cancels nothing, but it has a result, so it leaves its marker.
                 cells = after.write(dot, context.time, now_ms).touch().finish();
             }
             if later.is_empty() || after.exists(now_ms) {

@@ -7,7 +7,7 @@ use grapevine_crdt::raw::{
 };
 
 use super::{MEMBER, SetKey, stored};
-use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation, offline_edit::traced};
+use crate::{EditOutcome, MergeContext, OfflineEdit, OfflineOperation, offline_edit::apply_once};
 
 /// An offline edit of a set.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl OfflineOperation for Operation {
     ) -> (Vec<FieldCell>, EditOutcome) {
         let field = FieldKey::Attribute(MEMBER.to_owned());
         let dot = context.dot;
-        traced(offline, FieldKey::Attribute(edit.trace()), dot, || {
+        apply_once(offline, FieldKey::Attribute(edit.marker()), dot, || {
             let observation = edit.observation(context.own);
             let stored = context.entity.field(&field);
             let cells = context.entity.cells_of(&field);

@@ -98,9 +98,9 @@ fn nodes_with_the_data_of_the_old_members_own_it_without_a_move() {
 #[test]
 fn thirty_nodes_share_partitions_with_few_others() {
     let layout = compute_layout(&members(&[(0, 100); 30]), 3, None);
-    let groups = layout.owners.iter().map(BTreeSet::from_iter);
-    let groups: BTreeSet<_> = groups.collect();
-    assert!(groups.len() <= 30, "{} groups", groups.len());
+    let owner_sets = layout.owners.iter().map(BTreeSet::from_iter);
+    let owner_sets: BTreeSet<_> = owner_sets.collect();
+    assert!(owner_sets.len() <= 30, "{} groups", owner_sets.len());
 }
 
 #[test]

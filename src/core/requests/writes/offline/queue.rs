@@ -1,8 +1,8 @@
-//! Keeps the edits of each entity in their order, also if a group must be sent again.
+//! Keeps the edits of each entity in their order, also if a transaction must be sent again.
 //!
-//! A group that waits for quota, or for an earlier edit, makes the later edits of all its entities
-//! wait too (invariant 38). So a unit that depends on a group runs in a later round than the group.
-//! A request without groups has one round.
+//! A transaction that waits for quota, or for an earlier edit, makes the later edits of all its
+//! entities wait too (invariant 38). So a unit that depends on a transaction runs in a later round
+//! than the transaction. A request without transactions has one round.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,8 @@ pub(super) struct EditTarget {
     pub(super) is_version_trusted: bool,
 }
 
-/// The *units* of a request that have not run: its groups, and its edits without a group.
+/// The *units* of a request that have not run: its transactions, and its edits without a
+/// transaction.
 #[derive(Default)]
 pub(super) struct UnitQueue {
     units: VecDeque<(Vec<EditTarget>, Write)>,
@@ -31,15 +32,18 @@ impl UnitQueue {
 
     /// Takes the units that can run without the results of each other.
     pub(super) fn next_round(&mut self) -> Option<(Vec<Vec<EditTarget>>, WriteList)> {
-        let mut is_in_group = BTreeMap::<&EntityId, bool>::new();
+        let mut is_in_transaction = BTreeMap::<&EntityId, bool>::new();
         let count = self
             .units
             .iter()
             .take_while(|(targets, write)| {
                 let is_independent = ordered_entities(targets)
-                    .filter_map(|id| is_in_group.get(id).copied())
-                    .all(|follows_group| !follows_group && !write.is_group());
-                is_in_group.extend(ordered_entities(targets).map(|id| (id, write.is_group())));
+                    .filter_map(|id| is_in_transaction.get(id).copied())
+                    .all(|follows_transaction| {
+                        !follows_transaction && !write.is_edit_transaction()
+                    });
+                is_in_transaction
+                    .extend(ordered_entities(targets).map(|id| (id, write.is_edit_transaction())));
                 is_independent
             })
             .count();
@@ -56,10 +60,12 @@ impl UnitQueue {
         targets: &[EditTarget],
         reply: &Result<Reply, ServiceError>,
     ) {
-        let behind = || ServiceError::GroupRefused(Box::new(EditOutcome::Behind));
+        let behind = || ServiceError::EditTransactionRefused(Box::new(EditOutcome::Behind));
         let refusal = match reply {
             Err(error @ ServiceError::QuotaExceeded { .. }) => error.clone(),
-            Err(ServiceError::GroupRefused(outcome)) if **outcome == EditOutcome::Behind => {
+            Err(ServiceError::EditTransactionRefused(outcome))
+                if **outcome == EditOutcome::Behind =>
+            {
                 behind()
             }
             Ok(Reply::Merged {

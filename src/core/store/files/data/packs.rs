@@ -104,7 +104,7 @@ impl PackIndex {
 }
 
 /// A row in a pack: the number of bytes that its key shares with the key before, the rest of the
-/// key, and the value. Their lengths come before them, in groups of 7 bits. The first row shares
+/// key, and the value. Their lengths come before them, in chunks of 7 bits. The first row shares
 /// its key with the pack.
 struct Entry {
     shared: usize,

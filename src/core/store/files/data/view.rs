@@ -20,8 +20,8 @@ use super::{
     state_table::StateRows,
 };
 use crate::{
-    StoreError, StoredEntity, Table, integrity::catch_corruption, layout,
-    maintenance::alarm::FileAlarm, rows::Order,
+    StoreError, StoredEntity, Table, integrity::catch_corruption, maintenance::alarm::FileAlarm,
+    row_format, rows::Order,
 };
 
 /// The rows of `data.redb` at one mark: the open tables of one read transaction.
@@ -72,7 +72,7 @@ impl DataView {
     pub(crate) fn entity(&self, key: &[u8]) -> Result<Option<StoredEntity>, StoreError> {
         self.read(Table::Entities, key, |value, pack| {
             let decode =
-                || layout::decode_entity(&self.value(Table::Entities, key, value, pack)?);
+                || row_format::decode_entity(&self.value(Table::Entities, key, value, pack)?);
             if value.is_long() {
                 self.entity_cache.get_or_read(key, decode)
             } else {
@@ -87,7 +87,7 @@ impl DataView {
             if value.is_long() {
                 return Ok(None);
             }
-            layout::decode_entity(&self.value(Table::Entities, key, value, pack)?).map(Some)
+            row_format::decode_entity(&self.value(Table::Entities, key, value, pack)?).map(Some)
         });
         found.map(Option::flatten)
     }

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use grapevine_model::{KeyCounts, PartitionId, PartitionSet, PartitionState, Schema};
+use grapevine_model::{KeyCounts, PartitionId, PartitionSet, PartitionState, StoreHooks};
 use grapevine_platform::{allocated_bytes, disk_space, sync_directory};
 use redb::Database;
 use uuid::Uuid;
@@ -95,7 +95,7 @@ impl Rebuild {
         let mut target = Target::new(
             file.map_err(StoreError::storage)?,
             &source,
-            self.options.schema,
+            self.options.hooks,
         )?;
         let mut incomplete = PartitionSet::EMPTY;
         source.read(&mut |partition, item| {
@@ -139,7 +139,7 @@ impl Rebuild {
 /// The new file, and the items that wait for its next transaction.
 struct Target {
     data: Data,
-    schema: &'static Schema,
+    hooks: &'static StoreHooks,
     mark: Mark,
     state: State,
     items: Vec<(PartitionId, Item)>,
@@ -151,10 +151,10 @@ impl Target {
     fn new(
         database: Database,
         source: &Source,
-        schema: &'static Schema,
+        hooks: &'static StoreHooks,
     ) -> Result<Self, StoreError> {
         let store_id = Uuid::from_bytes(source.identity.store_id);
-        let data = Data::new(database, store_id, Arc::new(Alarm::new(|| ())), schema)?;
+        let data = Data::new(database, store_id, Arc::new(Alarm::new(|| ())), hooks)?;
         data.set_meta(IDENTITY, &source.identity)?;
         if let Some(id) = &source.renewed_id {
             data.set_meta(RENEWED_ID, id)?;
@@ -181,7 +181,7 @@ impl Target {
         )?;
         Ok(Self {
             data,
-            schema,
+            hooks,
             mark: source.mark,
             state,
             items: Vec::new(),
@@ -204,7 +204,7 @@ impl Target {
 
     fn flush(&mut self) -> Result<(), StoreError> {
         let snapshot = Snapshot::from_file(self.data.view()?, State::default(), self.mark.number);
-        let mut batch = WriteBatch::new(&snapshot, self.state.clone(), self.schema);
+        let mut batch = WriteBatch::new(&snapshot, self.state.clone(), self.hooks);
         for (partition, item) in self.items.drain(..) {
             match item {
                 Item::Entity(id, entity) => batch.copy_entity(&id, &entity)?,

@@ -17,7 +17,7 @@ use crate::{
         packs::{PackIndex, Value, checked_row},
     },
     integrity::{catch_corruption, checked},
-    layout,
+    row_format,
 };
 
 /// A key and its value.
@@ -184,7 +184,7 @@ impl<'a> TableReader<'a> {
         let packs = &self.source.packs;
         let after = self.last_key.clone().max(self.resumed_at.clone());
         for partition in after[0]..=u8::MAX {
-            let end = layout::partition_end(PartitionId::new(partition));
+            let end = row_format::partition_end(PartitionId::new(partition));
             let end = if end.is_empty() {
                 Bound::Unbounded
             } else {

@@ -13,7 +13,7 @@ use crate::{
     State, StoreError, Table,
     files::data::state_table::{IDENTITY, Mark, STATE_TABLES, StateRows, StoredIdentity},
     integrity::catch_corruption,
-    layout,
+    row_format,
 };
 
 /// A part of a partition.
@@ -136,8 +136,8 @@ fn read_log(
     let mut is_readable = true;
     while let Some((key, value)) = log.next_in(partition)? {
         match (
-            layout::parse_log_key(&key),
-            layout::parse_log_value(partition, &value),
+            row_format::parse_log_key(&key),
+            row_format::parse_log_value(partition, &value),
         ) {
             (Ok(dot), Ok(id)) => logged.entry(id).or_default().push(dot),
             (Err(_), _) | (_, Err(_)) => is_readable = false,
@@ -158,8 +158,8 @@ fn read_entities(
     let mut missing = logged.unwrap_or_default();
     let mut digest = 0_u128;
     while let Some((key, row)) = entities.next_in(partition)? {
-        let id = layout::parse_entity_key(&key)?;
-        let stored = layout::decode_entity(&row)?;
+        let id = row_format::parse_entity_key(&key)?;
+        let stored = row_format::decode_entity(&row)?;
         let dots = stored.entity.dots();
         // A damaged pointer can lead to an earlier version of a row, whose checksum is right.
         let mut logged = missing.get(&id).into_iter().flatten();

@@ -5,12 +5,12 @@ use tempfile::tempdir;
 
 use super::*;
 use crate::{
-    Rows, Snapshot, StoreOptions, Table, layout,
+    Rows, Snapshot, StoreOptions, Table, row_format,
     tests::fixture::{TestResult, open, open_data, options, put, write_rows},
 };
 
 fn row_key(key: &str) -> Vec<u8> {
-    layout::collection_key(PartitionId::new(7), Collection::Kv, key)
+    row_format::collection_key(PartitionId::new(7), Collection::Kv, key)
 }
 
 #[test]

@@ -171,7 +171,7 @@ impl CardSender {
     #[must_use]
     pub fn read(&self, entity: &Entity) -> CardRead {
         // Without the tag in the text, any other program may have fetched the card since.
-        let is_traceable = self.returned.is_some() || self.program.copies_cards();
+        let is_attributable = self.returned.is_some() || self.program.copies_cards();
         let mut receipt = self.receipt(entity);
         // Without a precondition, only a newer tag in the text shows that the program has fetched.
         let is_last_copy = |(receipt, _): &mut (Receipt, Dot)| {
@@ -182,8 +182,8 @@ impl CardSender {
         if let Some((receipt, _)) = receipt.take_if(is_last_copy) {
             return CardRead::Version(receipt.sent);
         }
-        let receipt =
-            receipt.filter(|(receipt, _)| is_traceable && receipt.returned == self.returned_hash());
+        let receipt = receipt
+            .filter(|(receipt, _)| is_attributable && receipt.returned == self.returned_hash());
         let tag = match (&self.condition, &self.returned, receipt) {
             (CardCondition::Replaces(tag), Some(returned), _) if returned == tag => {
                 returned.clone()

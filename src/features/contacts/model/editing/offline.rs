@@ -5,7 +5,7 @@ use std::{cell::LazyCell, sync::Arc};
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, FieldKey, OfflineWrite};
 use grapevine_model::{
     DELETION_PREFIX, EditOutcome, EntityId, MergeContext, OfflineEdit, OfflineOperation,
-    offline_edit::{PreparedOperation, has_trace, remove, traced},
+    offline_edit::{PreparedOperation, apply_once, has_edit_marker, remove},
 };
 use serde_json::Value;
 use uuid::Uuid;
@@ -106,7 +106,7 @@ fn deletions(entity: &Entity) -> impl Iterator<Item = Dot> {
 /// Returns true if the contact is deleted, and not by an offline edit. That could be a later edit
 /// of the same client.
 fn is_deleted_online(entity: &Entity) -> bool {
-    !entity.is_visible() && !deletions(entity).any(|dot| has_trace(entity, dot))
+    !entity.is_visible() && !deletions(entity).any(|dot| has_edit_marker(entity, dot))
 }
 
 /// Returns true if somebody else has deleted the contact after the time of the edit.
@@ -145,8 +145,8 @@ impl OfflineOperation for OfflineCreation {
         if !offline.entity.is_empty() {
             return self.operation.decide(edit, offline, context);
         }
-        let trace = FieldKey::Attribute(edit.trace());
-        let result = traced(offline, trace, context.dot, || {
+        let marker = FieldKey::Attribute(edit.marker());
+        let result = apply_once(offline, marker, context.dot, || {
             let cells = self.contact.clone().finish(stamp(offline, context), None);
             (cells, EditOutcome::Applied(Vec::new()))
         });
@@ -190,8 +190,8 @@ impl OfflineOperation for Operation {
         let dot = context.dot;
         let stamp = stamp(offline, context);
         let region = stamp.region;
-        let trace = FieldKey::Attribute(edit.trace());
-        let is_repeated = offline.entity.field(&trace).is_some();
+        let marker = FieldKey::Attribute(edit.marker());
+        let is_repeated = offline.entity.field(&marker).is_some();
         if is_repeated && !matches!(self, Self::Delete) && is_deleted_online(offline.entity) {
             return (Vec::new(), EditOutcome::Gone);
         }
@@ -206,7 +206,7 @@ impl OfflineOperation for Operation {
             (cells, outcome)
         };
         match self {
-            Self::Create(draft, hash) => traced(offline, trace, dot, || {
+            Self::Create(draft, hash) => apply_once(offline, marker, dot, || {
                 match edits::create(offline.entity, draft, hash, stamp) {
                     Creation::Created(cells) => (cells, EditOutcome::Applied(Vec::new())),
                     Creation::Repeated => (Vec::new(), EditOutcome::AlreadyThere),
@@ -221,8 +221,8 @@ impl OfflineOperation for Operation {
                     }
                 }
             }),
-            Self::Patch(patch) => traced(offline, trace, dot, || apply(patch)),
-            Self::Put(draft) => traced(offline, trace, dot, || {
+            Self::Patch(patch) => apply_once(offline, marker, dot, || apply(patch)),
+            Self::Put(draft) => apply_once(offline, marker, dot, || {
                 // After its own deletion, the client wants a new contact, without the old photo.
                 if offline.entity.is_visible() || !deletions(offline.entity).any(is_own) {
                     let patch = ContactPatch::replacing(draft.clone());
@@ -240,7 +240,7 @@ impl OfflineOperation for Operation {
                 let (cells, _) = edits::put(offline.entity, draft, WriteStamp { time, ..stamp });
                 (cells, EditOutcome::Applied(Vec::new()))
             }),
-            Self::Upsert(draft) => traced(offline, trace, dot, || {
+            Self::Upsert(draft) => apply_once(offline, marker, dot, || {
                 let entity = offline.entity;
                 if entity.is_visible() {
                     let patch =
@@ -257,9 +257,9 @@ impl OfflineOperation for Operation {
                 let (cells, _) = edits::put(entity, draft, stamp);
                 (cells, EditOutcome::Applied(Vec::new()))
             }),
-            // With a trace, an unused key would look like that of a deleted contact.
+            // With an edit marker, an unused key would look like that of a deleted contact.
             Self::Delete if offline.entity.is_empty() => (Vec::new(), EditOutcome::AlreadyThere),
-            Self::Delete => traced(offline, trace, dot, || {
+            Self::Delete => apply_once(offline, marker, dot, || {
                 if !offline.entity.is_visible() {
                     return (Vec::new(), EditOutcome::AlreadyThere);
                 }

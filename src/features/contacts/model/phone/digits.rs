@@ -8,7 +8,7 @@ use crate::search::fold::fold;
 /// Maximum number of positions within a number at which a search can begin, apart from its start
 /// and its national part.
 const MAX_STARTS: usize = 4;
-/// A search can begin at a group of digits if at least this many digits follow. These are local
+/// A search can begin at a run of digits if at least this many digits follow. These are local
 /// numbers.
 const MIN_TAIL_DIGITS: usize = 6;
 /// A number with fewer digits is an extension or a short code, which many people share.
@@ -19,8 +19,8 @@ const MIN_DISTINCT_DIGITS: usize = 5;
 pub(crate) struct PhoneDigits {
     has_plus: bool,
     digits: String,
-    /// The index in `digits` at which each group begins.
-    group_starts: Vec<usize>,
+    /// The index in `digits` at which each run begins.
+    run_starts: Vec<usize>,
 }
 
 impl PhoneDigits {
@@ -33,27 +33,27 @@ impl PhoneDigits {
             text = text.replacen("(0)", " ", 1);
         }
         let mut digits = String::with_capacity(text.len());
-        let mut group_starts = Vec::new();
-        let groups = text.split(|c: char| !c.is_ascii_digit());
-        for group in groups.filter(|group| !group.is_empty()) {
-            group_starts.push(digits.len());
-            digits.push_str(group);
+        let mut run_starts = Vec::new();
+        let runs = text.split(|c: char| !c.is_ascii_digit());
+        for run in runs.filter(|run| !run.is_empty()) {
+            run_starts.push(digits.len());
+            digits.push_str(run);
         }
         Self {
             has_plus,
             digits,
-            group_starts,
+            run_starts,
         }
     }
 
     /// Returns the search terms: all digits, then those after the country code, then those from the
-    /// start of a group.
+    /// start of a run.
     pub(crate) fn readings(&self) -> Vec<&str> {
         let national = self
             .international()
             .and_then(|digits| digits.get(country_digits(digits)..));
-        let later_groups = self.group_starts.iter().skip(1);
-        let tails = later_groups
+        let later_runs = self.run_starts.iter().skip(1);
+        let tails = later_runs
             .map(|start| &self.digits[*start..])
             .filter(|tail| tail.len() >= MIN_TAIL_DIGITS)
             .take(MAX_STARTS);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_with_many_groups_has_a_limited_number_of_search_terms() {
+    fn a_number_with_many_runs_of_digits_has_a_limited_number_of_search_terms() {
         let number = "1-".repeat(60);
         assert!(readings(&number).len() <= 2 + MAX_STARTS);
     }

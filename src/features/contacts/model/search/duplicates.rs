@@ -13,10 +13,10 @@ pub(crate) const MOBILE_LABELS: [&str; 3] = ["cell", "mobile", "iphone"];
 /// Words of a name that tell nothing about the person.
 pub(crate) const HONORIFICS: [&str; 5] = ["dr", "mr", "mrs", "ms", "prof"];
 
-/// Splits `contacts`, which share `value`, into groups of at least two that may be one person.
-/// Each contact fits all others of its group, so "Anna" does not join "Anna Berg" to "Anna Lind".
+/// Splits `contacts`, which share `value`, into sets of at least two that may be one person.
+/// Each contact fits all others of its set, so "Anna" does not join "Anna Berg" to "Anna Lind".
 #[must_use]
-pub fn duplicate_groups<'a>(
+pub fn duplicate_sets<'a>(
     contacts: &'a [Contact],
     reason: DuplicateReason,
     value: &str,
@@ -30,23 +30,17 @@ pub fn duplicate_groups<'a>(
         DuplicateReason::Phone => candidates.iter().all(|candidate| candidate.owns_value),
         DuplicateReason::Email => candidates.iter().any(|candidate| candidate.owns_value),
     };
-    let mut groups: Vec<Vec<&Candidate<'_>>> = Vec::new();
+    let mut sets: Vec<Vec<&Candidate<'_>>> = Vec::new();
     for candidate in &candidates {
         let fits =
             |member: &&Candidate<'_>| is_personal || names_fit(&member.words, &candidate.words);
-        match groups.iter_mut().find(|group| group.iter().all(fits)) {
-            Some(group) => group.push(candidate),
-            None => groups.push(vec![candidate]),
+        match sets.iter_mut().find(|set| set.iter().all(fits)) {
+            Some(set) => set.push(candidate),
+            None => sets.push(vec![candidate]),
         }
     }
-    let groups = groups.into_iter().filter(|group| group.len() > 1);
-    groups
-        .map(|group| {
-            group
-                .into_iter()
-                .map(|candidate| candidate.contact)
-                .collect()
-        })
+    let sets = sets.into_iter().filter(|set| set.len() > 1);
+    sets.map(|set| set.into_iter().map(|candidate| candidate.contact).collect())
         .collect()
 }
 

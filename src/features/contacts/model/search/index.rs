@@ -11,7 +11,7 @@
 use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
-use grapevine_crdt::raw::{Entity, Field, FieldKey, LwwMapView, TRACE_PREFIX};
+use grapevine_crdt::raw::{EDIT_MARKER_PREFIX, Entity, Field, FieldKey, LwwMapView};
 
 use super::{
     fold::{cut, fold, inner_words, words},
@@ -427,7 +427,7 @@ pub(crate) fn has_same_rows(old: &Entity, new: &Entity) -> bool {
 fn indexed_fields(entity: &Entity) -> impl Iterator<Item = (&FieldKey, &Field)> {
     entity.fields().filter(|(key, _)| {
         let name = key.attribute().unwrap_or_default();
-        !UNINDEXED.contains(&name) && !name.starts_with(TRACE_PREFIX)
+        !UNINDEXED.contains(&name) && !name.starts_with(EDIT_MARKER_PREFIX)
     })
 }
 
@@ -461,7 +461,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{ContactDraft, OrderRow, SCHEMA, WriteStamp, editing::edits};
+    use crate::{ContactDraft, OrderRow, STORE_HOOKS, WriteStamp, editing::edits};
 
     fn entity(json: &serde_json::Value) -> Entity {
         let draft = ContactDraft::from_json(None, json).expect("the contact is valid");
@@ -500,7 +500,7 @@ mod tests {
         }));
         let id = EntityId::new(Collection::Contacts, "x").expect("the id is valid");
         assert_eq!(
-            visible(&SCHEMA.index_rows(&id, &entity)),
+            visible(&STORE_HOOKS.index_rows(&id, &entity)),
             [
                 "1 dang|dang le|x",
                 "1 le|dang le|x",
@@ -522,7 +522,7 @@ mod tests {
             ]
         );
         let other = EntityId::new(Collection::Kv, "x").expect("the id is valid");
-        assert!(SCHEMA.index_rows(&other, &entity).is_empty());
+        assert!(STORE_HOOKS.index_rows(&other, &entity).is_empty());
     }
 
     #[test]
@@ -554,7 +554,7 @@ mod tests {
 
     #[test]
     fn no_list_shares_its_first_byte_with_an_index_of_the_core() {
-        for tag in grapevine_model::Schema::CORE_INDEX_TAGS {
+        for tag in grapevine_model::StoreHooks::CORE_INDEX_TAGS {
             assert_eq!(IndexList::from_tag(tag), None);
         }
     }
@@ -575,8 +575,8 @@ mod tests {
             }
         }
         let id = EntityId::new(Collection::Contacts, "i\0d").expect("the id is valid");
-        for row in SCHEMA.index_rows(&id, &entity) {
-            assert_eq!(SCHEMA.indexed_entity(&row), Some(id.clone()));
+        for row in STORE_HOOKS.index_rows(&id, &entity) {
+            assert_eq!(STORE_HOOKS.indexed_entity(&row), Some(id.clone()));
             let name = IndexRow::read(&row).map_or("", |row| row.name);
             assert!(name.is_empty() || name == "a b\u{fffd}", "{name}");
         }
@@ -588,7 +588,7 @@ mod tests {
             b"\x03a",
             b"\x03\xff\0a",
         ] {
-            assert_eq!(SCHEMA.indexed_entity(bad), None, "{bad:?}");
+            assert_eq!(STORE_HOOKS.indexed_entity(bad), None, "{bad:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The schema: the code that collections add to the store, for indexes and history.
+//! The hooks: the code that collections add to the store, for indexes and history.
 //!
 //! The address book passes its hooks in. So the store knows neither vCards nor how names are
 //! sorted.
@@ -48,12 +48,12 @@ impl Hooks {
 
 /// The hooks of all collections.
 #[derive(Debug)]
-pub struct Schema {
+pub struct StoreHooks {
     /// The hooks of the only collection that this crate does not define.
     pub contacts: Hooks,
 }
 
-impl Schema {
+impl StoreHooks {
     /// The first bytes of the index rows of the core. All indexes share one table.
     pub const CORE_INDEX_TAGS: [u8; 9] = [
         expiry_index::TAG,
@@ -67,7 +67,7 @@ impl Schema {
         FieldIndex::ENTRY_TAG,
     ];
 
-    /// The schema of a node without the address book. It stores and merges contacts like all other
+    /// The hooks of a node without the address book. It stores and merges contacts like all other
     /// entities, but has no index and no history for them.
     pub const CORE: &Self = &Self {
         contacts: Hooks::NONE,
@@ -75,7 +75,7 @@ impl Schema {
 
     /// Returns the hooks of a collection.
     #[must_use]
-    pub const fn hooks(&self, collection: Collection) -> &Hooks {
+    pub const fn for_collection(&self, collection: Collection) -> &Hooks {
         match collection {
             Collection::Contacts => &self.contacts,
             Collection::Counters => &COUNTERS,
@@ -94,8 +94,8 @@ impl Schema {
     /// Returns the version of the index. A stored index with another version must be built again.
     #[must_use]
     pub fn index_version(&self) -> Vec<u8> {
-        let indexes =
-            Collection::ALL.map(|collection| (collection, self.hooks(collection).index.as_ref()));
+        let indexes = Collection::ALL
+            .map(|collection| (collection, self.for_collection(collection).index.as_ref()));
         let versions = indexes.into_iter().filter_map(|(collection, index)| {
             let version = (index?.version)();
             Some([vec![u8::from(collection)], version].concat())
@@ -106,13 +106,13 @@ impl Schema {
     /// Returns true if the entity can have rows in the index.
     #[must_use]
     pub const fn is_indexed(&self, id: &EntityId) -> bool {
-        self.hooks(id.collection()).index.is_some()
+        self.for_collection(id.collection()).index.is_some()
     }
 
     /// Returns the index rows of an entity.
     #[must_use]
     pub fn index_rows(&self, id: &EntityId, entity: &Entity) -> BTreeSet<Bytes> {
-        let index = self.hooks(id.collection()).index.as_ref();
+        let index = self.for_collection(id.collection()).index.as_ref();
         index.map_or_else(BTreeSet::new, |index| {
             let mut rows = (index.rows)(id.key(), entity);
             rows.extend(expiry_index::duplicates_row(id, entity));
@@ -123,7 +123,7 @@ impl Schema {
     /// Returns true if a change from `old` to `new` certainly keeps [`Self::index_rows`].
     #[must_use]
     pub fn keeps_index_rows(&self, id: &EntityId, old: &Entity, new: &Entity) -> bool {
-        let hook = self.hooks(id.collection()).has_same_rows;
+        let hook = self.for_collection(id.collection()).has_same_rows;
         hook.is_some_and(|has_same_rows| has_same_rows(old, new))
             && expiry_index::duplicates_row(id, old) == expiry_index::duplicates_row(id, new)
     }
@@ -132,7 +132,7 @@ impl Schema {
     #[must_use]
     pub fn indexed_entity(&self, row: &[u8]) -> Option<EntityId> {
         Collection::ALL.into_iter().find_map(|collection| {
-            let key = (self.hooks(collection).index.as_ref()?.key)(row)?;
+            let key = (self.for_collection(collection).index.as_ref()?.key)(row)?;
             EntityId::new(collection, key).ok()
         })
     }

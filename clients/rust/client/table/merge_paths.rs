@@ -17,11 +17,11 @@ const WILDCARD: &str = "*";
 
 /// The paths that the program has given to [`Table::merge_nested`](crate::Table::merge_nested).
 #[derive(Clone, Debug, Default)]
-pub(super) struct Schema {
+pub(super) struct MergePaths {
     patterns: Vec<Vec<String>>,
 }
 
-impl Schema {
+impl MergePaths {
     pub(super) fn add(&mut self, pattern: &str) {
         self.patterns
             .push(pattern.split(SEPARATOR).map(str::to_owned).collect());

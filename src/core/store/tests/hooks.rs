@@ -1,13 +1,13 @@
-//! A schema for the tests of the store, with a simple index and history for contacts.
+//! Hooks for the tests of the store, with a simple index and history for contacts.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, LwwMapView};
-use grapevine_model::{Attributes, Hooks, IndexRules, Schema};
+use grapevine_model::{Attributes, Hooks, IndexRules, StoreHooks};
 use grapevine_util::codec::{self, CodecError};
 
-pub(crate) const SCHEMA: &Schema = &Schema {
+pub(crate) const STORE_HOOKS: &StoreHooks = &StoreHooks {
     contacts: Hooks {
         index: Some(IndexRules {
             version: || vec![1],

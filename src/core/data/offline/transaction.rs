@@ -1,8 +1,9 @@
-//! Groups of offline edits. A node stores a group whole, in one commit, or not at all.
+//! Transactions of offline edits (in the API: `group`). A node stores one whole, in one commit, or
+//! not at all.
 //!
-//! A group is a transaction of offline edits. Each part merges by its own rules, and has its own
-//! protection against repeats. So a group leaves no record, and replication knows nothing of it.
-//! Schemas and quotas judge the result of the whole group, so one edit can correct another.
+//! Each edit merges by its own rules, and has its own protection against repeats. So a transaction
+//! leaves no record, and replication knows nothing of it. Schemas and quotas judge the result of
+//! the whole transaction, so one edit can correct another.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,25 +19,26 @@ use crate::{Command, CommandWriter, Reply, ServiceError, Write};
 /// The maximum size in bytes of later edits in the results of one call. Further ones are left out,
 /// because even a small edit may lose to a large value.
 pub const MAX_LATER_BYTES: usize = 8 * 1_024 * 1_024;
-/// The approximate size limit for the changes of a group. A row counts each time that it changes.
-const MAX_GROUP_BYTES: usize = 64 * 1_024 * 1_024;
-/// Each edit adds this to the CPU time of a user's command, so a full group fits on a slow node.
-/// Edits of one key take longest, because each reads the traces of the earlier ones.
+/// The approximate size limit for the changes of a transaction. A row counts each time that it
+/// changes.
+const MAX_TRANSACTION_BYTES: usize = 64 * 1_024 * 1_024;
+/// Each edit adds this to the CPU time of a user's command, so a full transaction fits on a slow
+/// node. Edits of one key take longest, because each reads the markers of the earlier ones.
 /// `.ci/nightly groups` tests the limit of an optimized build.
 const TIME_PER_EDIT: Duration = Duration::from_millis(if cfg!(debug_assertions) { 20 } else { 2 });
 /// The result of each edit repeats the reason, which can quote the request.
 const MAX_REASON_CHARS: usize = 300;
 
-/// Returns true if the JSON of an edit names a group.
-fn is_in_group(edit: &Value) -> bool {
+/// Returns true if the JSON of an edit names a transaction.
+fn is_in_transaction(edit: &Value) -> bool {
     !edit["group"].is_null()
 }
 
-/// Returns the indexes of each group, and of each edit without a group.
+/// Returns the indexes of each transaction, and of each edit without a transaction.
 pub fn unit_ranges(given: &[Value]) -> Vec<Range<usize>> {
     let mut end = 0;
     given
-        .chunk_by(|one, next| is_in_group(one) && one["group"] == next["group"])
+        .chunk_by(|one, next| is_in_transaction(one) && one["group"] == next["group"])
         .map(|unit| {
             end += unit.len();
             end - unit.len()..end
@@ -44,17 +46,18 @@ pub fn unit_ranges(given: &[Value]) -> Vec<Range<usize>> {
         .collect()
 }
 
-/// Refuses all edits of each group that has a refused edit, or that breaks a rule for groups.
-pub fn refuse_invalid_groups(given: &[Value], edits: &mut [ParsedEdit]) {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
+/// Refuses all edits of each transaction that has a refused edit, or that breaks a rule for
+/// transactions.
+pub fn refuse_invalid_transactions(given: &[Value], edits: &mut [ParsedEdit]) {
+    let mut transactions = BTreeMap::<_, Vec<_>>::new();
     for range in unit_ranges(given) {
         let first = &given[range.start];
-        if is_in_group(first) {
+        if is_in_transaction(first) {
             let name = first["group"].as_str();
-            groups.entry(name).or_default().push(range);
+            transactions.entry(name).or_default().push(range);
         }
     }
-    for (name, ranges) in groups {
+    for (name, ranges) in transactions {
         let reason = match (name, &ranges[..]) {
             (None, _) => Some("group must be a string".to_owned()),
             (_, [range]) => first_refusal(&edits[range.clone()]),
@@ -68,34 +71,34 @@ pub fn refuse_invalid_groups(given: &[Value], edits: &mut [ParsedEdit]) {
     }
 }
 
-fn first_refusal(group: &[ParsedEdit]) -> Option<String> {
-    group
+fn first_refusal(transaction: &[ParsedEdit]) -> Option<String> {
+    transaction
         .iter()
         .enumerate()
         .find_map(|(index, edit)| match edit {
             Ok(parts) => {
                 let is_file = parts.iter().any(|(edit, _)| file::is_part(&edit.target));
-                is_file.then(|| group_reason(index, "a group cannot have parts of files"))
+                is_file.then(|| transaction_reason(index, "a group cannot have parts of files"))
             }
-            Err(reason) => Some(group_reason(index, reason)),
+            Err(reason) => Some(transaction_reason(index, reason)),
         })
 }
 
-fn group_reason(index: usize, reason: &str) -> String {
+fn transaction_reason(index: usize, reason: &str) -> String {
     format!(
         "edit {} of the group: {reason:.MAX_REASON_CHARS$}",
         index + 1
     )
 }
 
-/// Passes each edit of a group to `run`. After an error, the caller must undo all of them.
-pub(crate) fn run_group(
+/// Passes each edit of a transaction to `run`. After an error, the caller must undo all of them.
+pub(crate) fn run_edit_transaction(
     parts: Vec<Write>,
     writer: &mut CommandWriter<'_, '_>,
     run: &dyn Fn(Write, &mut CommandWriter<'_, '_>) -> Result<Reply, ServiceError>,
 ) -> Result<Reply, ServiceError> {
-    let refuse = |outcome| Err(ServiceError::GroupRefused(Box::new(outcome)));
-    let max_commit_bytes = writer.batch.commit_bytes() + MAX_GROUP_BYTES;
+    let refuse = |outcome| Err(ServiceError::EditTransactionRefused(Box::new(outcome)));
+    let max_commit_bytes = writer.batch.commit_bytes() + MAX_TRANSACTION_BYTES;
     let mut replies = Vec::with_capacity(parts.len());
     let mut later_bytes = 0;
     writer.is_in_transaction = true;
@@ -122,7 +125,7 @@ pub(crate) fn run_group(
         if let Reply::Merged { outcome, .. } = &mut reply {
             let later: &mut [_] = match outcome {
                 EditOutcome::Rejected(reason) => {
-                    return refuse(EditOutcome::Rejected(group_reason(index, reason)));
+                    return refuse(EditOutcome::Rejected(transaction_reason(index, reason)));
                 }
                 EditOutcome::TooOld => return refuse(EditOutcome::TooOld),
                 EditOutcome::Behind => return refuse(EditOutcome::Behind),
@@ -150,10 +153,10 @@ pub(crate) fn run_group(
     Ok(Reply::Transaction(replies))
 }
 
-/// Says in the refusal of a schema which edit of the group has caused it.
+/// Says in the refusal of a schema which edit of the transaction has caused it.
 fn with_index(mut error: ServiceError, index: usize) -> ServiceError {
     if let ServiceError::SchemaViolation { detail, .. } = &mut error {
-        *detail = group_reason(index, detail);
+        *detail = transaction_reason(index, detail);
     }
     error
 }

@@ -1,0 +1,49 @@
+//! Edit markers: they say which writes have applied an offline edit.
+//!
+//! Such a marker is in an attribute that is named after the id of the edit. With it, a node
+//! recognizes an edit that comes again, even if its values were replaced since. It also finds the
+//! earlier writes of a client that never got a version for them. Markers are tombstones, and are
+//! remembered as long as deletions are. An older edit is refused.
+
+use grapevine_crdt::raw::{Dot, EDIT_MARKER_PREFIX, Entity, Field, FieldKey};
+use uuid::Uuid;
+
+pub(super) fn marker_name(id: Uuid) -> String {
+    format!("{EDIT_MARKER_PREFIX}{}", id.simple())
+}
+
+/// Returns the markers of `entity` with their names.
+fn markers(entity: &Entity) -> impl Iterator<Item = (&str, &Field)> {
+    entity.attributes(EDIT_MARKER_PREFIX)
+}
+
+/// Returns the markers of the edits that several nodes have applied.
+pub(super) fn duplicated_markers(entity: &Entity) -> impl Iterator<Item = &Field> {
+    let fields = entity.concurrent_fields().into_iter();
+    fields.filter_map(|(key, field)| {
+        key.attribute()?
+            .starts_with(EDIT_MARKER_PREFIX)
+            .then_some(field)
+    })
+}
+
+pub(super) fn dots(field: &Field) -> impl Iterator<Item = Dot> {
+    field.cells().map(|cell| cell.dot)
+}
+
+/// Returns the writes that have applied the edit `id`: one for each node that did not know it.
+#[must_use]
+pub fn writes_of(id: Uuid, entity: &Entity) -> Vec<Dot> {
+    let marker = find(entity, &marker_name(id));
+    marker.into_iter().flat_map(dots).collect()
+}
+
+/// Returns true if the write `dot` has applied an offline edit.
+#[must_use]
+pub fn has_edit_marker(entity: &Entity, dot: Dot) -> bool {
+    markers(entity).any(|(_, marker)| dots(marker).any(|other| other == dot))
+}
+
+pub(super) fn find<'a>(entity: &'a Entity, name: &str) -> Option<&'a Field> {
+    entity.field(&FieldKey::Attribute(name.to_owned()))
+}
