@@ -33,4 +33,4 @@ pub(crate) use checks::{check_layout, select};
 pub(crate) use conflicts::contact_has_conflicts;
 pub(crate) use routes::missing_features;
 pub use running::store_hooks;
-pub(crate) use running::{RunningFeatures, StartingFeatures};
+pub(crate) use running::{RunningFeatures, StartingFeatures, add_hooks};

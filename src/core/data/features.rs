@@ -84,6 +84,7 @@ impl Features {
     }
 
     /// Returns the rules of a collection, if a feature of this node defines it.
+    #[must_use]
     pub fn collection(&self, collection: Collection) -> Option<&'static dyn FeatureCollection> {
         self.all
             .iter()

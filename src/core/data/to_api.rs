@@ -44,11 +44,13 @@ pub(crate) fn topic_settings(retention: Retention, topic: &Topic) -> TopicSettin
 }
 
 /// Returns the path of a nested value: its field, and then the members of objects.
+#[must_use]
 pub fn path(field: &str, members: &[String]) -> Vec<String> {
     [&[field.to_owned()], members].concat()
 }
 
 /// Describes a later edit that has won against an offline edit.
+#[must_use]
 pub fn winning_edit(edit: &model::WinningEdit) -> WinningEdit {
     WinningEdit {
         field: edit.field.clone(),
@@ -65,6 +67,7 @@ pub fn json(item: &impl Serialize) -> Result<Vec<u8>, ServiceError> {
 }
 
 /// Formats milliseconds since 1970.
+#[must_use]
 pub fn time(unix_ms: u64) -> String {
     rfc3339(Timestamp::from_unix_ms(unix_ms))
 }

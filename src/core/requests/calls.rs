@@ -94,6 +94,7 @@ impl Calls {
     }
 
     /// Serves the calls of other nodes, until `stopping` is cancelled.
+    #[must_use]
     pub fn serve(&self, endpoint: Endpoint, stopping: CancellationToken) -> BoxFuture<'static, ()> {
         let driver = self.local.cluster.driver();
         let incoming = driver.and_then(|driver| driver.call_links(EndpointId::Replicas));

@@ -96,6 +96,7 @@ impl ChangeReads {
 }
 
 /// Returns true if `entity` has writes that `known` does not cover, and `writer` has made them all.
+#[must_use]
 pub fn is_changed_by(writer: Option<ReplicaId>, entity: &Entity, known: &VersionVector) -> bool {
     let dots = entity.last_dots();
     let new = dots.iter().filter(|dot| !known.covers(*dot));

@@ -82,6 +82,7 @@ pub fn behind(detail: String) -> ServiceError {
 }
 
 /// Returns the detail of the error for a session with `missing` writes.
+#[must_use]
 pub fn missing_writes(missing: u64) -> String {
     format!(
         "{missing} writes of this session have not reached this node yet; try again, or ask another node"

@@ -49,6 +49,7 @@ pub fn count_partitions(map: &ShardMap) -> ShardingStatus {
 
 /// Says which partitions have too few copies, and what the operator can do. A member that is only
 /// down still has its copies.
+#[must_use]
 pub fn missing_copies(map: &ShardMap) -> Option<String> {
     let copies = |partition: PartitionId| {
         let owners = map

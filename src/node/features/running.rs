@@ -1,4 +1,4 @@
-//! Starts and stops the features. Some need to start before the service, because it calls them.
+//! Starts and stops the features. Some need to start before the service.
 
 use std::sync::Arc;
 
@@ -19,6 +19,22 @@ pub fn store_hooks(features: FeatureSet) -> &'static StoreHooks {
         return grapevine_contacts::STORE_HOOKS;
     }
     StoreHooks::CORE
+}
+
+/// Adds the hooks by which the service calls the features.
+pub(crate) fn add_hooks(features: FeatureSet, options: &mut ServiceOptions) {
+    #[cfg(feature = "contacts")]
+    if features.contains(FeatureName::Contacts) {
+        options.features.push(grapevine_contacts::FEATURE);
+    }
+    #[cfg(feature = "carddav")]
+    if features.contains(FeatureName::CardDav) {
+        options.features.push(grapevine_carddav::FEATURE);
+    }
+    #[cfg(feature = "redis")]
+    if features.contains(FeatureName::Redis) {
+        options.features.push(grapevine_redis::FEATURE);
+    }
 }
 
 /// The parts of the features that exist before the service.
@@ -59,22 +75,6 @@ impl StartingFeatures {
                 None
             },
         })
-    }
-
-    /// Adds the hooks by which the service calls the features.
-    pub(crate) fn add_hooks(&self, features: FeatureSet, options: &mut ServiceOptions) {
-        #[cfg(feature = "contacts")]
-        if features.contains(FeatureName::Contacts) {
-            options.features.push(grapevine_contacts::FEATURE);
-        }
-        #[cfg(feature = "carddav")]
-        if features.contains(FeatureName::CardDav) {
-            options.features.push(grapevine_carddav::FEATURE);
-        }
-        #[cfg(feature = "redis")]
-        if features.contains(FeatureName::Redis) {
-            options.features.push(grapevine_redis::FEATURE);
-        }
     }
 
     /// Starts the parts that use the service.

@@ -34,7 +34,7 @@ use crate::{
         first_token::FirstAccessToken, issuer_keys::KeyLoader, peer_audit::PeerAudit, standalone,
     },
     context::NodeContext,
-    features::{self, RunningFeatures},
+    features::{self, RunningFeatures, add_hooks},
     leaf::hub_server,
     membership::{advertiser::Advertiser, id_handover::IdHandover, takeover::Takeover},
     status::{census::Census, metrics::WorkerMetrics, view::NodeView},
@@ -262,9 +262,7 @@ impl NodeCore {
             ..ServiceOptions::from(&node.config)
         };
         options.user_limits.max_connections = grapevine_server::max_connections();
-        peering
-            .features
-            .add_hooks(node.config.features, &mut options);
+        add_hooks(node.config.features, &mut options);
         let service = Arc::new(Service::new(node.store.clone(), cluster.clone(), options));
         start_workers(&node, &cluster, &service.local.features, metrics);
         node.spawn_worker(IdempotencyWorker::new(&service, node.driver.stable()));

@@ -14,6 +14,7 @@ const CLIENT_BYTES: usize = 10;
 
 /// Returns `edit` with the ids under which nodes know it. Clients with access tokens share their
 /// ids, because such a client may come back with another token. No response shows them to others.
+#[must_use]
 pub fn with_user_ids(caller: &Caller, edit: &Value) -> Value {
     let Some(GrantId::User(user)) = caller.user_id() else {
         return edit.clone();

@@ -23,6 +23,7 @@ pub struct VersionSigner(Keyring);
 
 impl VersionSigner {
     /// Signs with the secrets in `keyring`, so that every hub accepts the versions.
+    #[must_use]
     pub const fn new(keyring: Keyring) -> Self {
         Self(keyring)
     }
@@ -57,6 +58,7 @@ impl VersionSigner {
     }
 
     /// Returns true if a node has signed this version of `id`.
+    #[must_use]
     pub fn verify(&self, id: &EntityId, version: &str) -> bool {
         let bytes = URL_SAFE_NO_PAD.decode(version).unwrap_or_default();
         let Some((version, given)) = bytes.split_last_chunk() else {

@@ -35,6 +35,7 @@ fn is_in_transaction(edit: &Value) -> bool {
 }
 
 /// Returns the indexes of each transaction, and of each edit without a transaction.
+#[must_use]
 pub fn unit_ranges(given: &[Value]) -> Vec<Range<usize>> {
     let mut end = 0;
     given

@@ -23,6 +23,7 @@ pub struct RequestQuotas {
 
 impl RequestQuotas {
     /// Takes the meter and the limits of each prefix, sorted by prefix.
+    #[must_use]
     pub fn new(prefixes: Vec<(Arc<UsageMeter>, QuotaLimits)>) -> Self {
         Self {
             prefixes,

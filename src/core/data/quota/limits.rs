@@ -35,6 +35,7 @@ impl From<&NodeConfig> for QuotaLimits {
 impl QuotaLimits {
     /// Turns the settings into the limits of a prefix, whose quota an admin may have set. Returns
     /// `None` if it has no limits.
+    #[must_use]
     pub fn for_prefix(self, custom: Option<u64>) -> Option<Self> {
         let stored = custom.or((self.stored > 0).then_some(self.stored))?;
         let raise = stored.saturating_sub(self.stored);
@@ -48,6 +49,7 @@ impl QuotaLimits {
     }
 
     /// Returns the size of stored and deleted data at which a prefix is exhausted.
+    #[must_use]
     pub const fn max_total_bytes(self) -> u64 {
         self.stored.saturating_add(self.deletions.saturating_mul(2))
     }

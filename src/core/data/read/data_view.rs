@@ -79,6 +79,7 @@ impl DataView {
     }
 
     /// Leaves the damaged entities out if `skips_damaged` is true. Call it before the first read.
+    #[must_use]
     pub fn skip_damaged(mut self, skips_damaged: bool) -> Self {
         match &mut self {
             _ if !skips_damaged => {}

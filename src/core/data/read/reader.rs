@@ -22,6 +22,7 @@ pub struct Reader {
 
 impl Reader {
     /// Returns a reader of `view` with the rights of `caller`.
+    #[must_use]
     pub fn new(caller: &Caller, view: DataView) -> Self {
         Self {
             view,

@@ -124,6 +124,7 @@ impl Caller {
 
     /// Notes that the client has its share already, and returns the error. A client that is no
     /// user gets `node_error`, so that it tries another node.
+    #[must_use]
     pub fn refuse_share(&self, kind: LimitKind, node_error: ServiceError) -> ServiceError {
         self.note_refusal(kind);
         if self.is_user() {
@@ -309,6 +310,7 @@ impl Caller {
     }
 
     /// Returns the rights of the client's token, if it has one.
+    #[must_use]
     pub fn grant(&self) -> Option<&Arc<Grant>> {
         self.principal.grant()
     }
@@ -320,6 +322,7 @@ impl Caller {
     }
 
     /// Returns true if the log records operations that need `role`.
+    #[must_use]
     pub fn is_audited(&self, role: Role) -> bool {
         match self.audit {
             AuditLog::Off => false,

@@ -75,6 +75,7 @@ pub struct LongReads {
 impl LongReads {
     /// One of the `cores` stays free for writes, peers and short requests, however many lists are
     /// requested at once.
+    #[must_use]
     pub fn new(cores: usize) -> Self {
         let spare_cores = cores.saturating_sub(1);
         Self {

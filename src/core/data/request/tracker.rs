@@ -45,6 +45,7 @@ impl TrackedWrites {
     }
 
     /// Returns true if no write needs a confirmation.
+    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.needs.0.is_empty() && self.unread.is_empty()
     }
@@ -95,11 +96,13 @@ impl WriteTracker {
     }
 
     /// Takes the writes since the last confirmation.
+    #[must_use]
     pub fn take_recent(&self) -> TrackedWrites {
         std::mem::take(&mut lock(&self.state).recent)
     }
 
     /// Takes the writes that fewer than `required` stores have confirmed.
+    #[must_use]
     pub fn take_below(&self, required: usize) -> TrackedWrites {
         let mut state = lock(&self.state);
         let mut tracked = std::mem::take(&mut state.recent);
@@ -120,6 +123,7 @@ impl WriteTracker {
     }
 
     /// Returns the number of stores that have confirmed all earlier writes; `None` without any.
+    #[must_use]
     pub fn confirmed(&self) -> Option<usize> {
         let state = lock(&self.state);
         state.earlier.as_ref().map(|(_, stores)| *stores)

@@ -48,6 +48,7 @@ impl CompiledSchema {
     }
 
     /// Returns the errors of `record`, sorted. An absent read-only field counts as its default.
+    #[must_use]
     pub fn errors(&self, record: &Value) -> Vec<SchemaError> {
         let mut record = Cow::Borrowed(record);
         for (name, default) in &self.definition.defaults {

@@ -108,6 +108,7 @@ impl Write {
     }
 
     /// Returns the writes of a transaction, or else this write.
+    #[must_use]
     pub fn parts(&self) -> &[Self] {
         match &self.command {
             Command::Transaction(writes) => writes,
@@ -132,6 +133,7 @@ impl Write {
     }
 
     /// Returns true for a transaction of offline edits.
+    #[must_use]
     pub fn is_edit_transaction(&self) -> bool {
         matches!(self.command, Command::Transaction(_)) && self.offline_edits().next().is_some()
     }
@@ -171,11 +173,13 @@ impl Write {
     }
 
     /// Returns true for an offline edit that is no hint.
+    #[must_use]
     pub fn is_client_edit(&self) -> bool {
         matches!(self.command, Command::Offline(_)) && !self.is_hint()
     }
 
     /// Returns true for the delivery of a hint.
+    #[must_use]
     pub fn is_hint(&self) -> bool {
         let Command::Offline(command) = &self.command else {
             return false;
@@ -232,11 +236,13 @@ impl Write {
     }
 
     /// Returns true for the purge of a counter, which the audit log records as an admin operation.
+    #[must_use]
     pub const fn is_purge(&self) -> bool {
         matches!(self.command, Command::Counter(CounterCommand::Purge))
     }
 
     /// Begins the entries of the audit log: one for each entity that this changes.
+    #[must_use]
     pub fn audited(&self, caller: &Caller) -> Vec<AuditEntry> {
         let role = if self.is_purge() {
             Role::Admin
@@ -273,6 +279,7 @@ impl Write {
 
 impl Command {
     /// Returns the command of a feature, if this is one.
+    #[must_use]
     pub fn feature(&self) -> Option<&dyn FeatureCommand> {
         match self {
             Self::Feature(command) => Some(&**command),

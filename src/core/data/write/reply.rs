@@ -155,6 +155,7 @@ impl Reply {
     }
 
     /// Returns the replies to the writes of a transaction, or else this reply.
+    #[must_use]
     pub fn parts(&self) -> &[Self] {
         match self {
             Self::Transaction(replies) => replies,
@@ -163,6 +164,7 @@ impl Reply {
     }
 
     /// Returns the entity of the message that was posted.
+    #[must_use]
     pub fn message_id(&self) -> Option<EntityId> {
         let Self::Message(Message { topic, id, .. }) = self.original() else {
             return None;

@@ -333,6 +333,7 @@ pub enum Full {
 
 impl Full {
     /// Returns the error of a write that was not tried.
+    #[must_use]
     pub fn error(self) -> ServiceError {
         let detail = match self {
             Self::Replies => format!(

@@ -56,7 +56,7 @@ impl ChangeReads {
                         .may_lack_last_writes(&position)
                         .await =>
                 {
-                    missing.push(position)
+                    missing.push(position);
                 }
                 result => result?,
             }

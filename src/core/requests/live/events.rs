@@ -92,6 +92,7 @@ impl ChangeItem {
 
 impl Changes {
     /// `position` is where a client continues after `items`; `None` inside a backlog.
+    #[must_use]
     pub fn new(items: Vec<ChangeItem>, position: Option<String>) -> Self {
         Self {
             items,

@@ -61,6 +61,7 @@ pub enum FeedSubject {
 
 impl FeedSubject {
     /// Returns the partitions in which these changes can happen.
+    #[must_use]
     pub fn partitions(&self) -> PartitionSet {
         match self {
             Self::Changes(_) => PartitionSet::USER,

@@ -91,14 +91,14 @@ impl CounterReads {
                 let value = counter.value;
                 return Err(ServiceError::NotReached { value, expected });
             }
-            let changed = timeout_at(deadline, async {
+            let waiting = timeout_at(deadline, async {
                 permit.pause().await;
                 if changes.next().await.is_none() {
                     changes = watch();
                 }
             });
             can_wait =
-                self.local.unless_closing(changed).await?.is_ok() && Instant::now() < deadline;
+                self.local.unless_closing(waiting).await?.is_ok() && Instant::now() < deadline;
         }
     }
 

@@ -36,6 +36,7 @@ impl LocalSearch {
     }
 
     /// Runs `search` as a long read of `caller`.
+    #[must_use]
     pub fn run(self: &Arc<Self>, caller: &Caller, search: MapSearch) -> Fallible<'static, Matches> {
         let this = Arc::clone(self);
         caller.long_read(move || {

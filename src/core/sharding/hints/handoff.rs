@@ -130,6 +130,7 @@ impl Handoff {
     }
 
     /// Lists the hints of this node, the oldest first.
+    #[must_use]
     pub fn list<'a>(
         &'a self,
         caller: &'a Caller,

@@ -65,6 +65,7 @@ impl Hints {
     }
 
     /// Returns true if no write waits for a replica.
+    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.totals.borrow().range.is_none()
     }
@@ -97,6 +98,7 @@ impl Hints {
     }
 
     /// Returns the totals of the waiting writes, for the status of the cluster.
+    #[must_use]
     pub fn summary(&self, now_ms: u64) -> HintsSummary {
         let totals = self.totals.borrow();
         let oldest_ms = totals.range.map(|(oldest, _)| oldest.unix_ms());

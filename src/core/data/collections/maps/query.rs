@@ -77,7 +77,7 @@ impl MapSearch {
             rights: self.rights.as_deref(),
             now_ms: self.now_ms,
             render: &render,
-            stats: stats,
+            stats,
             matches: self.page,
             cost: 0,
         };

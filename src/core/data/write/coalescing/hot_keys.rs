@@ -160,6 +160,7 @@ impl HotKey<'_> {
 
 impl Write {
     /// Returns true if the write changes one key, without a condition, in a way that adds up.
+    #[must_use]
     pub fn can_share(&self) -> bool {
         let adds_up = match &self.command {
             Command::Counter(command) => command.plain_count().is_some(),

@@ -26,6 +26,7 @@ pub struct Matches {
 
 impl Matches {
     /// Begins an empty page of at most `limit` matches, after the position `after`.
+    #[must_use]
     pub const fn new(limit: usize, is_descending: bool, after: Option<SortKey>) -> Self {
         Self {
             limit,

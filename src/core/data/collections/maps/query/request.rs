@@ -46,6 +46,7 @@ impl SortKey {
 
 impl MapQuery {
     /// Returns true for a list of all maps under the prefix, in the order of their keys.
+    #[must_use]
     pub const fn is_plain(&self) -> bool {
         self.filter.is_empty() && !self.only_invalid && self.order.is_none() && !self.is_descending
     }
