@@ -64,6 +64,8 @@ impl FieldCell {
         {
             return Err(Malformed::ForeignSlot);
         }
+        // Only attributes have a causal context. The exception is a tombstone that cancels one
+        // value of a register: its context names that value.
         let cancels_one_value = matches!(
             (field, &cell.value),
             (FieldKey::Register(_), Value::Tombstone)

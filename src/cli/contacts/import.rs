@@ -95,7 +95,7 @@ impl Import {
             "importing"
         });
         let is_json = output.is_json();
-        let mut named = 0;
+        let mut listed_rejections = 0;
         let mut edited = 0;
         let mut previewed = BTreeMap::new();
         let mut report = ImportReport::default();
@@ -104,19 +104,21 @@ impl Import {
             .import_file(file, |card| {
                 bar.inc(1);
                 let is_rejected = card.status == CardStatus::Rejected || !card.rejected.is_empty();
-                let is_named = is_rejected && named < MAX_NAMED;
-                named += usize::from(is_named);
+                let is_listed_rejection = is_rejected && listed_rejections < MAX_NAMED;
+                listed_rejections += usize::from(is_listed_rejection);
                 edited += usize::from(card.edited_since);
                 let count = previewed
                     .entry((card.status as u8, card.edited_since))
                     .or_insert(0);
                 *count += 1;
+                // A dry run shows some examples of each result. A real import lists the updated
+                // contacts, because `undo-import` does not revert them.
                 let is_listed = if self.dry_run {
                     *count <= MAX_PREVIEWED
                 } else {
                     card.status == CardStatus::Updated
                 };
-                if is_json || is_named || is_listed {
+                if is_json || is_listed_rejection || is_listed {
                     report.cards.push(card);
                 } else {
                     report.cards_left_out += 1;
@@ -124,6 +126,7 @@ impl Import {
             })
             .await;
         bar.finish_and_clear();
+        // An import can fail after the node has stored some of the cards.
         if imported.is_err() && !self.dry_run && !previewed.is_empty() {
             eprintln!("grapevine: to undo the imported part, see `grapevine contacts imports`");
         }
@@ -208,7 +211,9 @@ fn print_hints(counts: &ImportCounts, edited: usize, is_dry_run: bool) {
         eprintln!("grapevine: guessed the charset {charset}; if it is wrong, use --charset");
     }
     for (position, column) in (1..).zip(&counts.file.columns) {
-        if let Some(field) = column.field.as_ref().filter(|_| column.guessed) {
+        if column.guessed
+            && let Some(field) = &column.field
+        {
             let guess = format!("#{position} {:?} is {field}", column.header);
             eprintln!(
                 "grapevine: guessed that column {}; if it is wrong, use --map",

@@ -49,7 +49,7 @@ pub(super) async fn watch(
     let mut status = None;
     let mut exited_at = None;
     let mut is_lost = false;
-    let mut is_stopping = false;
+    let mut has_new_signal = false;
     let mut has_terminated = false;
     let mut ends = ends_at();
     loop {
@@ -64,17 +64,21 @@ pub(super) async fn watch(
         is_lost |= left <= ttl / 3;
         let exited_at = status.map(|_| *exited_at.get_or_insert_with(Instant::now));
         let is_overdue = exited_at.is_some_and(|at| at.elapsed() > LEFTOVERS_KILLED_AFTER);
-        if (is_lost || is_stopping || status.is_some()) && !has_ended {
+        if (is_lost || has_new_signal || status.is_some()) && !has_ended {
+            // A running supervisor stops its own descendants. If this process sent SIGTERM to them
+            // too, they would get the signal twice.
             if role == Role::Supervisor && status.is_none() {
-                if is_stopping {
+                if has_new_signal {
                     descendants::terminate_child(&child);
                 }
-            } else if is_stopping || !has_terminated {
+            } else if has_new_signal || !has_terminated {
                 descendants::terminate();
                 has_terminated = true;
             }
-            is_stopping = false;
+            has_new_signal = false;
         }
+        // This process may lack the permission to kill a descendant. `kill` does not count such a
+        // descendant, so the loop does not wait for it for ever.
         let is_killed = || (left <= ttl / 9 || is_overdue) && descendants::kill() == 0;
         if let (true, Some(status)) = (has_ended || is_killed(), status) {
             return Ok(if is_lost {
@@ -85,7 +89,7 @@ pub(super) async fn watch(
         }
         tokio::select! {
             () = sleep(POLL_PERIOD) => {}
-            Ok(()) = signals.requested() => is_stopping = true,
+            Ok(()) = signals.requested() => has_new_signal = true,
         }
     }
 }

@@ -315,6 +315,7 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
         parameters.is_some_and(|all| all.iter().any(|parameter| parameter["name"] == name))
     };
     let guarded = policy.role.is_some();
+    // Some operations only read although their method is not GET. Their role shows that.
     let reads = method == "get" || policy.role == Some(Role::Read);
     let conditional = has_parameter("If-None-Match");
     let in_session = has_parameter("Grapevine-Token");
@@ -347,6 +348,7 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
             json!({"description": "Not changed: it still has the entity tag of `If-None-Match`"});
         responses.insert("304".to_owned(), unchanged);
     }
+    // The descriptions can stay empty here, because `complete_problem` fills them in.
     let expected: [(u16, bool); 12] = [
         (400, path.starts_with("/v1/")),
         (401, guarded),
@@ -369,13 +371,14 @@ fn complete(path: &str, method: &str, operation: &mut Value, policy: Policy) {
     }
     let too_long = "The request line and headers are longer than 32 KiB. The response has no body";
     responses.insert("431".to_owned(), json!({"description": too_long}));
+    // Status 431 has no body, so it must not get the schema of a problem.
     for (status, response) in responses.iter_mut().filter(|(status, _)| *status != "431") {
         if status.starts_with(['4', '5']) {
             complete_problem(status, response);
         } else if status.starts_with('2') || status == "304" {
             let removes = method == "delete" || (method == "post" && status == "204");
-            let tagged = conditional && !removes;
-            complete_success(response, tagged, in_session && !reads);
+            let has_etag = conditional && !removes;
+            complete_success(response, has_etag, in_session && !reads);
             if has_key {
                 let text = "`true` if the request was made before with its idempotency key";
                 header(response, "Idempotent-Replayed", text, "string");
@@ -406,7 +409,7 @@ fn complete_problem(status: &str, response: &mut Value) {
     }
 }
 
-fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
+fn complete_success(response: &mut Value, has_etag: bool, in_session: bool) {
     describe_bytes(response);
     // The schema of an event stream has no type, because tools disagree: client generators apply
     // it to the whole text, and schemathesis to each parsed event.
@@ -419,7 +422,7 @@ fn complete_success(response: &mut Value, tagged: bool, in_session: bool) {
     if let Some(header) = response.pointer_mut("/headers/Grapevine-Version") {
         header["description"] = "The `version` for an offline edit".into();
     }
-    if tagged {
+    if has_etag {
         let text = "The strong entity tag of the current state";
         header(response, "ETag", text, "string");
     }

@@ -234,15 +234,15 @@ impl Snapshot {
             under: frozen.peekable(),
         };
         let mut stored = self.data.range(table, bounds, order)?;
-        let mut above = memtable.next();
-        let mut below = stored.next()?;
+        let mut memtable_row = memtable.next();
+        let mut file_row = stored.next()?;
         loop {
             let is_first = |key: &[u8]| {
-                above
+                memtable_row
                     .as_ref()
                     .is_none_or(|(other, _)| order.compare(key, other.as_ref()).is_lt())
             };
-            if let Some(row) = below.as_ref().filter(|row| is_first(row.key)) {
+            if let Some(row) = file_row.as_ref().filter(|row| is_first(row.key)) {
                 let is_read = reads_long || !row.is_long();
                 let value = if is_read {
                     row.value()?
@@ -252,10 +252,11 @@ impl Snapshot {
                 if visit(row.key, &value).is_break() {
                     return Ok(());
                 }
-                below = stored.next()?;
-            } else if let Some((key, value)) = above {
-                if below.as_ref().is_some_and(|row| row.key == key.as_ref()) {
-                    below = stored.next()?;
+                file_row = stored.next()?;
+            } else if let Some((key, value)) = memtable_row {
+                // The memtable is newer, so its row replaces the same row of the file.
+                if file_row.as_ref().is_some_and(|row| row.key == key.as_ref()) {
+                    file_row = stored.next()?;
                 }
                 let value = value.map(|value| {
                     if reads_long || value.as_large().is_none() {
@@ -264,12 +265,13 @@ impl Snapshot {
                         Bytes::new()
                     }
                 });
+                // A row without a value is a deletion, which the caller must not see.
                 if let Some(value) = value
                     && visit(&key, &value).is_break()
                 {
                     return Ok(());
                 }
-                above = memtable.next();
+                memtable_row = memtable.next();
             } else {
                 return Ok(());
             }

@@ -181,6 +181,8 @@ impl Report {
         fn is_list<T, K: Ord>(list: &[T], key: impl Fn(&T) -> K) -> bool {
             list.len() <= MAX_REPORTED && list.is_sorted_by(|one, next| key(one) < key(next))
         }
+        // Besides the changed entries, a short report names both ends of its link. That adds up to
+        // 2 replicas, each with an entry for every partition.
         let has_valid_size = if self.kind.is_short() {
             self.links.len() <= 1
                 && self.shards.is_none()

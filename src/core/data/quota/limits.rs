@@ -90,11 +90,14 @@ impl QuotaLimits {
         }
         let frees_data = change.data_bytes < 0 || change.entities < 0;
         let adds_data = change.data_bytes > 0 || (writes_values && !frees_data);
+        // A user who is over the quota must be able to delete, so only new data is refused.
         if adds_data && change.stored_bytes > 0 && exceeds(usage.stored_bytes, self.stored) {
             return refuse(false, self.stored, "of stored data; delete some");
         }
         let grows = change.data_bytes > 0 || change.total_bytes() > 0;
         let only_frees_data = frees_data && !writes_values;
+        // New data can become a remembered deletion later, so new data needs free allowance. The
+        // deletion of stored data is allowed even in an exhausted prefix: see `is_exhausted`.
         let lacks_space = (adds_data && exceeds(usage.remembered_bytes, self.deletions))
             || (!only_frees_data && self.is_exhausted(usage - change));
         if grows && lacks_space {

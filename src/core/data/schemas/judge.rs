@@ -380,23 +380,27 @@ impl<'a> JudgedWrite<'a> {
             .fields
             .iter()
             .all(|name| rules.is_reserved(name));
-        // The record of such an edit may still arrive.
+        // An edit can reach this node before its record. The edit is hidden until the record
+        // arrives, but it needs its editor stamp now.
         let is_hidden_edit = has_values && !map.is_created(rules.now_ms);
         let mut write = map.write(edit.dot, edit.time, rules.now_ms);
         write.resume();
         let author = FieldValue::Bytes(rules.author.clone().into_bytes());
-        // The client chooses the time of an offline edit, so that time must not decide the stamp.
+        // An offline edit can lose against a later value. It counts only if the visible record
+        // changes.
         let is_edited = || match self.offline {
             Some(_) => rules.visible(&after) != rules.visible(edit.entity),
             None => cells.iter().any(|cell| cell.field.map_field().is_some()),
         };
         for (&name, stamp) in &rules.stamps {
             let value = match (stamp, &self.before) {
+                // The record has no other field left. Stamps alone must not keep it visible.
                 _ if !self.remains && !is_hidden_edit => {
                     write.remove(name);
                     None
                 }
-                // A put can end the lifetime of the old value, or outlive a concurrent delete.
+                // A put can outlive the old stamp, which may expire or be deleted concurrently. So
+                // a write with a creation stores the same creator again.
                 (Stamp::Creator, Some(before)) => before
                     .get(name)
                     .filter(|_| cells.iter().any(|cell| cell.field.is_creation())),
@@ -410,12 +414,15 @@ impl<'a> JudgedWrite<'a> {
         write.finish()
     }
 
-    /// Returns the errors that the final `cells` add, and those in the values of the client.
+    /// Returns the errors that the final `cells` add, and those in the values of the client. Other
+    /// errors do not refuse the write, so a client can correct an invalid record field by field.
     fn value_errors(&self, cells: &[FieldCell]) -> Result<Vec<SchemaError>, ServiceError> {
         let rules = self.rules;
         let after = rules.visible(&merged(self.edit.entity, cells));
-        let mut added = rules.errors(after.as_ref())?;
-        let visible: BTreeSet<_> = added.iter().cloned().collect();
+        let mut new_errors = rules.errors(after.as_ref())?;
+        let errors_after_write: BTreeSet<_> = new_errors.iter().cloned().collect();
+        // A sent value can be hidden, for example by a later write. It may become visible later, so
+        // we also check the record with the sent values in it.
         let mut proposed = after
             .clone()
             .unwrap_or_else(|| serde_json::Map::new().into());
@@ -424,41 +431,46 @@ impl<'a> JudgedWrite<'a> {
                 proposed[name] = self.proposed.json[name].clone();
             }
         }
-        // A patch can arrive before its record, and then removes the fields when they arrive.
+        // An offline patch can arrive before its record. A `null` in the patch removes nothing yet,
+        // but will remove the field later. So we read these removals from the patch itself.
         let early_edit = self.offline.filter(|_| self.before.is_none());
         let early_patch = early_edit.and_then(|facts| facts.json.get("patch"));
-        let names_nothing = self.proposed.fields.is_empty() && early_patch.is_none();
-        let mut named = if names_nothing || after.as_ref() == Some(&proposed) {
-            added.clone()
+        let sends_no_values = self.proposed.fields.is_empty() && early_patch.is_none();
+        let mut errors_in_sent_values = if sends_no_values || after.as_ref() == Some(&proposed) {
+            new_errors.clone()
         } else {
             rules.errors(Some(&proposed))?
         };
-        if !named.is_empty() && !is_incomplete(&named) {
+        // The client is responsible only for the paths that it sets or removes. An incomplete list
+        // may lack some errors, so it is not filtered, and the write is refused.
+        if !errors_in_sent_values.is_empty() && !is_incomplete(&errors_in_sent_values) {
             let reserved: Vec<_> = rules
                 .reserved
                 .iter()
                 .map(|name| pointer(name) + "/")
                 .collect();
-            named.retain(|error| {
+            errors_in_sent_values.retain(|error| {
                 let path = format!("{}/", error.path);
                 let change = early_patch.and_then(|patch| patch.pointer(&error.path));
                 (self.proposed.names(&error.path) || change.is_some_and(Value::is_null))
                     && !reserved.iter().any(|field| path.starts_with(field))
             });
         }
-        if !added.is_empty() && !is_incomplete(&added) {
+        if !new_errors.is_empty() && !is_incomplete(&new_errors) {
             let old = BTreeSet::from_iter(rules.errors(rules.visible(self.edit.entity).as_ref())?);
-            added.retain(|error| !old.contains(error));
+            new_errors.retain(|error| !old.contains(error));
         }
-        let is_complete = !is_incomplete(&added) && !is_incomplete(&named);
-        added.append(&mut named);
+        let is_complete = !is_incomplete(&new_errors) && !is_incomplete(&errors_in_sent_values);
+        new_errors.append(&mut errors_in_sent_values);
+        // A later edit of the transaction may correct the visible record. So its errors wait for
+        // `check_corrected`, and do not refuse this edit.
         if is_complete && let Some(transaction) = self.offline.and_then(|facts| facts.transaction) {
             transaction
                 .deferred
                 .borrow_mut()
-                .extend(added.extract_if(.., |error| visible.contains(error)));
+                .extend(new_errors.extract_if(.., |error| errors_after_write.contains(error)));
         }
-        Ok(added)
+        Ok(new_errors)
     }
 }
 

@@ -81,6 +81,8 @@ impl EventFilter {
         }
         let key = item.id.key();
         let current = LazyCell::new(|| self.parse(&item.json));
+        // A resumed client may come from another node, and may have seen a state that this node
+        // has skipped. The previous state of that client is then unknown.
         let previous = LazyCell::new(|| match &item.previous {
             PreviousState::Event { json, skips_states } if !(*skips_states && self.is_resumed) => {
                 self.parse(json)
@@ -93,6 +95,8 @@ impl EventFilter {
             if let PreviousState::SameExcept(written) = &item.previous
                 && matches!(*current, MapState::Fields(_))
             {
+                // The map does not match now. So it can have matched before only if a field that
+                // the filter compares has changed.
                 let mut names = filter.fields_of(key).flat_map(FieldFilter::field_names);
                 return names.any(|name| written.iter().any(|other| other == name));
             }
@@ -109,6 +113,7 @@ impl EventFilter {
                 matches.insert(index.to_string(), false);
             }
         }
+        // Without an entry, the map matches no filter and matched none before, so it is left out.
         let has_match = *matches.values().max()?;
         let mut item = item.clone();
         if !has_match && !matches!(*current, MapState::Deleted) {

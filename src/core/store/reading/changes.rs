@@ -78,6 +78,7 @@ pub fn read_changes(
     for partition in PartitionId::user_partitions().skip(cursor.partition.index()) {
         let base = since.map_or(&nothing, |since| since.vector(partition));
         let current = state.partition(partition);
+        // The vector does not cover unclaimed cells, so such cells can still be new to the client.
         if base.includes(&current.vector) && current.unclaimed == 0 {
             after = None;
             continue;
@@ -106,6 +107,8 @@ pub fn read_changes(
                 page.next = Some(cursor_at(after));
                 return Ok(page);
             }
+            // A scan of the keys returns all remaining writes, or nothing if it costs too much. So
+            // that scan is tried only once for each partition.
             let batch = if let Some(max_cost) = key_budget.take()
                 && let Some(batch) = log.scan_keys(after, max_cost)?
             {
@@ -130,6 +133,8 @@ pub fn read_changes(
                 let Some(entity) = read_entity(rows, &id)? else {
                     continue;
                 };
+                // The log can have several writes of one entity. The entity is sent at its first
+                // uncovered write, which may have been on an earlier page.
                 let first = entity.dots().into_iter().find(|dot| !base.covers(*dot));
                 let is_duplicate = has_same_base && first.is_some_and(|first| first < dot);
                 if is_duplicate || (since.is_none() && !entity.is_visible()) {

@@ -1,5 +1,5 @@
-//! Finds the contact that a card belongs to. [`card_identity`](grapevine_contacts_model::identity)
-//! has the rules.
+//! Finds the contact that a card belongs to. The module
+//! [`identity`](grapevine_contacts_model::identity) has the rules.
 
 use std::ops::ControlFlow;
 
@@ -38,11 +38,14 @@ pub(crate) fn find_card_owner(
     for id in identity.candidates() {
         let Some((owner, entity)) = find_with_deleted(rows, id)? else {
             free_id = free_id.or(Some(id));
+            // The card has its own id, and that id is free. The namesake id is only for a card
+            // whose id belongs to another person, so we need not read it.
             if *id == identity.id && *id != identity.content_id {
                 break;
             }
             continue;
         };
+        // The content id never belongs to another person, so no comparison is needed.
         let evidence = if *id == identity.content_id {
             Some(Evidence::SameCard)
         } else {
@@ -62,11 +65,14 @@ pub(crate) fn find_card_owner(
     if let Some((_, owner, entity)) = best {
         return Ok((owner, Some(entity)));
     }
+    // An earlier import may have read the same bytes in another charset, and so made other ids.
     if let Some(text_id) = &identity.text_id
         && let Some((owner, entity)) = find_with_deleted(rows, text_id)?
     {
         return Ok((CardOwner::new(owner.id), Some(entity)));
     }
+    // If all candidates belong to other people, the card gets its content id. An earlier import of
+    // this card may already have created that contact.
     if free_id.is_none()
         && let Some((owner, entity)) = find_with_deleted(rows, &identity.content_id)?
     {
@@ -85,13 +91,15 @@ fn find_with_deleted(
     if own.is_visible() {
         return Ok(Some((CardOwner::new(id.to_owned()), own)));
     }
-    let was_deleted_alone = is_deleted_alone(&own);
+    let is_plain_deletion = was_deleted_without_merge(&own);
     let mut deleted = last_state(&own)
         .is_visible()
         .then(|| (CardOwner::new(id.to_owned()), own.clone()));
     let visible = walk_prefix(rows, &IndexList::Merged.start(id, false), &mut |_, row| {
         let entity = rows.contact(row.id)?;
-        if was_deleted_alone && !is_alias(&entity, id) {
+        // The contact `id` was deleted without a merge, so the record of an older merge is out of
+        // date. An alias is stored like a merge, but stays valid.
+        if is_plain_deletion && !is_alias(&entity, id) {
             return Ok(ControlFlow::Continue(()));
         }
         let mut owner = CardOwner {
@@ -104,7 +112,7 @@ fn find_with_deleted(
         if entity.is_visible() {
             return Ok(ControlFlow::Break((owner, entity)));
         }
-        if is_deleted_alone(&entity) && last_state(&entity).is_visible() {
+        if was_deleted_without_merge(&entity) && last_state(&entity).is_visible() {
             deleted = Some((owner, entity));
         }
         Ok(ControlFlow::Continue(()))
@@ -136,7 +144,7 @@ pub(crate) fn merged_into(
     walk_prefix(rows, &IndexList::Merged.start(id, false), &mut |_, row| {
         let entity = stored_contact(rows, row.id)?;
         if entity.is_visible()
-            && (is_alias(&entity, id) || !is_deleted_alone(&stored_contact(rows, id)?))
+            && (is_alias(&entity, id) || !was_deleted_without_merge(&stored_contact(rows, id)?))
         {
             return Ok(ControlFlow::Break((row.id.to_owned(), entity)));
         }
@@ -146,6 +154,6 @@ pub(crate) fn merged_into(
 
 /// Returns true if the last deletion of the contact was no merge. An edit may have brought it back
 /// after a merge, and the other contact does not know of that.
-fn is_deleted_alone(entity: &Entity) -> bool {
+fn was_deleted_without_merge(entity: &Entity) -> bool {
     Deletion::from_entity(entity).is_some_and(|deletion| deletion.merged_into.is_none())
 }

@@ -252,6 +252,8 @@ pub(crate) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
         let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
         let has_limit = keeps_limit || limit.is_some();
         options = rest;
+        // `NX` excludes `XX`, and `KEEPTTL` excludes a TTL. The second option of such a pair
+        // matches no branch, and so is a syntax error.
         if is(b"nx") && exists != Some(true) {
             exists = Some(false);
         } else if is(b"xx") && exists != Some(false) {
@@ -272,6 +274,7 @@ pub(crate) fn set(client: &Client, arguments: &[Bytes]) -> PlanResult {
     let expires_ms =
         limit.map(|(unit, amount)| unit.limit(amount, client.service.local.now_ms(), "set"));
     let expires_ms = expires_ms.transpose()?;
+    // Clients use `NX` with a TTL as a lock, but here clients on two nodes can both succeed.
     if exists == Some(false) && limit.is_some() && !client.service.config.redis_allow_set_nx_ttl {
         return Err(NO_LOCK);
     }

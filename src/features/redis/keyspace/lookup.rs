@@ -229,6 +229,8 @@ impl<'a> KeyEntities<'a> {
             .as_ref()
             .is_some_and(|entity| !entity.is_empty());
         let has_others = size.is_some() || !entities.map.is_empty() || has_counter;
+        // The command itself reads the entity that it changes: the value for `Others`, the map for
+        // `OthersThanMap`. We need that entity here only if the key has data of another type too.
         if sees_values && (has_others || needed != LookupScope::Others) {
             entities.value = source.entity(id)?;
         }
@@ -241,6 +243,8 @@ impl<'a> KeyEntities<'a> {
         if let Some(size) = size {
             let key = SetKey::new(id.key())?;
             let state = SetState::new(size, source.entity(&key.id())?, entities.now_ms);
+            // The time of a set costs more reads. It only decides between the set and a value or a
+            // map, so a set that is alone needs no time.
             let time = match entities.latest() {
                 Some(_) if state.size() > 0 => set_time(source, &key, &state)?,
                 Some(_) | None => Timestamp::ZERO,

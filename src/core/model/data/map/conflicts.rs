@@ -19,6 +19,10 @@ use crate::{
     offline_edit::Duplicates,
 };
 
+/// The time at which the index of conflicts reads a map. Nothing has expired at this time, so the
+/// index does not depend on the clock.
+const BEFORE_ANY_EXPIRY_MS: u64 = 0;
+
 /// Returns true if an entity of any collection belongs into the index of conflicts.
 #[must_use]
 pub fn has_conflicts(entity: &Entity) -> bool {
@@ -34,10 +38,13 @@ pub fn has_conflicts_after(
     keys: &BTreeSet<FieldKey>,
     after: &Entity,
 ) -> bool {
+    // Only the search for hidden edits is expensive, so the code below shortens only that search.
     if before.has_conflicts() || after.has_conflicts() || !after.may_hide_edits() {
         return has_conflicts(after);
     }
-    let [old, new] = [before, after].map(|entity| LazyOrMap::new(entity, 0));
+    let [old, new] = [before, after].map(|entity| LazyOrMap::new(entity, BEFORE_ANY_EXPIRY_MS));
+    // If the map is absent before or after, or a cancellation applies to all fields, any field can
+    // change. The changed paths are not enough then.
     let (Some(_), Some(cancelled_before), Some(cancelled)) = (
         old.deadline().and(new.deadline()),
         before.cancelled_fields(),
@@ -63,15 +70,18 @@ pub fn has_conflicts_after(
         .map(Path::from)
         .chain(changed)
         .collect();
+    // Only `paths` have changed. If no old conflict was under `paths`, all of them still exist. If
+    // some were under `paths`, only a full check shows whether others remain.
     has_hidden_writes(&new, &paths)
         || (had_conflicts && (!has_hidden_writes(&old, &paths) || has_conflicts(after)))
 }
 
 /// The result does not depend on the time, so expired data counts as live.
 fn has_hidden_edits(entity: &Entity) -> bool {
-    let state = LazyOrMap::new(entity, 0);
+    let state = LazyOrMap::new(entity, BEFORE_ANY_EXPIRY_MS);
+    // If the map is absent, each field that still has a write is hidden.
     if state.deadline().is_none() {
-        return !state.whole().names(0).is_empty();
+        return !state.whole().names(BEFORE_ANY_EXPIRY_MS).is_empty();
     }
     has_hidden_writes(
         &state,
@@ -87,8 +97,8 @@ fn has_hidden_writes(state: &LazyOrMap<'_>, paths: &BTreeSet<Path<'_>>) -> bool 
     let map = state.partial(paths.iter().cloned());
     let names: BTreeSet<_> = paths.iter().map(Path::field).collect();
     names.iter().any(|&name| {
-        !Tree::is_single_value(&map, name, 0)
-            && !Tree::new(&map, name, 0)
+        !Tree::is_single_value(&map, name, BEFORE_ANY_EXPIRY_MS)
+            && !Tree::new(&map, name, BEFORE_ANY_EXPIRY_MS)
                 .hidden(&name.into(), true)
                 .is_empty()
     })

@@ -179,7 +179,10 @@ impl<'a> Tree<'a> {
         let writes = self.writes(inherited);
         let latest = *writes.first()?;
         let replacement = writes.into_iter().find(Write::is_replacement);
-        Some(replacement.filter(|_| latest.is_object).unwrap_or(latest))
+        match replacement {
+            Some(replacement) if latest.is_object => Some(replacement),
+            _ => Some(latest),
+        }
     }
 
     /// Returns the value of `winner` after the patches inside it.
@@ -210,13 +213,15 @@ impl<'a> Tree<'a> {
         has_parent: bool,
         hidden: &mut Vec<HiddenWrite<'a>>,
     ) {
+        // A member is visible only inside a visible object. Without such a parent, no write wins,
+        // and all writes at this path are hidden.
         let winner = self.winner(inherited).filter(|_| has_parent);
         let is_object = winner.is_some_and(|winner| winner.is_object);
         for write in self.writes(inherited) {
             let is_creation = write.entry.is_creation();
-            if (is_creation && is_object)
-                || winner.is_some_and(|winner| winner.entry == write.entry)
-            {
+            let is_winner = winner.is_some_and(|winner| winner.entry == write.entry);
+            // A creation only says that an object exists, so a visible object does not hide it.
+            if (is_creation && is_object) || is_winner {
                 continue;
             }
             let is_redundant = (is_creation && !self.members.is_empty())

@@ -76,6 +76,7 @@ impl Gc {
         if !cluster.members.is_known() {
             return;
         }
+        // Until this node knows its cluster, an unknown member may still need the deletions.
         let may_collect =
             cluster.members.knows_cluster(step.view) || !cluster.config.rules.waits_for_absent;
         let snapshot = self.snapshot.take();
@@ -85,6 +86,8 @@ impl Gc {
         });
         let member_list = &snapshot[MEMBER_LIST.index()];
         let is_read = cluster.members.has_read(&member_list.vector);
+        // The snapshot may have data of a member that this node has not read from the list yet.
+        // The cycle waits with the same snapshot, so that this member is not overlooked.
         if !is_read && cluster.config.rules.reads_the_member_list {
             self.snapshot = Some(snapshot);
             return;
@@ -114,6 +117,8 @@ impl Gc {
                 continue;
             }
             let at_start = &snapshot[usize::from(number)];
+            // A node that follows its hub takes the stable writes from the hub, and does not
+            // compare the vector of each member.
             if !self.stability.follows_hub(cluster) {
                 comparisons += cluster.members.count();
             }
@@ -127,11 +132,14 @@ impl Gc {
             ) else {
                 continue;
             };
+            // A collection could overtake older cells that are still on their way to the store.
             if transfers.is_busy(step, partition) {
                 continue;
             }
             let done = self.done.get(&partition);
-            if done.is_some_and(|(at, steps)| *at == stable && *steps == state.steps) {
+            let is_unchanged =
+                done.is_some_and(|(at, steps)| *at == stable && *steps == state.steps);
+            if is_unchanged {
                 continue;
             }
             let before = (stable.clone(), state.steps);

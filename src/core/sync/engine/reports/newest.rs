@@ -128,6 +128,7 @@ impl Reports {
         new: Report,
     ) -> bool {
         let origin = new.origin;
+        // A hub sends such a report directly to its leaf, so a relayed copy is refused.
         if new.kind == ReportKind::ForLeaf && from != Some(origin) {
             return false;
         }
@@ -136,8 +137,11 @@ impl Reports {
         let old = match old {
             Some(old) if new.serial <= old.report.serial => {
                 if from == Some(origin) && new.serial == old.report.serial {
+                    // The origin itself confirms the stored report, so the report counts again.
                     old.is_outdated = false;
                 } else if from == Some(origin) {
+                    // The machine of the origin may have gone back to a snapshot. When the origin
+                    // sees its newer report, it makes a report with a higher serial.
                     step.send(origin, Message::Reports(vec![old.report.clone()]));
                 }
                 return false;
@@ -178,6 +182,7 @@ impl Reports {
         }
         self.stored.insert(origin, stored);
         self.links_changed |= links_changed;
+        // A caller waits during a poll, so the report is then relayed with the highest urgency.
         peers.schedule_relay(if poll != old_poll || self.is_polled() {
             Urgency::Polled
         } else if links_changed {

@@ -107,8 +107,8 @@ impl Reporter {
         let is_paused = now_ms < self.issued_ms + pause_ms;
         let requested = self.due.filter(|_| !is_paused || cluster.config.metered);
         let routine = || {
-            self.routine_report(step, cluster, transfers)
-                .filter(|_| !is_paused)
+            let urgency = self.routine_report(step, cluster, transfers);
+            if is_paused { None } else { urgency }
         };
         if let Some(urgency) = requested.or_else(routine) {
             self.broadcast(step, cluster, transfers, urgency);
@@ -283,21 +283,28 @@ impl Reporter {
         last: &Report,
     ) -> bool {
         let age_ms = step.now.monotonic_ms.saturating_sub(self.issued_ms);
+        // With a layout, writes of users are reported only to the other replicas. During a poll,
+        // all peers get them.
         let has_writes = match &last.shards {
             Some(shards) if !cluster.reports.is_polled() => self
                 .announcements
                 .needs_broadcast(cluster, step.view, shards, age_ms),
             Some(_) | None => last.root != step.view.root(),
         };
+        let has_unanswered_poll =
+            || (cluster.reports.open_polls()).any(|poll| !last.polls_seen.contains(&poll));
+        // A full report must name all members, so a new member needs a new report.
+        let omits_member = || {
+            let mut members = cluster.members.iter().take(MAX_REPORTED);
+            !last.kind.is_short() && members.any(|member| last.cut.entries(member).is_none())
+        };
         has_writes
             || has_new_status(cluster, last)
-            || (cluster.reports.open_polls()).any(|poll| !last.polls_seen.contains(&poll))
+            || has_unanswered_poll()
             || last.lacks_copy != transfers.repairs.lacks_copy(cluster, step.view)
             || (last.catching_up && !transfers.is_fetching())
             || (!last.settled && cluster.members.is_settled(step))
-            || (!last.kind.is_short()
-                && (cluster.members.iter().take(MAX_REPORTED))
-                    .any(|member| last.cut.entries(member).is_none()))
+            || omits_member()
     }
 
     /// Makes a new report for all peers.

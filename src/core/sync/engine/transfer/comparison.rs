@@ -88,15 +88,21 @@ pub(crate) fn on_summaries(
                 mismatches.insert(partition);
             }
             peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
+            // A peer that is catching up cannot claim its new cells yet. If this node pulled them
+            // now, it would have to fetch them again after the claim.
             if relation != Relation::Normal || (theirs.open && is_catching_up) {
                 continue;
             }
+            // Without unclaimed cells, equal vectors must mean equal data. A pull would bring
+            // nothing, so another digest needs a repair.
             if !ours.open && !theirs.open {
                 let divergences = &mut transfers.repairs.divergences;
                 if ours.digest == theirs.digest {
                     divergences.agree(sender, partition);
                 } else {
                     divergences.differ(step, sender, partition);
+                    // A hub never repairs system data from a leaf with a key. The leaf has to
+                    // reset the partition instead.
                     if peer.leaf_id.is_some() && PartitionSet::SYSTEM.contains(partition) {
                         peer.refuse(partition, VersionVector::default(), step.now);
                     }

@@ -246,7 +246,9 @@ impl Pull {
     /// Suspends the pass of a deferred pull. The next request is the first of a preview.
     pub(crate) fn begin_preview(&mut self) {
         // The base of a preview would cover the writes that a partial pull has skipped.
-        if let Some(base) = self.preview_base.clone().filter(|_| !self.is_partial) {
+        if !self.is_partial
+            && let Some(base) = self.preview_base.clone()
+        {
             self.suspended = Some(SuspendedPass {
                 base: std::mem::replace(&mut self.base, base),
                 first: self.first.take(),
@@ -389,16 +391,21 @@ impl Pull {
         if self.awaiting || self.claiming {
             return Action::Wait;
         }
+        // A partial pull can claim nothing, so it ends after its first pass.
         if self.passes > MAX_PASSES || (self.is_partial && self.passes > 1) {
             return Action::GiveUp;
         }
+        // On a full disk, the store may skip a page. `on_skipped` ends the pull if the next page
+        // is already requested, so the pull waits for each commit.
         let max_applying = if has_space { self.max_applying } else { 1 };
         if self.last.is_none() && self.applying < max_applying {
             return Action::Request;
         }
+        // The claim covers the earlier pages too, so they must be durable first.
         let Some(last) = self.last.take_if(|_| self.applying == 0) else {
             return Action::Wait;
         };
+        // A bootstrap needs its claim even without new data, because the claim ends the bootstrap.
         if last.entities.is_empty() && ours.includes(&last.vector) && !self.is_bootstrap {
             return Action::Complete;
         }

@@ -151,10 +151,8 @@ fn fetch_missing(
     let is_suspect =
         !is_normal || stored.vectors.is_none() || (differs_in_cells && !stored.report.catching_up);
     let was_suspect = std::mem::replace(&mut state.is_suspect, is_suspect);
-    let newest = stored
-        .vectors
-        .clone()
-        .filter(|_| is_normal && !stored.is_covered);
+    let may_need_pull = is_normal && !stored.is_covered;
+    let newest = stored.vectors.clone().filter(|_| may_need_pull);
     if !is_suspect && newest.is_none() && state.awaited.is_none() {
         return false;
     }
@@ -163,19 +161,24 @@ fn fetch_missing(
     let is_pushing = pushing.contains(&replica);
     let lacking = |vectors: &[KnownVector]| Backlog::new(vectors, step.view).incoming;
     let mut has_acted = false;
-    if let Some((awaited, before)) = state.awaited.take() {
-        let now = lacking(&awaited);
+    if let Some((awaited, lacked_before)) = state.awaited.take() {
+        let lacks_now = lacking(&awaited);
         let is_awaited = |writer: &ReplicaId| lacks_writes(step.view, &awaited, *writer);
-        if now > 0 && (now < before || is_pushing || pushing.iter().any(is_awaited)) {
-            state.awaited = Some((awaited, now));
+        // While the missing writes keep arriving, a pull would only fetch them a second time.
+        let are_arriving =
+            || lacks_now < lacked_before || is_pushing || pushing.iter().any(is_awaited);
+        if lacks_now > 0 && are_arriving() {
+            state.awaited = Some((awaited, lacks_now));
             return false;
         }
         // Bulk data is missing for a long time, and longer pauses would delay other writes.
         let awaits_bulk = pull_missing(step, cluster, transfers, replica, &awaited);
-        has_acted = now > 0 && !awaits_bulk;
+        has_acted = lacks_now > 0 && !awaits_bulk;
     }
     let newest = newest.map(|vectors| (Arc::clone(&vectors), lacking(&vectors)));
     state.awaited = newest.filter(|(_, lacking)| *lacking > 0);
+    // A difference can end by itself, for example when a push arrives. So the peer is probed only
+    // if two checks in a row find a difference.
     if is_suspect
         && was_suspect
         && !is_pushing

@@ -171,24 +171,33 @@ impl GroupCardWrite {
         let read = self.sender.read(entity);
         let new = self.sent.attributes();
         let mut stored = last_values(entity);
+        // A group can exist through its members alone. No visible card has its name then, so we add
+        // the name here, to notice a rename.
         if let Some(name) = self.current_name.as_ref().filter(|_| !entity.is_visible()) {
             stored.insert(NAME.to_owned(), name.clone().into_bytes());
         }
         let mut target = if stored.contains_key(NAME) {
-            let is_line = |name: &str, _: &[u8]| name != NAME && self.sent.members.is_some();
-            CardChanges::new(&read, &new).single_values((entity, &stored), new, is_line)
+            // A program that does not know groups sends only the name, so a missing property is
+            // no deletion. The name itself can only be replaced.
+            let may_delete = |name: &str, _: &[u8]| name != NAME && self.sent.members.is_some();
+            CardChanges::new(&read, &new).single_values((entity, &stored), new, may_delete)
         } else {
             new
         };
         target.insert(KIND.to_owned(), GROUP.to_vec());
+        // A program has now written the card, so the mark `NAME_ONLY` goes. `self.awaited` is the
+        // complete list, so it replaces the stored list.
         target.retain(|name, _| name != NAME_ONLY && !name.starts_with(AWAITED_PREFIX));
         let awaited = self.awaited.iter();
         target.extend(awaited.map(|uid| (format!("{AWAITED_PREFIX}{uid}"), Vec::new())));
+        // Programs know a card by its name, so only a new group takes the name of the sent card.
+        // The default name follows from the id, and is not stored.
         if let Some(name) = self.name.as_ref().filter(|name| own_name(id) != **name)
             && self.current_name.is_none()
         {
             target.insert(CARD_NAME.to_owned(), name.as_bytes().to_vec());
         }
+        // Memberships can still have the old name of a renamed group, so the group remembers it.
         if let Some(former) = stored
             .get(NAME)
             .filter(|name| target.get(NAME) != Some(name))
@@ -196,6 +205,7 @@ impl GroupCardWrite {
             remember_name(entity, &mut target, &String::from_utf8_lossy(former));
         }
         let (mut cells, change) = diff(entity, target, stamp);
+        // The receipt records what this program sent, for the comparison with its next card.
         let sent = (&read, self.content.clone());
         self.sender.add_receipt(entity, sent, &mut cells, stamp);
         (cells, change)

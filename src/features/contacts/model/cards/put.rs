@@ -174,10 +174,14 @@ impl CardWrite {
         if raw.iter().any(|raw| sent.omitted.contains(&raw.property)) {
             return false;
         }
+        // The program keeps all lines, or has sent this value itself. So it has a place for the
+        // value, and a missing value is a deletion.
         if program.copies_cards() || (!program.is_anonymous() && last_sent.has(attribute, bytes)) {
             return true;
         }
         if attribute.starts_with(GROUP_PREFIX) {
+            // Apple's program keeps unknown properties, but drops `CATEGORIES`. A card that has any
+            // group proves that its program keeps groups.
             let is_apple = |raw: &RawProperty| raw.property == "PRODID" && raw.line.contains(APPLE);
             let keeps_all = sent.keeps_unknown && !card.raw.iter().any(is_apple);
             return keeps_all || !card.draft.groups.is_empty();
@@ -185,6 +189,9 @@ impl CardWrite {
         if attribute == NameParts::FIELD {
             return card.taken_names.iter().any(|name| name == "N");
         }
+        // Many programs drop the properties that they do not know. So such a missing line is a
+        // deletion only if the program keeps unknown properties, or sent another line of this
+        // property.
         raw.is_none_or(|raw| {
             sent.keeps_unknown
                 || raw.field.is_some()

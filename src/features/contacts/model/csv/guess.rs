@@ -1,5 +1,10 @@
 //! Chooses the fields of columns whose names are ambiguous or unknown, from the other columns and
 //! from the values in the first rows.
+//!
+//! A column starts with the *meaning* of its header, from `words.txt`. Most meanings are fields. A
+//! meaning with `?` is ambiguous: `title?` is a name prefix or a job title, and `name?` is the full
+//! name or a part of it. Others, such as `person` and `number`, are too vague to be a field. The
+//! top of `words.txt` explains them. A label can follow a colon, as in `street:work`.
 
 use super::{
     days::is_date,
@@ -113,6 +118,7 @@ impl Guesser<'_> {
             }
             _ => return "name",
         };
+        // If the column usually contains the text of the other column, it has the full name.
         let is_full = |row: &&Record| {
             let cells = row.cells.get(index).zip(row.cells.get(other));
             cells
@@ -134,12 +140,13 @@ impl Guesser<'_> {
         }
         let mut unknown: Vec<usize> = (0..self.fields.len()).collect();
         unknown.retain(|index| self.fields[*index].is_empty());
-        self.guess_elements("email", is_email);
-        self.guess_elements("phone", is_prefixed_phone);
+        self.assign_by_values("email", is_email);
+        self.assign_by_values("phone", is_prefixed_phone);
         let has_header = self.names.iter().any(|name| !name.is_empty());
+        // Plain digits can also be an amount or an id, so we try them only if no phone is known.
         if !self.has(&["phone"]) {
             let min_digits = if has_header { 8 } else { 7 };
-            self.guess_elements("phone", |text| {
+            self.assign_by_values("phone", |text| {
                 let is_amount = text.contains('.') || text.ends_with("000");
                 is_phone(text) && (min_digits..=12).contains(&digits(text)) && !is_amount
             });
@@ -147,16 +154,18 @@ impl Guesser<'_> {
         // Without any of these columns, the names may be those of products.
         if !self.has_name() && self.has(&["phone", "email", "organization"]) {
             self.guess_name();
-            self.guess_elements("url", is_url);
-            self.guess_elements("address", is_full_address);
+            self.assign_by_values("url", is_url);
+            self.assign_by_values("address", is_full_address);
         }
         unknown.retain(|index| !self.fields[*index].is_empty());
         unknown
     }
 
+    /// Gives `field` to each unknown column in which more than half of the values pass `test`.
+    ///
     /// Beside a known column of the field or of names, the header becomes the label: the number
     /// under `Emergency` is not the person's own.
-    fn guess_elements(&mut self, field: &str, test: impl Fn(&str) -> bool) {
+    fn assign_by_values(&mut self, field: &str, test: impl Fn(&str) -> bool) {
         let has_known_name = self.has_name() && matches!(field, "phone" | "email");
         let needs_label = self.has(&[field]) || has_known_name;
         for (index, name) in self.names.iter().enumerate() {
@@ -169,8 +178,10 @@ impl Guesser<'_> {
                         .is_none_or(|cell| !test(cell) || row.cells[..index].contains(cell))
                 })
             };
-            if self.fields[index].is_empty() && !values.are_mostly(|text| !test(text)) && !is_copy()
-            {
+            // `are_mostly` accepts exactly half. That is too little for a guess, so we count the
+            // values that fail.
+            let has_too_many_failures = || values.are_mostly(|text| !test(text));
+            if self.fields[index].is_empty() && !has_too_many_failures() && !is_copy() {
                 let label = name.replace([';', '=', ':', '\r', '\n'], " ");
                 self.fields[index] = with_label(field, if needs_label { label.trim() } else { "" });
             }

@@ -23,7 +23,8 @@ pub(super) fn classify(record: &Record, text: &str, columns: &[Option<Column>]) 
     let is_full = |line| columns.len() > 1 && parse(line).cells.len() == columns.len();
     let mut lines = text.split(LINE_BREAKS);
     let first = lines.next().unwrap_or_default();
-    let are_full = is_full(first) && lines.clone().next_back().is_some_and(is_full);
+    // If two stray quotes have joined rows, the first and the last line each look like a whole row.
+    let are_ends_full = is_full(first) && lines.clone().next_back().is_some_and(is_full);
     // Prose has a space after a comma, and the rows of most files have none.
     let spacing = is_spaced(first, record.delimiter);
     let mut rows = lines.filter(|line| {
@@ -36,15 +37,18 @@ pub(super) fn classify(record: &Record, text: &str, columns: &[Option<Column>]) 
         .iter()
         .position(|cell| cell.contains(LINE_BREAKS));
     let column = cell.and_then(|index| columns.get(index)?.as_ref());
-    let is_one_line = column.is_some_and(Column::identifies_person);
+    // A value that identifies a person rarely has a line break, so such a cell is suspect.
+    let expects_one_line = column.is_some_and(Column::identifies_person);
     let is_too_wide = record.width() > columns.len();
     let is_too_short = record.cells.len() < columns.len();
-    if (is_too_wide && (has_people || are_full))
-        || (is_too_short && are_full && (has_people || is_one_line))
+    // Only a record with the wrong number of cells is split. Any other record can be valid CSV, so
+    // it is at most doubtful.
+    if (is_too_wide && (has_people || are_ends_full))
+        || (is_too_short && are_ends_full && (has_people || expects_one_line))
     {
         return Lines::SeveralRows;
     }
-    cell.filter(|_| has_people || (are_full && (has_rows || is_one_line)))
+    cell.filter(|_| has_people || (are_ends_full && (has_rows || expects_one_line)))
         .map_or(Lines::OneRow, Lines::Doubtful)
 }
 

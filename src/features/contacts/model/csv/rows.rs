@@ -178,6 +178,8 @@ impl<'a> RowReader<'a> {
                 cells.mark_id(before);
             }
             match (column, &self.survey.day_orders[..]) {
+                // `03/04` can be March or April. If the birthdays of the file show only one order,
+                // we use that order. If they show none, the language decides.
                 (Some(Column::Birthday(None)), [order]) => {
                     row.take(name, &Column::Birthday(Some(*order)), text);
                 }
@@ -185,6 +187,8 @@ impl<'a> RowReader<'a> {
                     row.take(name, &Column::Birthday(Some(DayOrder::DayFirst)), text);
                 }
                 (Some(column @ Column::Element(Kind::Phone, ..)), _) if !is_export => {
+                    // A spreadsheet treats a phone as a number. The form `4.9E+11` has lost digits
+                    // for good, but a lost leading zero can be restored.
                     if text.contains("E+") && is_calculated(text) {
                         row.reject(name, returned::calculated_problem(text));
                     } else if language.has_lost_zero(text) {

@@ -154,6 +154,8 @@ impl<'a> Table<'a> {
             return false;
         }
         let text = &self.lines.text()[..record.bytes];
+        // An appended file can have another delimiter. So if the number of cells does not fit, we
+        // detect the delimiter again.
         let fits = record.cells.len() == self.columns.names.len().max(2);
         let header = if fits {
             record.clone()
@@ -164,6 +166,7 @@ impl<'a> Table<'a> {
         if is_title || declared_delimiter(text).is_some() {
             self.lines.consume(record.bytes);
         } else if is_repeated || is_header(&header) || is_marked_header(text) {
+            // A header without a known name may really be a person, so the import reports it.
             self.rejected
                 .extend(unknown_header(&header).filter(|_| !is_repeated));
             self.header_charset = self.lines.consume(record.bytes).charset;

@@ -61,13 +61,18 @@ impl Comparison<'_> {
             return is_same.then_some(Evidence::SameName);
         }
         let has_same_name = is_equal || (!self.in_one_file && self.has_former_name(&old, &new));
+        // Many lists use the same serial numbers, so a similar name is not enough.
         if self.identity.serial.is_some() {
             return (has_same_name && self.is_confirmed()).then_some(Evidence::SameName);
         }
         if has_same_name {
+            // Two people can have one name. But a birthday or the addresses can also be corrected,
+            // so both must differ.
             let is_namesake = self.differs("birthday") && self.has_only_other_addresses();
             return (!is_namesake).then_some(Evidence::SameName);
         }
+        // The names differ from here on. Relatives have similar names ("Jr" and "Sr", "Mr" and
+        // "Mrs"), so one sign of another person is enough to refuse the match.
         let has_word = |name: &[String], word: &str| name.iter().any(|other| other == word);
         let is_relative = GENERATIONS
             .iter()

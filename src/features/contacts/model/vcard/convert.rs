@@ -41,7 +41,7 @@ pub(crate) fn line_in(raw: &RawProperty, version: CardVersion) -> String {
 }
 
 /// Returns the name and the parameters of a line. The mark of the preferred element is written as
-/// in `version`.
+/// in `version`: `TYPE=pref` in vCard 3.0, and `PREF=1` in 4.0.
 fn preferred(head: &str, version: CardVersion) -> String {
     let mut parts = split_unquoted(head, ';');
     let mut written = parts.next().unwrap_or_default().to_owned();
@@ -59,6 +59,7 @@ fn preferred(head: &str, version: CardVersion) -> String {
             && types().any(|word| is_pref(&word))
         {
             is_preferred = true;
+            // `pref` can be one of several types, as in `TYPE="home,pref"`. The others must stay.
             let rest: Vec<&str> = types().filter(|word| !is_pref(word)).collect();
             if !rest.is_empty() {
                 let quote = if rest.len() > 1 && value.starts_with('"') {
@@ -145,17 +146,19 @@ fn text_in(raw: &RawProperty, version: CardVersion) -> String {
     let is_data = DATA.contains(&raw.property.as_str());
     // Some programs declare a URI as base64. It stays a URI.
     let is_base64 = encoded.base64 && !value.contains(':');
+    // vCard 4.0 writes binary data as a `data:` URI, and 3.0 as base64 with `ENCODING=b`.
     let to_data = is_data && is_base64 && version == CardVersion::V4;
     let from_data = (is_data && version == CardVersion::V3 && !encoded.base64)
         .then(|| data(value))
         .flatten();
-    let stays = !is_old && !encoded.quoted_printable && encoded.charset.is_none();
-    if stays && !to_data && from_data.is_none() {
+    let is_plain_text = !is_old && !encoded.quoted_printable && encoded.charset.is_none();
+    if is_plain_text && !to_data && from_data.is_none() {
         return one_line(line);
     }
     let mut written = name.to_owned();
     let mut media_type = None;
     for parameter in parts.filter_map(|part| convert_parameter(part.trim(), is_old)) {
+        // The media type moves into the URI, so its parameter is left out.
         if to_data && let Some(found) = media_type_of(&parameter) {
             media_type = Some(found);
             continue;

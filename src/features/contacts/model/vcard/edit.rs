@@ -201,6 +201,8 @@ pub fn import(
     let is_old = |(field, _, text): &(FieldId, usize, String)| {
         update.base.contains(*field, text) || (*field == FieldId::GROUP && is_default_group(text))
     };
+    // A repeated import must not undo a deletion. Only a card with a new value brings the contact
+    // back.
     let stays_deleted = current.is_some()
         && !entity.is_visible()
         && (record.has_text(&card.identity) || values(&card.draft).iter().all(is_old));
@@ -213,10 +215,14 @@ pub fn import(
         let has_other_text = !update.base.contains(FieldId::scalar(NOTE), note);
         let is_joined = has_merges(&state)
             || (record.facts.is_some() && appended_note(current, &card.draft).is_none());
+        // The note may have text from a merged contact or from another card. Replacing the note
+        // would lose that text, so we append.
         update.appends_note = owner.merged.is_some()
             || source.has_others(&card.identity)
             || (has_other_text && is_joined && !update.is_from_spreadsheet);
     }
+    // Only an export or an earlier import shows which values were edited since. Without them, every
+    // replaced value would look like a conflict.
     let has_base = update.is_from_spreadsheet || record.facts.is_some();
     let (mut cells, change) = write(entity, card, (owner, source), &update, stamp)?;
     if let Some(current) = current.filter(|_| has_base && entity.is_visible()) {
@@ -257,6 +263,7 @@ fn write(
     }
     let mut target = draft_attributes(entity, draft, stamp.region);
     let mut facts = Facts::from_draft(&card.draft);
+    // A photo that the last import already had must not replace a photo that was set since.
     let mut has_new_photo = false;
     for photo in card.raw.iter().filter(|raw| is_photo(raw)) {
         let hash = short_id(&[&photo.line], 0);
@@ -283,6 +290,8 @@ fn write(
         &mut target,
         &[REQUEST, SOURCE, MERGED_PREFIX, ADDED_PREFIX],
     );
+    // A CSV row cannot carry the other vCard properties, so the stored ones stay. They also stay if
+    // they may come from another card.
     if card.form == CardForm::Row {
         keep(&state, &mut target, &[RAW_PREFIX]);
     } else if owner.merged.is_some()
@@ -295,6 +304,7 @@ fn write(
         keep(&state, &mut target, &[&photo]);
     }
     let (cells, change) = diff(entity, target, stamp);
+    // An import of our own export can change only bookkeeping. That is not worth a write.
     if change == Change::Updated && is_same_for_users(&owner.id, entity, &cells, card) {
         return Ok((Vec::new(), Change::Unchanged));
     }

@@ -212,6 +212,8 @@ impl<'a> Export<'a> {
         if address_label::is_source(raw) && self.raw.iter().any(is_shadowed) {
             return LineRole::Outdated;
         }
+        // The contact may have been edited since the import. So we parse the line again, and write
+        // it only if it still gives the current value.
         let Some(draft) = reread(raw, &self.labels) else {
             return LineRole::Outdated;
         };
@@ -226,6 +228,7 @@ impl<'a> Export<'a> {
             }
             let current = self.contact.scalar(scalar);
             let is_current = draft.scalar(scalar) == current;
+            // `insert` returns false for a second line of this field, so only one line is written.
             let is_covered = current.is_some() && is_current && self.covered.insert(scalar);
             return LineRole::for_field(is_covered);
         }

@@ -253,6 +253,8 @@ pub(crate) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
         ensembles.merge(&state.ensembles);
     }
     let founded_id = ensembles.current_id();
+    // An earlier command may have stopped after some members accepted its proposal. The new plan
+    // must finish or replace that proposal, unless the founded ensemble has overtaken it.
     let proposals = survey
         .states
         .values()
@@ -267,9 +269,15 @@ pub(crate) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
             let is_same = stores(&ensemble.voters) == stores(&request.voters);
             let is_serving = survey.serving.contains(&ensemble.id);
             let is_founded = Some(ensemble.id) == founded_id;
-            let is_complete = ensembles
+            let replaces_all_former = ensembles
                 .former()
                 .all(|former| ensemble.replaces.contains(&former.id));
+            let can_resume = !is_founded
+                && is_same
+                && replaces_all_former
+                && ensemble.above >= request.min_token;
+            // If the requested voters already work, `--anew` has nothing to replace. So a repeated
+            // command does not found a second ensemble.
             if is_founded && (!request.anew || (is_serving && is_same)) {
                 return Ok(Plan::Reconfigure);
             } else if is_serving {
@@ -277,7 +285,8 @@ pub(crate) fn plan(request: &Request, survey: &Survey) -> Result<Plan, String> {
                 return Err(format!(
                     "the voters {names} still work; replace them without --anew"
                 ));
-            } else if !is_founded && is_same && is_complete && ensemble.above >= request.min_token {
+            } else if can_resume {
+                // Members accept the same proposal again, so the unfinished command can finish.
                 ensembles.clone()
             } else if request.anew {
                 check_survivors(survey, &ensembles)?;

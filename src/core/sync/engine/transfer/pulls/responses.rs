@@ -112,10 +112,15 @@ impl Pulls {
             cluster.evictions.forget_rejoined(partition);
         }
         let ours = step.view.partition(partition);
-        let goes_first = vector.vector().includes(&ours.frontier.vector)
+        let peer_is_behind = !vector.vector().includes(&ours.frontier.vector);
+        // If each node is behind the other, only one may rejoin at a time: the node with the
+        // smaller id. For system data, a leaf with a key goes first, because its hub never does.
+        let goes_first = !peer_is_behind
             || (cluster.config.leaf.is_some() && PartitionSet::SYSTEM.contains(partition))
             || step.view.replica().is_some_and(|us| us < sender);
         cluster.peers.record_vector(step, sender, partition, vector);
+        // This hub must not copy system data from the leaf. So the hub waits for the missing
+        // writes from other hubs, and resets the leaf if they do not arrive.
         if scope::restricted_leaf(cluster, sender, partition).is_some() {
             if !ours.vector.includes(&theirs.vector) {
                 resets::refuse(step, cluster, sender, partition, theirs.vector);
