@@ -5,7 +5,6 @@ pub(crate) mod export;
 pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod import;
-mod import_preview;
 mod import_undo;
 pub(crate) mod lookup;
 pub(crate) mod photo;

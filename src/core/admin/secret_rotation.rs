@@ -8,4 +8,3 @@
 
 pub(crate) mod call;
 pub(crate) mod coordinator;
-pub(crate) mod plan;

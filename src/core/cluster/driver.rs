@@ -37,8 +37,8 @@ mod topology;
 mod transfer;
 
 pub use config::{DriverConfig, LocalPeer, MAX_LINKS};
+pub use connect::accept::MAX_LINKS_PER_LEAF;
 pub use connect::handshake_limit::{MAX_HANDSHAKES, MAX_HANDSHAKES_OF_ONE};
-pub use connect::leaf_limit::MAX_LINKS_PER_LEAF;
 pub use connect::refusals::{MAX_REFUSED, RefusedStatus};
 pub use grapevine_sync::engine::MemberListRead;
 pub use guards::Guard;

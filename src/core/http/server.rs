@@ -9,7 +9,6 @@ pub(super) mod client_address;
 pub(super) mod cors;
 pub(super) mod departure;
 pub(super) mod headers;
-mod host;
 pub(super) mod http2;
 pub(super) mod in_process;
 pub(super) mod meter;
@@ -34,7 +33,10 @@ use axum::{
     Router,
     body::{Body, HttpBody},
     extract::ConnectInfo,
-    http::{HeaderValue, Request, Response, StatusCode, Version, header},
+    http::{
+        HeaderValue, Request, Response, StatusCode, Version,
+        header::{self, HOST},
+    },
     response::IntoResponse,
 };
 use grapevine_server::{ConnectionPermit, IncomingConnection, NegotiatedStream, Server};
@@ -225,7 +227,7 @@ async fn handle_request(
     extensions.insert(ConnectInfo(*client));
     extensions.insert(Admission::OpenUntilFirstToken);
     extensions.insert(Arc::clone(permit));
-    let mut response = match host::normalize(&mut request) {
+    let mut response = match normalize_host(&mut request) {
         Ok(()) => router.clone().oneshot(request).await?,
         Err(problem) => problem.into_response(),
     };
@@ -240,6 +242,32 @@ async fn handle_request(
         permit.mark_idle();
     }
     Ok(response)
+}
+
+/// Refuses a `Host` header that is missing, repeated or invalid. If the URI has a host, as in
+/// HTTP/2, that host replaces the header.
+fn normalize_host<B>(request: &mut Request<B>) -> Result<(), Problem> {
+    if !has_valid_host_header(request) {
+        let detail = "send exactly one `Host` header, with the name or the address of this node";
+        return Err(Problem::malformed("Host", detail));
+    }
+    let authority = request.uri().authority();
+    let host = authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
+    if let Some(host) = host {
+        request.headers_mut().insert(HOST, host);
+    }
+    Ok(())
+}
+
+fn has_valid_host_header<B>(request: &Request<B>) -> bool {
+    let mut values = request.headers().get_all(HOST).iter();
+    let Some(host) = values.next() else {
+        return request.version() != Version::HTTP_11;
+    };
+    // RFC 3986, section 3.2.2.
+    let is_allowed =
+        |byte: &u8| byte.is_ascii_alphanumeric() || b".:-_[]~%!$&'()*+,;=".contains(byte);
+    values.next().is_none() && host.as_bytes().iter().all(is_allowed)
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! The settings and metrics of idempotency keys, and the rounds that carry out a [`RecordPlan`].
 //!
 //! In each round, every node corrects the counters whose requests several replicas have counted,
-//! and deletes its old records. `aging` finds old records without a clock.
-
-pub(crate) mod aging;
+//! and deletes its old records.
 
 use std::{
     collections::BTreeMap,
@@ -17,12 +15,12 @@ use std::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use grapevine_crdt::raw::Rank;
 use grapevine_data::{RecordPlan, StableVectors, scan_requests};
-use grapevine_model::RecordPool;
+use grapevine_model::{Cut, RecordPool};
 use grapevine_store::{Snapshot, State, Store, StoreError, WriteError, WriteMode};
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::mutex::lock;
 
-use crate::{idempotency::aging::Aging, worker::blocking};
+use crate::worker::blocking;
 
 /// The records are counted again after a number of writes that is this part of their number.
 const RECOUNT_DIVISOR: u64 = 10;
@@ -224,5 +222,30 @@ impl KeysState {
                 )
             });
         writes_left.is_none() || now.present() != self.counted.present()
+    }
+}
+
+/// Measures the age of undated records by the running time of this node, whatever any clock shows.
+/// A restart begins the measurement again, which only delays deletions.
+///
+/// It has two cuts of the store. A write is in the older one after one to two lifetimes of a key.
+#[derive(Debug, Default)]
+struct Aging {
+    aged: Arc<Cut>,
+    /// The next value of `aged`, with the time at which it is due.
+    next: Option<(Cut, Instant)>,
+}
+
+impl Aging {
+    /// Returns writes that this node has had for `lifetime`, and the time until more follow.
+    fn advance(&mut self, state: &State, lifetime: Duration) -> (Arc<Cut>, Duration) {
+        let now = Instant::now();
+        if let Some((cut, _)) = self.next.take_if(|(_, due)| *due <= now) {
+            self.aged = Arc::new(cut);
+        }
+        let (_, due) = self
+            .next
+            .get_or_insert_with(|| (state.cut(), now + lifetime));
+        (Arc::clone(&self.aged), due.duration_since(now))
     }
 }

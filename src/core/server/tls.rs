@@ -10,8 +10,6 @@
 //!
 //! Invariant: no message contains a private key.
 
-mod advice;
-
 use std::{
     io,
     path::{Path, PathBuf},
@@ -21,12 +19,16 @@ use std::{
 
 use arc_swap::ArcSwap;
 use grapevine_secret::{read_bounded_bytes, warn_if_shared};
-use grapevine_util::clock::{SystemClock, WallClock as _};
+use grapevine_util::{
+    advice::NEW_CERTIFICATE,
+    clock::{SystemClock, WallClock as _},
+};
 use rustls::{
-    ServerConfig,
+    CertificateError, Error, RootCertStore, ServerConfig,
+    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
-    server::{ClientHello, ResolvesServerCert},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
+    server::{ClientHello, ParsedCertificate, ResolvesServerCert},
     sign::CertifiedKey,
     version::{TLS12, TLS13},
 };
@@ -77,7 +79,7 @@ pub enum TlsError {
         advice: &'static str,
     },
     /// Certificate and key cannot be used.
-    #[error("cannot use the certificate with its key: {}", advice::unusable_pair(.0))]
+    #[error("cannot use the certificate with its key: {}", unusable_pair(.0))]
     Unusable(rustls::Error),
 }
 
@@ -174,9 +176,7 @@ impl Tls {
                 return Ok(Either::Right(stream));
             }
             let handshake = self.acceptor.accept(stream).await;
-            handshake
-                .map(Either::Left)
-                .map_err(advice::failed_handshake)
+            handshake.map(Either::Left).map_err(failed_handshake)
         };
         timeout(self.handshake_within, accepted)
             .await
@@ -292,7 +292,7 @@ impl Files {
         let chain = chain.ok_or_else(no_certificates)?;
         let secret = PrivateKeyDer::from_pem_slice(&self.key).map_err(no_key)?;
         let validity = Validity::from_chain(&chain).ok_or_else(no_certificates)?;
-        if let Some(defect) = chain.first().and_then(advice::defect) {
+        if let Some(defect) = chain.first().and_then(certificate_defect) {
             tracing::warn!(
                 certificate = %cert.display(),
                 "the certificate {defect}, so the command line and leaves will refuse it; {}",
@@ -317,6 +317,62 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         path: path.to_owned(),
         source,
     })
+}
+
+/// Explains why a certificate and a key cannot be loaded.
+fn unusable_pair(error: &Error) -> String {
+    match error {
+        Error::InconsistentKeys(_) => "the key belongs to another certificate; check `tls_key`, \
+            and that the certificate of the node comes first in `tls_cert`"
+            .to_owned(),
+        Error::InvalidCertificate(_) => format!(
+            "the certificate is older than X.509 v3, or has an unsupported extension; \
+             {NEW_CERTIFICATE}"
+        ),
+        _ => "the type of the key is not supported; use RSA with 2048 to 4096 bits, ECDSA with \
+              P-256 or P-384, or Ed25519"
+            .to_owned(),
+    }
+}
+
+/// Returns the reason why our clients refuse `certificate` even if they trust its issuer.
+fn certificate_defect(certificate: &CertificateDer<'_>) -> Option<&'static str> {
+    let certificate = ParsedCertificate::try_from(certificate).ok()?;
+    // The check of the certificate itself comes before the search for its issuer.
+    let roots = RootCertStore::empty();
+    let result =
+        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], UnixTime::now(), &[]);
+    match result {
+        Err(error) if error.to_string().contains("CaUsedAsEndEntity") => {
+            return Some("is that of an authority (CA:TRUE)");
+        }
+        Err(Error::InvalidCertificate(CertificateError::InvalidPurposeContext { .. })) => {
+            return Some("lacks serverAuth in its extendedKeyUsage");
+        }
+        _ => {}
+    }
+    match verify_server_name(&certificate, &ServerName::try_from("invalid").ok()?) {
+        Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            presented,
+            ..
+        })) if presented.is_empty() => Some("names no host in its subjectAltName"),
+        _ => None,
+    }
+}
+
+/// Adds advice to the error of a handshake.
+fn failed_handshake(error: io::Error) -> io::Error {
+    let advice = match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Error>())
+    {
+        Some(Error::AlertReceived(_)) => {
+            "the client gave up; check that it trusts the certificate, and uses one of its names"
+        }
+        Some(_) => "the client must use TLS 1.2 or 1.3 with a modern cipher; update it",
+        None => return error,
+    };
+    io::Error::new(error.kind(), format!("{advice} ({error})"))
 }
 
 #[cfg(test)]

@@ -12,6 +12,5 @@ pub(crate) mod delivery;
 pub(crate) mod file;
 pub(crate) mod handoff;
 pub(crate) mod hint;
-pub(crate) mod id;
 pub(crate) mod store;
 pub(crate) mod user_space;

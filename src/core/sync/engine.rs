@@ -51,9 +51,9 @@ mod view;
 mod tests;
 
 pub use self::core::Engine;
+pub use crate::engine::membership::evictions::{EvictedStores, EvictionId};
 pub use membership::absence::{AbsenceTracker, LocalProgress, Silence, Silences};
 pub use membership::bundles::{BundleMembership, BundleRelation, KnownEvictions};
-pub use membership::eviction_id::{EvictedStores, EvictionId};
 pub use membership::quorum::Quorum;
 pub use peers::clocks::Clocks;
 pub use peers::hello::{

@@ -15,7 +15,6 @@ mod floors;
 #[cfg(feature = "http")]
 pub mod http;
 mod last_release;
-mod member_records;
 mod neighbour_query;
 mod requests;
 mod sharded_succession;

@@ -2,23 +2,23 @@
 
 use std::{
     collections::BTreeSet,
+    convert::Infallible,
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use grapevine_crdt::raw::ReplicaId;
+use grapevine_crdt::raw::{FieldKey, ReplicaId, Value};
 use grapevine_lease_consensus::{
     AcquireRequest, Fences, FencingToken, LocalData, ProposalRecords, TTL_S,
 };
-use grapevine_model::{Origin, PartitionId, SessionToken};
+use grapevine_model::{Collection, EntityId, Origin, PartitionId, SessionToken, register_cell};
 use grapevine_service::{Checkpoints, Service, check_lease_text, read_holder};
-use grapevine_store::{Store, run_blocking};
+use grapevine_store::{Edit, Store, WriteMode, run_blocking};
 use grapevine_util::{codec, future::BoxFuture};
 use uuid::Uuid;
 
 use crate::{
     floors, last_release,
-    member_records::MemberRecords,
     neighbour_query::{NeighbourQuery, Vectors, hash},
 };
 
@@ -142,5 +142,51 @@ impl LocalData for StoredData {
             };
             response.map_err(|error| error.to_string())
         })
+    }
+}
+
+/// Records about members, for the command that names the voters. Each kind is one entity beside the
+/// fences, so every node has it. The entity has one register for the store of each member.
+///
+/// A kind is identified by the key of its entity. The key has a control character, so it
+/// cannot collide with the name of a lease.
+#[derive(Clone, Copy)]
+struct MemberRecords(&'static str);
+
+impl MemberRecords {
+    /// The last ensemble that each member has proposed.
+    const PROPOSALS: Self = Self("\tproposals");
+    /// An empty record for each member that was on the lists of all others.
+    const KNOWN: Self = Self("\tknown");
+
+    fn read(self, store: &Store) -> Result<Vec<(Uuid, Vec<u8>)>, String> {
+        let entity = store.snapshot().entity(&self.id());
+        let entity = entity
+            .map_err(|error| error.to_string())?
+            .unwrap_or_default();
+        let records = entity.fields().filter_map(|(key, field)| {
+            let FieldKey::Register(member) = key else {
+                return None;
+            };
+            Some((member.parse().ok()?, field.winner().bytes()?.to_vec()))
+        });
+        Ok(records.collect())
+    }
+
+    /// Replaces the record of each of `members` by `record`.
+    async fn write(self, store: &Store, members: Vec<Uuid>, record: Vec<u8>) -> Result<(), String> {
+        let put = move |edit: Edit<'_>| {
+            let cells = members.iter().map(|member| {
+                let field = FieldKey::Register(member.to_string());
+                register_cell(field, Value::Bytes(record.clone()), edit.dot, edit.time)
+            });
+            Ok::<_, Infallible>((cells.collect(), ()))
+        };
+        let result = store.write(WriteMode::Background, self.id(), put).await;
+        result.map_err(|error| error.to_string())
+    }
+
+    fn id(self) -> EntityId {
+        EntityId::new(Collection::Fences, self.0).expect("the key is short")
     }
 }

@@ -8,5 +8,4 @@ pub(crate) mod credentials;
 pub(crate) mod dialer;
 pub(crate) mod handshake;
 pub(crate) mod handshake_limit;
-pub(crate) mod leaf_limit;
 pub(crate) mod refusals;

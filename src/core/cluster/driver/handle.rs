@@ -34,12 +34,11 @@ use uuid::Uuid;
 use super::{
     Alarms, DriverConfig, DriverTotals, Guard, Health, LocalPeer, MAX_FALLBACK_BYTES, PeerReport,
     connect::{
-        accept,
+        accept::{self, LeafLinks},
         applicant::MAX_JOINS,
         call_links::{self, MAX_CALL_LINKS_WAITING},
         credentials::guard,
         dialer,
-        leaf_limit::LeafLinks,
         refusals::Refusals,
     },
     event_loop::{Control, EventLoop},

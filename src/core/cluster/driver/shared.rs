@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use super::{
     DriverConfig, DriverTotals, LocalPeer,
-    connect::{handshake_limit::Handshakes, leaf_limit::LeafLinks, refusals::Refusals},
+    connect::{accept::LeafLinks, handshake_limit::Handshakes, refusals::Refusals},
     guards::Guards,
     links::accounts::TrafficStats,
     topology::overlay::Selection,

@@ -11,7 +11,10 @@ use grapevine_util::backoff::Backoff;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{file::StoredHint, hint::HintedWrite, id::HintId};
+use super::{
+    file::StoredHint,
+    hint::{HintId, HintedWrite},
+};
 use crate::{Handoff, forward::Commits, origin::require_active};
 
 /// The pause after a round that leaves hints behind. It doubles with each further one.

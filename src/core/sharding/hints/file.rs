@@ -22,7 +22,7 @@ use redb::{
 use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
-use super::{id::HintId, user_space::UserSpace};
+use super::{hint::HintId, user_space::UserSpace};
 
 /// Each hint of one entity takes a later millisecond, and the clock follows. A hint that would be
 /// further ahead than this is refused.

@@ -15,7 +15,10 @@ use grapevine_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
-use super::{file::StoredHint, hint::HintedWrite, id::HintId};
+use super::{
+    file::StoredHint,
+    hint::{HintId, HintedWrite},
+};
 use crate::{Forwarder, Hints, Router};
 
 /// The index of each write in its request, with its hint or the reason why it cannot be one.

@@ -1,12 +1,12 @@
-//! A hint, and the writes that can become one.
+//! A hint, its id, and the writes that can become one.
 
 use std::fmt::Debug;
 
 use grapevine_data::{HintEdit, HintedChange, Write};
 use grapevine_model::EntityId;
 use serde::{Deserialize, Serialize};
+use uuid::{Builder, Uuid};
 
-use super::id::HintId;
 use crate::origin::Origin;
 
 /// A write that is safe as an offline edit without a version.
@@ -41,5 +41,21 @@ impl HintedWrite {
     pub(super) fn into_edit(self, HintId(id): HintId) -> HintEdit {
         let Self { target, change, .. } = self;
         HintEdit { id, target, change }
+    }
+}
+
+/// The id of a hint and of its offline edit: a UUID v7 with the time of the write. So hints are
+/// ordered by their times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct HintId(pub(super) Uuid);
+
+impl HintId {
+    pub(super) fn new(unix_ms: u64) -> Self {
+        Self(Builder::from_unix_timestamp_millis(unix_ms, &rand::random()).into_uuid())
+    }
+
+    /// Returns the time of the write, in milliseconds since 1970.
+    pub(super) const fn unix_ms(self) -> u64 {
+        self.0.as_u64_pair().0 >> u16::BITS
     }
 }

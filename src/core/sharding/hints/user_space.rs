@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use grapevine_model::GrantId;
 
-use super::id::HintId;
+use super::hint::HintId;
 
 /// A user gets one of this many parts of the space for hints.
 const PARTS: u64 = 8;

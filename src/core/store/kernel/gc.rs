@@ -6,10 +6,12 @@
 //!
 //! Law: garbage collection does not change the digest.
 
-use grapevine_crdt::raw::{Entity, FieldCell, VersionVector};
+use std::ops::AddAssign;
+
+use grapevine_crdt::raw::{Cell, Entity, FieldCell, Value, VersionVector};
 use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
 
-use super::{WriteBatch, frontier::raise_frontier, gc_stats::GcStats, replace::PreviousRows};
+use super::{WriteBatch, frontier::raise_frontier, replace::PreviousRows};
 use crate::StoreError;
 
 impl WriteBatch<'_> {
@@ -75,5 +77,38 @@ fn add(frontier: &mut Frontier, id: &EntityId, FieldCell { field, cell }: &Field
     }
     if field.is_timed() && id.collection().raises_frontier_time() {
         frontier.rank = frontier.rank.max(cell.rank);
+    }
+}
+
+/// The number of garbage-collected cells of each kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GcStats {
+    /// Deleted fields.
+    pub tombstones: u64,
+    /// Removals of whole entities.
+    pub removals: u64,
+    /// Values and counts of removed entities.
+    pub values: u64,
+    /// Records of requests that counters have forgotten.
+    pub requests: u64,
+}
+
+impl GcStats {
+    pub(super) fn add(&mut self, cell: &Cell) {
+        let number = match cell.value {
+            Value::Tombstone => &mut self.tombstones,
+            Value::Dots(_) => &mut self.removals,
+            Value::Bytes(_) | Value::Part(_) => &mut self.values,
+        };
+        *number += 1;
+    }
+}
+
+impl AddAssign for GcStats {
+    fn add_assign(&mut self, more: Self) {
+        self.tombstones += more.tombstones;
+        self.removals += more.removals;
+        self.values += more.values;
+        self.requests += more.requests;
     }
 }

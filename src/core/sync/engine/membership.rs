@@ -7,13 +7,12 @@
 //! - `members` is the member list.
 //! - `absence` measures how long each member has been silent, and `quorum` says if this node may
 //!   evict it. The node calls these two directly, and writes the eviction to the member list.
-//! - `evictions` has the known evictions, and explains why they are safe. `eviction_id` names one.
+//! - `evictions` has the known evictions, and explains why they are safe.
 //!   `relation` applies them to a peer, and `bundles` to a bundle.
 //! - `readmission` is the way back for this node, if it is the evicted one.
 
 pub(super) mod absence;
 pub(super) mod bundles;
-pub(super) mod eviction_id;
 pub(super) mod evictions;
 pub(super) mod members;
 pub(super) mod quorum;

@@ -15,7 +15,6 @@ mod header;
 mod language_tests;
 mod line_buffer;
 mod names;
-mod quotes;
 mod record;
 mod returned;
 mod row;
