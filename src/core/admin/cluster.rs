@@ -246,12 +246,8 @@ impl ClusterAdmin {
         if others.is_empty() || self.cluster.unmet().is_some() || !self.handoff.hints.is_empty() {
             return false;
         }
-        // Questions cost too much on a metered link, and both its ends have all data. So a report
-        // is enough there.
-        let is_metered = |member: &MemberStatus| member.leaf || self.local.is_leaf();
-        if others
-            .iter()
-            .any(|member| is_metered(member) && member.lag == Some(0))
+        // A metered or an ephemeral member cannot be asked, but it reports.
+        if self.confirmations.trusts_reports() && others.iter().any(|member| member.lag == Some(0))
         {
             return true;
         }

@@ -78,6 +78,12 @@ impl Confirmations {
         }
     }
 
+    /// See [`ReplicaCopies::trusts_reports`](crate::ReplicaCopies::trusts_reports).
+    #[must_use]
+    pub fn trusts_reports(&self) -> bool {
+        self.replicas.current().trusts_reports()
+    }
+
     /// Lets other nodes ask this one for confirmations.
     pub fn register_calls(self: &Arc<Self>, endpoint: &mut Endpoint) {
         self.calls.register::<ConfirmCall>(endpoint, self.clone());

@@ -63,7 +63,7 @@ pub use reads::{
 pub use replicas::{
     Fallible, Lacking, PageQuery, PartitionCall, ReadQueue, RenderPage, ReplicaChanges,
     ReplicaCopies, ReplicaReads, ReplicaSwitch, ReplicaWrites, Replicas, Routes, ShardMaps,
-    WriteRequest, change_stream,
+    StoreHints, WriteRequest, change_stream,
 };
 pub use sessions::{MAX_CHARS_LACKING, Session, Sessions, behind, missing_writes};
 pub use writes::{

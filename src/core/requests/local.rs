@@ -130,6 +130,11 @@ impl ReplicaReads for LocalReplicas {
         Box::pin(async move { Ok(call(self.local.store_id(), partitions).await?) })
     }
 
+    /// The call runs on this node, so it has no timeout.
+    fn partitions_per_call(&self) -> usize {
+        usize::MAX
+    }
+
     fn watch(&self, _: PartitionId) -> BoxStream<'static, ()> {
         let mut shard_maps = self.shard_maps.clone();
         let first_layout = async move {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use grapevine_access::LimitKind;
 use grapevine_cluster::{ClusterView, Member, MemberList, registry::Registry};
 use grapevine_data::{Caller, Features, LongReads, ServiceError};
 use grapevine_model::{Origin, Role};
@@ -15,6 +16,7 @@ use grapevine_positions::Checkpoints;
 use grapevine_secret::Keyring;
 use grapevine_store::Store;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
+use prometheus_client::metrics::counter::Counter;
 use tokio::{
     sync::{RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::{Instant, sleep},
@@ -48,6 +50,7 @@ pub struct LocalNode {
     /// Writes in progress hold it for reading. A node that leaves its cluster holds it for writing,
     /// so no write is acknowledged that the others do not get.
     writing: RwLock<()>,
+    pub(crate) schema_refusals: Counter,
 }
 
 impl LocalNode {
@@ -64,6 +67,7 @@ impl LocalNode {
         Self {
             long_reads: Arc::new(LongReads::new(cores())),
             writing: RwLock::new(()),
+            schema_refusals: Counter::default(),
             closing: CancellationToken::new(),
             store,
             cluster,
@@ -195,6 +199,22 @@ impl LocalNode {
         let member_list = MemberList::new(self.store.clone());
         self.long_read(move || Ok(member_list.read()?.into_stores()))
             .await
+    }
+
+    /// Counts a refusal, and hides its details from a user. A protocol does that for the error of a
+    /// whole request, but not for those inside a batch.
+    pub fn note_refusal(&self, caller: &Caller, error: &mut ServiceError) {
+        match error {
+            ServiceError::SchemaViolation { .. } => drop(self.schema_refusals.inc()),
+            ServiceError::QuotaExceeded {
+                is_allowance: true, ..
+            } => caller.note_refusal(LimitKind::Allowance),
+            ServiceError::QuotaExceeded { .. } => caller.note_refusal(LimitKind::Quota),
+            _ => {}
+        }
+        if caller.is_user() {
+            error.redact();
+        }
     }
 
     /// Returns true if this node is a leaf, and false on a hub.

@@ -23,7 +23,7 @@ use crate::{Calls, ReadQueue, ReplicaSwitch, ServiceCall, Session};
 /// Gives requests their view of the data.
 #[derive(Constructor)]
 pub struct Reads {
-    replicas: Arc<ReplicaSwitch>,
+    pub(crate) replicas: Arc<ReplicaSwitch>,
     calls: Arc<Calls>,
 }
 
@@ -182,7 +182,7 @@ impl Reads {
 /// Makes a new view for each part of a long response, so that none is kept for long.
 #[derive(Clone)]
 pub struct ViewSource {
-    replicas: Arc<ReplicaSwitch>,
+    pub(crate) replicas: Arc<ReplicaSwitch>,
     runtime: Handle,
     skips_damaged: bool,
     needs: Arc<RequiredWrites>,

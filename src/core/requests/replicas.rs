@@ -49,6 +49,8 @@ pub type Lacking<'a> = &'a (dyn Fn(&Snapshot) -> u64 + Sync);
 pub type PartitionCall<'a> =
     &'a (dyn Fn(Uuid, PartitionSet) -> BoxFuture<'a, Result<(), ServiceCallError>> + Sync);
 
+/// Takes the result of a commit, and stores hints for the writes that have found no replica.
+pub type StoreHints<'a> = Box<dyn FnOnce(CommitResult) -> BoxFuture<'a, CommitResult> + Send + 'a>;
 /// Turns a page of changes into a response. It may block.
 pub type RenderPage = Box<dyn FnOnce(ChangesRead) -> Erased + Send>;
 
@@ -80,6 +82,14 @@ pub trait ReplicaWrites {
         request: &'a mut WriteRequest<'_>,
         writes: WriteList,
     ) -> Fallible<'a, CommitResult>;
+
+    /// Prepares a batch for the case that no replica can be reached. Call it before the commit.
+    /// Returns `None` if the writes need no other node.
+    fn prepare_hints<'a>(
+        &'a self,
+        caller: &'a Caller,
+        writes: &WriteList,
+    ) -> Option<StoreHints<'a>>;
 }
 
 /// The reads of keys and lists.
@@ -121,6 +131,9 @@ pub trait ReplicaReads {
         call: PartitionCall<'a>,
     ) -> Fallible<'a, ()>;
 
+    /// Returns how many partitions a call that scans their data should name at most.
+    fn partitions_per_call(&self) -> usize;
+
     /// Returns a stream that has an item whenever `partition` may have changed. It ends when other
     /// replicas take over.
     fn watch(&self, partition: PartitionId) -> BoxStream<'static, ()>;
@@ -128,9 +141,8 @@ pub trait ReplicaReads {
 
 /// The changes for clients that follow the data.
 pub trait ReplicaChanges {
-    /// Waits until the cut of this node includes the writes of the session.
-    fn wait_for_session<'a>(&'a self, caller: &'a Caller, session: &'a Session)
-    -> Fallible<'a, ()>;
+    /// Waits until the cut of this node includes `needs`, from [`ReplicaReads::begin_reading`].
+    fn wait_for_cut<'a>(&'a self, caller: &'a Caller, needs: RequiredWrites) -> Fallible<'a, ()>;
 
     /// Makes the cut of this node current in `partitions`, and waits until it includes what the
     /// client has seen of `selection`.
@@ -180,6 +192,9 @@ pub trait ReplicaChanges {
 pub trait ReplicaCopies {
     /// Returns the number of copies that the cluster has of each partition.
     fn copies(&self) -> Result<usize, ServiceError>;
+
+    /// Returns true if a member whose report shows no lag has all writes of this node.
+    fn trusts_reports(&self) -> bool;
 
     /// Returns 1 if the copy on this node is no part of a majority, as on a leaf. Otherwise 0.
     fn extra_copies(&self) -> usize;

@@ -17,14 +17,12 @@ pub(crate) mod shared_commits;
 
 use std::sync::Arc;
 
-use grapevine_access::LimitKind;
 use grapevine_data::{
     Caller, Command, CommitResult, Receipts, Replies, Reply, ServiceError, Write, WriteList,
     authorize_all,
 };
 use grapevine_model::{IdempotencyKey, IdempotencyRecord, PartitionSet, Role};
 use grapevine_telemetry::metrics::Exposition;
-use prometheus_client::metrics::counter::Counter;
 use tokio::sync::RwLockReadGuard;
 
 use crate::{
@@ -44,7 +42,6 @@ pub struct Writes {
     confirmations: Arc<Confirmations>,
     posts: Arc<Posts>,
     shared_commits: SharedCommits,
-    schema_refusals: Counter,
 }
 
 impl Writes {
@@ -59,7 +56,6 @@ impl Writes {
     ) -> Self {
         Self {
             shared_commits: SharedCommits::new(local.store.clone()),
-            schema_refusals: Counter::default(),
             local,
             replicas,
             sessions,
@@ -149,7 +145,11 @@ impl Writes {
         Box::pin(async move {
             let mut pending = self.begin(caller, &session, writes).await?;
             pending.request.is_batch = true;
+            let store_hints = pending.replicas.prepare_hints(caller, &pending.writes);
             let mut result = pending.commit().await?;
+            if let Some(store_hints) = store_hints {
+                result = store_hints(result).await;
+            }
             let mut written = Receipts::default();
             let mut replies = result.take_replies(&mut written);
             if let Some(full) = result.full {
@@ -218,24 +218,8 @@ impl Writes {
         out.count(
             "grapevine_schema_refusals",
             help,
-            self.schema_refusals.get(),
+            self.local.schema_refusals.get(),
         );
-    }
-
-    /// Counts a refusal, and hides its details from a user. A protocol does that for the error of a
-    /// whole request, but not for those inside a batch.
-    fn note_refusal(&self, caller: &Caller, error: &mut ServiceError) {
-        match error {
-            ServiceError::SchemaViolation { .. } => drop(self.schema_refusals.inc()),
-            ServiceError::QuotaExceeded {
-                is_allowance: true, ..
-            } => caller.note_refusal(LimitKind::Allowance),
-            ServiceError::QuotaExceeded { .. } => caller.note_refusal(LimitKind::Quota),
-            _ => {}
-        }
-        if caller.is_user() {
-            error.redact();
-        }
     }
 }
 
@@ -282,7 +266,7 @@ impl<'a> PendingWrites<'a> {
                         tracker.add_receipts(receipts.iter());
                     }
                     (Ok(_), _) => {}
-                    (Err(error), _) => self.owner.note_refusal(caller, error),
+                    (Err(error), _) => self.owner.local.note_refusal(caller, error),
                 }
             }
             end_audit(audit_entries, &result);

@@ -15,7 +15,7 @@ use grapevine_positions::{ChangesRead, CutView};
 use grapevine_requests::{
     BacklogStart, Fallible, FeedSubject, Lacking, MessageBacklog, PageQuery, PartitionCall,
     ReadQueue, RenderPage, ReplicaChanges, ReplicaCopies, ReplicaReads, ReplicaWrites, Replicas,
-    Routes, Session, Subscription, WriteRequest, behind, change_stream, missing_writes,
+    Routes, Session, StoreHints, Subscription, WriteRequest, behind, change_stream, missing_writes,
 };
 use grapevine_store::{Erased, RequiredWrites};
 use grapevine_util::future::BoxFuture;
@@ -85,22 +85,37 @@ impl ReplicaWrites for ShardedReplicas {
     ) -> Fallible<'a, CommitResult> {
         Box::pin(async move {
             let caller = request.caller;
-            let (commits, hints) = if request.is_batch {
-                (Commits::One, self.handoff.prepare_hints(caller, &writes))
+            let commits = if request.is_batch {
+                Commits::One
             } else {
-                (Commits::Many, Vec::new())
+                Commits::Many
             };
             let outcomes = self
                 .forwarder
                 .forward(caller, &request.needs, writes, commits)
                 .await;
             let mut result: CommitResult = outcomes.into_iter().flatten().collect();
-            self.handoff
-                .store_hints(caller, hints, &mut result.replies)
-                .await;
             result.clock = Some(self.coordinator.local.store.clock());
             Ok(result)
         })
+    }
+
+    fn prepare_hints<'a>(
+        &'a self,
+        caller: &'a Caller,
+        writes: &WriteList,
+    ) -> Option<StoreHints<'a>> {
+        let hints = self.handoff.prepare_hints(caller, writes);
+        Some(Box::new(move |mut result| {
+            Box::pin(async move {
+                self.handoff
+                    .store_hints(caller, hints, &mut result.replies)
+                    .await;
+                // The next write of the session must be later than these hints.
+                result.clock = Some(self.coordinator.local.store.clock());
+                result
+            })
+        }))
     }
 }
 
@@ -187,6 +202,11 @@ impl ReplicaReads for ShardedReplicas {
         Box::pin(self.router.call_replicas(partitions, call))
     }
 
+    /// A replica must respond before the call times out.
+    fn partitions_per_call(&self) -> usize {
+        32
+    }
+
     fn watch(&self, partition: PartitionId) -> BoxStream<'static, ()> {
         let following = self.router.known.follow(partition.into());
         let advances = change_stream(self.router.known.advances(partition.into()));
@@ -200,15 +220,8 @@ impl ReplicaReads for ShardedReplicas {
 }
 
 impl ReplicaChanges for ShardedReplicas {
-    fn wait_for_session<'a>(
-        &'a self,
-        caller: &'a Caller,
-        session: &'a Session,
-    ) -> Fallible<'a, ()> {
+    fn wait_for_cut<'a>(&'a self, caller: &'a Caller, needs: RequiredWrites) -> Fallible<'a, ()> {
         Box::pin(async move {
-            let needs = self
-                .begin_reading(caller, session, PartitionSet::USER)
-                .await?;
             let lacking = |view: &CutView| needs.lacking_in(&view.state);
             let waited = self
                 .coordinator
@@ -303,6 +316,11 @@ impl ReplicaChanges for ShardedReplicas {
 impl ReplicaCopies for ShardedReplicas {
     fn copies(&self) -> Result<usize, ServiceError> {
         Ok(self.map().layout.replication_factor.into())
+    }
+
+    /// A member may lack some of the partitions of this node.
+    fn trusts_reports(&self) -> bool {
+        false
     }
 
     /// Only the replicas of a partition have copies, so none is extra.

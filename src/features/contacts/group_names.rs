@@ -19,8 +19,8 @@ use grapevine_store::{Snapshot, StoreError};
 
 use crate::search::has_rows;
 
-/// The pause before each search for members with an old name.
-const UPDATE_PERIOD: Duration = Duration::from_secs(1);
+/// The pause before each search for members with an old name. A search may ask other nodes.
+const UPDATE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The loop that updates the names of groups in their members.
 pub struct ContactGroupNameWorker {
@@ -69,11 +69,11 @@ impl Worker for ContactGroupNameWorker {
         if !has_groups(&snapshot)? {
             return Ok(());
         }
-        let owner = self.service.clients.admit_owner();
+        let worker = self.service.clients.admit_worker();
         if let Err(error) = self
             .service
             .recoveries
-            .update_copies(&owner, Collection::Contacts)
+            .update_copies(&worker, Collection::Contacts)
             .await
         {
             tracing::debug!(%error, "{}", self.failure());

@@ -8,6 +8,7 @@ use grapevine_access::{
 use grapevine_api::Ticket;
 use grapevine_config::AuditLog;
 use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope};
+use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 
 use crate::{AuditEntry, Clients, LongReads, ServiceError, WriteTracker, request::audit, to_api};
@@ -33,6 +34,8 @@ pub struct Caller {
     pub(crate) tracker: Option<WriteTracker>,
     /// True if its lists and exports leave damaged entities out, instead of failing.
     pub skips_damaged: bool,
+    /// How this node commits its writes.
+    pub write_mode: WriteMode,
 }
 
 impl Caller {
@@ -49,6 +52,7 @@ impl Caller {
             audit: clients.audit,
             tracker: None,
             skips_damaged: false,
+            write_mode: WriteMode::Queued,
         }
     }
 

@@ -5,6 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use grapevine_access::{ClientAddress, Guard, Issuer, Principal, Refusal, RequestSource, Users};
 use grapevine_config::AuditLog;
 use grapevine_model::Grant;
+use grapevine_store::WriteMode;
 use grapevine_util::clock::WallClock;
 
 use crate::{Caller, LongReads, request::audit};
@@ -53,6 +54,17 @@ impl Clients {
     #[must_use]
     pub fn admit_owner(&self) -> Caller {
         Caller::new(self, Principal::Owner, RequestSource::local())
+    }
+
+    /// Admits a background task of this node. Its writes are not in the audit log, and do not move
+    /// the logical clock beyond confirmed time.
+    #[must_use]
+    pub fn admit_worker(&self) -> Caller {
+        Caller {
+            audit: AuditLog::Off,
+            write_mode: WriteMode::Background,
+            ..self.admit_owner()
+        }
     }
 
     /// Admits a client with the access token `token`, or with none.

@@ -11,7 +11,7 @@ use crate::{
     RequestContext, ServiceError,
 };
 
-/// A command of a feature. `id` is always the entity of its [`Write`](super::Write).
+/// A command of a feature. `id` is always the entity of its [`Write`](crate::Write).
 ///
 /// Only the first three methods are required. The methods from [`Self::other_partitions`] on matter
 /// in a cluster with a layout.

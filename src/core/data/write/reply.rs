@@ -17,7 +17,7 @@ const MAX_RETURNED_BYTES: usize = 16 * 1_024 * 1_024;
 /// The replies to writes, in the same order.
 pub type Replies = Vec<Result<Reply, ServiceError>>;
 
-/// The reply to a [`FeatureCommand`](super::FeatureCommand).
+/// The reply to a [`FeatureCommand`](crate::FeatureCommand).
 pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
     /// Returns the approximate size in bytes. A reply that is always small may count as 0.
     fn bytes(&self) -> usize;
@@ -28,7 +28,7 @@ pub trait FeatureReply: Any + Debug + Send + Sync + erased_serde::Serialize {
         false
     }
 
-    /// Returns true if the result of [`FeatureCommand::share`](super::FeatureCommand::share) has
+    /// Returns true if the result of [`FeatureCommand::share`](crate::FeatureCommand::share) has
     /// succeeded with this reply.
     fn confirms_shared_write(&self) -> bool {
         false

@@ -67,9 +67,9 @@ impl ChangeReads {
             let limits = Collection::ALL.map(|collection| Limit::key(collection, key));
             selection = selection.allowed_by(&limits);
         }
-        self.replicas
-            .current()
-            .wait_for_session(caller, session)
+        let replicas = self.replicas.current();
+        let needs = replicas
+            .begin_reading(caller, session, PartitionSet::USER)
             .await?;
         let missing = if let Some(awaited) = &awaited {
             self.prepare_behind(caller, since, awaited, &selection)
@@ -79,6 +79,7 @@ impl ChangeReads {
                 .await?;
             Vec::new()
         };
+        replicas.wait_for_cut(caller, needs).await?;
         let budget = DeltaBudget {
             entities: request.limit,
             bytes: request.max_bytes.unwrap_or(PAGE_BYTES).clamp(1, PAGE_BYTES),

@@ -5,27 +5,20 @@ use std::sync::Arc;
 use grapevine_data::{Caller, ServiceError};
 use grapevine_model::{KeyRanges, Origin, PartitionSet, Since, Topic};
 use grapevine_positions::{ChangesRead, CutView, Positions, loss_count_of};
-use grapevine_store::{Erased, PositionError, Snapshot};
+use grapevine_store::{Erased, PositionError, RequiredWrites, Snapshot};
 use grapevine_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
 use super::message_backlog::StoredBacklog;
 use crate::{
     BacklogStart, Fallible, FeedSubject, LocalReplicas, MessageBacklog, PageQuery, RenderPage,
-    ReplicaChanges, ReplicaReads, Session, Subscription,
+    ReplicaChanges, Subscription,
 };
 
 impl ReplicaChanges for LocalReplicas {
-    fn wait_for_session<'a>(
-        &'a self,
-        caller: &'a Caller,
-        session: &'a Session,
-    ) -> Fallible<'a, ()> {
-        Box::pin(async move {
-            self.begin_reading(caller, session, PartitionSet::USER)
-                .await
-                .map(drop)
-        })
+    /// The read has already waited for these writes.
+    fn wait_for_cut<'a>(&'a self, _: &'a Caller, _: RequiredWrites) -> Fallible<'a, ()> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     fn wait_for_position<'a>(

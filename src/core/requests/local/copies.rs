@@ -47,6 +47,11 @@ impl ReplicaCopies for LocalReplicas {
         Ok(self.confirming_stores()?.len())
     }
 
+    /// Each member has all partitions.
+    fn trusts_reports(&self) -> bool {
+        true
+    }
+
     fn extra_copies(&self) -> usize {
         let node = self.local.cluster.driver().map(Driver::local);
         usize::from(node.is_some_and(|node| node.metered || node.ephemeral))

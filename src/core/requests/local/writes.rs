@@ -4,11 +4,11 @@ use grapevine_data::{
     Caller, Command, CommitResult, Full, MAX_REPLY_BYTES, ServiceError, WriteList, run_all,
 };
 use grapevine_model::PartitionSet;
-use grapevine_store::{RequiredWrites, WriteMode};
+use grapevine_store::RequiredWrites;
 use grapevine_util::future::BoxFuture;
 
 use crate::{
-    Fallible, Lacking, LocalReplicas, ReplicaWrites, Session, WriteRequest,
+    Fallible, Lacking, LocalReplicas, ReplicaWrites, Session, StoreHints, WriteRequest,
     writes::write_partitions,
 };
 
@@ -55,6 +55,10 @@ impl ReplicaWrites for LocalReplicas {
             }
             self.commit_in_turns(request, writes).await
         })
+    }
+
+    fn prepare_hints<'a>(&'a self, _: &'a Caller, _: &WriteList) -> Option<StoreHints<'a>> {
+        None
     }
 }
 
@@ -121,7 +125,7 @@ impl LocalReplicas {
         let result = self
             .local
             .store
-            .write_batch(WriteMode::Queued, move |batch| {
+            .write_batch(caller.write_mode, move |batch| {
                 if let Some(entity) = prefetched {
                     batch.offer(entity);
                 }

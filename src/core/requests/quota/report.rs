@@ -11,8 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{QuotaUsage, Quotas, ServiceCall};
 
-/// A replica must respond before the call times out, so a call reads only so many partitions.
-const PARTITIONS_PER_CALL: usize = 32;
 /// The maximum number of prefixes in a response.
 const MAX_PREFIXES: usize = 10_000;
 
@@ -89,9 +87,10 @@ impl QuotaUsage {
             templates: self.quotas.templates.clone(),
         };
         let mut totals = BTreeMap::<String, PrefixInfo>::new();
+        let step = self.reads.replicas.current().partitions_per_call();
         let mut left = PartitionSet::USER;
         while !left.is_empty() {
-            let partitions: PartitionSet = left.iter().take(PARTITIONS_PER_CALL).collect();
+            let partitions: PartitionSet = left.iter().take(step).collect();
             left = left.difference(partitions);
             let responses = self
                 .reads

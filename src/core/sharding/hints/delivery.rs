@@ -150,7 +150,12 @@ impl Handoff {
                 .await
                 .into_iter()
                 .flatten();
-            let replies = replies.map(|outcome| outcome.map(|(reply, _)| reply).into());
+            let replies = replies.map(|mut outcome| {
+                if let Err(error) = &mut outcome {
+                    self.local.note_refusal(&caller, error);
+                }
+                outcome.map(|(reply, _)| reply).into()
+            });
             results.extend(ids.into_iter().zip(replies));
         }
         Ok(results)

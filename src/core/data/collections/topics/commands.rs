@@ -25,7 +25,7 @@ const MAX_DELETIONS_PER_COMMIT: usize = 1_000;
 /// A change of a topic.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum TopicCommand {
-    /// Posts a message: see [`post_message`](crate::Posts::post_message).
+    /// Posts a message: see `Posts::post_message`.
     Post {
         /// The message as the client has sent it, still without an id.
         draft: MessageDraft,
@@ -39,14 +39,14 @@ pub enum TopicCommand {
     Delete,
     /// Sets how many messages the topic keeps, and for how long.
     SetRetention {
-        /// The new limits: see [`check_retention`](crate::Posts::check_retention).
+        /// The new limits: see `Posts::check_retention`.
         retention: Retention,
         /// True if the stored number of messages stays.
         keeps_count: bool,
         /// True if the stored age stays.
         keeps_seconds: bool,
     },
-    /// One step of [`delete_topic`](crate::Service::delete_topic).
+    /// One step of `LargeDeletions::delete_topic`.
     DeleteTopic {
         /// The key in the reply to the previous step.
         before: Option<String>,
