@@ -31,13 +31,14 @@ impl Slots {
             .fold(0, i128::saturating_add)
     }
 
-    /// Returns the prefix of a replica's `count` that is cancelled.
+    /// Returns the part of a replica's `count` that resets have cancelled. If it has added 5, then
+    /// was reset, and has added 2, the count is 7 and the baseline is 5.
     fn baseline(&self, replica: ReplicaId, count: Count) -> Count {
         let baselines = self.resets.for_replica(replica).map(|reset| reset.baseline);
         baselines.fold(Count::start(count.epoch), Count::max)
     }
 
-    /// Returns true if the sum depends on this reset, because its slot has counted on.
+    /// Returns true if the sum depends on this reset, because it gives the baseline of a slot.
     fn needs(&self, reset: &Tombstone<Count>) -> bool {
         let replica = reset.target.replica;
         let count = self.counts.get(&replica);

@@ -344,7 +344,8 @@ impl Entity {
         self.fields = SharedFields::new(fields.collect());
     }
 
-    /// Returns true if a clearing has deleted the cell that the write `dot` made in the field `key`.
+    /// Returns true if a clearing has deleted the cell that the write `dot` made in the field
+    /// `key`.
     fn is_cleared(&self, key: &FieldKey, dot: Dot) -> bool {
         self.clearings().any(|dots| dots.covers(dot)) && !key.is_edit_marker()
     }

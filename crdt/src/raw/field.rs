@@ -193,8 +193,8 @@ impl Field {
     }
 
     /// Returns what a writer that holds this field has seen of it. An edit records
-    /// [`Entity::seen`](crate::raw::Entity::seen) instead, which also has the removals that the writer
-    /// knew.
+    /// [`Entity::seen`](crate::raw::Entity::seen) instead, which also has the removals that the
+    /// writer knew.
     #[must_use]
     pub fn seen(&self) -> CausalContext {
         self.seen_except([])

@@ -79,8 +79,9 @@ enum Action {
     /// Revoke all tokens, also unknown ones, and print a new admin token once
     ///
     /// Use it after a machine with the cluster secret was stolen, when every node has only the new
-    /// secret. `token list` then shows the old tokens as suspended. It also revokes all invitations.
-    /// Machines that have already joined stay, so check `cluster invitations` for strangers.
+    /// secret. `token list` then shows the old tokens as suspended. It also revokes all
+    /// invitations. Machines that have already joined stay, so check `cluster invitations` for
+    /// strangers.
     #[command(after_help = "Example:\n  \
             grapevine token revoke-all --keep 0123456789abcdef0123456789abcdef --out new.token")]
     RevokeAll(RevokeAll),

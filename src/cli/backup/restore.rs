@@ -40,9 +40,9 @@ const UNSEALED_ON_HUB: &str = "this node has a cluster secret, but the backup ha
 /// Create a data directory from a backup
 ///
 /// A node that starts with this directory is a new member with the data of the backup. It dials the
-/// members in the backup, also without seeds, takes over their deletions, and sends them its writes.
-/// With --copy it can never join them. A damaged file and a directory that is not empty are refused
-/// before anything is written. With a secret, so is a file that this secret has not sealed.
+/// members in the backup, also without seeds, takes over their deletions, and sends them its
+/// writes. With --copy it can never join them. A damaged file and a directory that is not empty are
+/// refused before anything is written. With a secret, so is a file that this secret has not sealed.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     grapevine restore monday.backup --data /var/lib/grapevine --secret-file secret\n  \

@@ -16,8 +16,8 @@ const SMALL_FILES: [&str; 2] = ["hints.redb", "lease.redb"];
 /// Check the data of a stopped node for damage, without changing it
 ///
 /// It compares all pages and rows with their checksums. Then it recomputes the hashes of the
-/// entities, the log, the indexes, the digests, the counts, the version vectors and the chain of the
-/// write-ahead log. It prints one line for each error.
+/// entities, the log, the indexes, the digests, the counts, the version vectors and the chain of
+/// the write-ahead log. It prints one line for each error.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  grapevine verify --data /var/lib/grapevine\n\nExit codes: 0 no errors, 1 errors were found, 2 the store cannot be opened."

@@ -10,8 +10,8 @@
 //! Invariants: an unknown setting is an error in every source, and is never ignored. An error names
 //! the setting, the value, its source and the allowed values. Reading the settings changes no file.
 //!
-//! This crate must not know what the settings are for: it binds no socket and resolves no name to
-//! check one.
+//! This crate must not know what the settings are for: it binds no socket to check one. It only
+//! resolves the host name of an address that the node binds or announces.
 
 #![cfg_attr(
     not(feature = "clap"),

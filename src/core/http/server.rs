@@ -199,8 +199,8 @@ async fn serve_connection<S, A, F>(
     }
 }
 
-/// Passes one request to the router. While this node shuts down, the response closes the connection,
-/// so the client's next request goes to another node.
+/// Passes one request to the router. While this node shuts down, the response closes the
+/// connection, so the client's next request goes to another node.
 async fn handle_request(
     context: Arc<ConnectionContext>,
     request: Request<Incoming>,

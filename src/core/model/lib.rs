@@ -2,7 +2,7 @@
 //!
 //! * `data` has what users see, as typed views of [`grapevine_crdt::raw::Entity`].
 //! * `collections` has the rules by which the store treats each kind of data.
-//! * [`offline_edit`] merges the edits of offline clients, and `positions` name what they have read.
+//! * [`offline_edit`] merges the edits of offline clients, and `positions` name what they read.
 //! * `access` has access tokens and their rights.
 //! * `partitioning` decides where a key lives, and `replication` has what nodes exchange.
 //!

@@ -213,7 +213,8 @@ pub trait ReplicaCopies {
     /// Returns each store that may be up, with those of `partitions` that it has.
     fn stores(&self, partitions: PartitionSet) -> Result<Routes, ServiceError>;
 
-    /// Returns the stores that may have served a request for `partitions`, beside that of this node.
+    /// Returns the stores that may have served a request for `partitions`, beside that of this
+    /// node.
     fn sources(&self, partitions: PartitionSet) -> Result<Routes, ServiceError>;
 
     /// Refuses to confirm writes while the copy on this node does not count.

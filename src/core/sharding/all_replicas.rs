@@ -1,4 +1,5 @@
-//! Lets a session observe the writes of all reachable replicas, not only those of the sources.
+//! Lets a session observe the writes of all reachable replicas. An ordinary request asks only one
+//! replica of each partition, and that one can lack the latest writes of another.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -24,8 +25,19 @@ impl Coordinator {
         let cut = stored.to_cut();
         let is_missing =
             |id: &PartitionId| !cut.vector(*id).includes(&before.partition(*id).vector);
-        // A moment that covers lost writes would block the session.
-        let mut lagging: PartitionSet = PartitionId::user_partitions().filter(is_missing).collect();
+        self.wait_for_lost_writes(PartitionId::user_partitions().filter(is_missing).collect())
+            .await;
+        for (partition, vector) in &stored.0 {
+            known.join(*partition, vector);
+        }
+        responders
+    }
+
+    /// Waits until a replica has the known writes to `lagging`, or the known cut has dropped them.
+    ///
+    /// For example, a replica has accepted a write, and has failed before it sent the write to
+    /// another one. If a session token named that write, each later request would wait for it.
+    async fn wait_for_lost_writes(&self, mut lagging: PartitionSet) {
         let deadline = Instant::now() + MAX_LOWERING_WAIT;
         while !lagging.is_empty() && Instant::now() < deadline {
             lagging = self.refresh(lagging).await.lagging;
@@ -33,10 +45,6 @@ impl Coordinator {
                 sleep(LOWERING_CHECK_PERIOD).await;
             }
         }
-        for (partition, vector) in &stored.0 {
-            known.join(*partition, vector);
-        }
-        responders
     }
 
     /// Returns the writes to `partitions` that any reachable replica has, and the names of the

@@ -161,11 +161,11 @@ impl Leases<'_> {
     /// dropped.
     ///
     /// ```no_run
-    /// # async fn example(client: grapevine_client::Client) -> Result<(), grapevine_client::ClientError> {
-    /// use std::time::Duration;
+    /// # async fn example(client: grapevine_client::Client) -> Result<(),
+    /// grapevine_client::ClientError> { use std::time::Duration;
     ///
-    /// let leadership = client.leases().elect("report", "worker-1", Duration::from_secs(15)).await?;
-    /// tokio::select! {
+    /// let leadership = client.leases().elect("report", "worker-1",
+    /// Duration::from_secs(15)).await?; tokio::select! {
     ///     () = leadership.lost() => println!("another worker may go on; stop at once"),
     ///     () = write_the_report(leadership.token()) => leadership.resign().await?,
     /// }

@@ -201,7 +201,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// # Errors
     /// [`MissingRecord`](crate::ClientError::MissingRecord) if there is no record, and
     /// [`PartialRecord`](crate::ClientError::PartialRecord) if it does not decode.
-    /// [`Request`](crate::ClientError::Request) if `T` has no such field, or the sum does not fit it.
+    /// [`Request`](crate::ClientError::Request) if `T` has no such field, or the sum does not fit.
     /// [`Conflict`](crate::ProblemKind::Conflict) if the sum would overflow an `i64`.
     /// Also the [common errors](crate::ClientError#common-errors).
     pub async fn add(&self, key: &str, field: &str, by: i64) -> Result<i64> {

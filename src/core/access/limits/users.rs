@@ -1,4 +1,7 @@
 //! The accounts of the recent users of a node.
+//!
+//! A *user* is a client that has limits of its own, unlike an admin. A *stranger* is a user with a
+//! JWT or a public token. Anybody can be one, so its shares are smaller.
 
 use std::{
     collections::BTreeMap,
@@ -29,7 +32,8 @@ const MEMORY_BYTES: usize = 192 * 1_024 * 1_024;
 const STRANGER_BYTES: usize = 32 * 1_024 * 1_024;
 const STRANGER_CONNECTIONS: usize = 512;
 const STRANGER_STREAMS: usize = 100;
-/// At this cost, an address gets about a thousand checks of signatures per second.
+/// The time charged for one check of a signature. An address gets a third of a thread, so
+/// it gets about a thousand checks per second.
 const SIGNATURE_COST: Duration = Duration::from_micros(333);
 
 /// The settings from which the limits of users follow.

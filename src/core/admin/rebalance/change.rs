@@ -55,8 +55,8 @@ impl Layouts {
         })
     }
 
-    /// Makes this node leave its cluster within `wait`. With a layout, it first gives its partitions to
-    /// the other members.
+    /// Makes this node leave its cluster within `wait`. With a layout, it first gives its
+    /// partitions to the other members.
     #[must_use]
     pub fn leave_cluster<'a>(
         &'a self,

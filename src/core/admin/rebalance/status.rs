@@ -137,8 +137,8 @@ impl Layouts {
         }
     }
 
-    /// Asks `members`, which are in the order of `layout`, for their sizes. Without a layout, it asks
-    /// only this node, because a link may be metered.
+    /// Asks `members`, which are in the order of `layout`, for their sizes. Without a layout, it
+    /// asks only this node, because a link may be metered.
     async fn add_sizes(
         &self,
         map: Option<&ShardMap>,

@@ -3,6 +3,8 @@
 //!
 //! A full queue refuses frames, so nothing waits for a peer. Losing a frame is allowed:
 //! anti-entropy finds the writes of a lost push, and a lost reply is requested again.
+//!
+//! An *offer* names the beginning of a page that arrived over an earlier connection: see `partial`.
 
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
@@ -98,7 +100,7 @@ impl Queue {
     }
 }
 
-/// True if the peer gets pushes.
+/// Whether the peer gets pushes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Pushes {
     #[default]

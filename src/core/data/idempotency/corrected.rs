@@ -1,4 +1,8 @@
 //! Shows a counter as it will be after its next correction, without a write.
+//!
+//! For example, a client adds 5 on node A, gets no response, and repeats the request on node B.
+//! Each node counts it, and writes a record with its [`Acceptance`]. After they sync, the counter
+//! is 5 too high, until a *correction* subtracts one of the two counts.
 
 use std::ops::ControlFlow;
 
@@ -8,8 +12,9 @@ use grapevine_crdt::raw::{
 use grapevine_model::{DuplicateRow, EntityId, merged};
 use grapevine_store::{Rows, State, StoreError, Table};
 
-/// Returns `requests` without the counts that this node lacks. A record can arrive before its
-/// count, and the vector never covers either of them if their writer is lost during a transfer.
+/// Takes the acceptances of each request, and removes those whose count this node lacks. A record
+/// can arrive before its count. The vector alone does not show all counts: if their writer is lost
+/// during a transfer, the vector never covers them.
 pub(super) fn arrived_counts(
     mut requests: Vec<Vec<Acceptance>>,
     counter: &PnCounterView<'_>,
@@ -36,8 +41,10 @@ pub(crate) fn with_corrections(
     })?;
     // No replica has this id, so no stored cell replaces the correction.
     let dot = Dot::new(ReplicaId::from_bytes([0xfe; 16]), Seq::new(1));
+    // The time 0 lets no count expire here. The caller reads the result at the real time.
     let view = PnCounterView::new(counter, 0);
     let requests = arrived_counts(requests, &view, vector);
-    let cells = view.correct(&requests, Timestamp::ZERO, dot, state.clock());
+    let settle_nothing = Timestamp::ZERO;
+    let cells = view.correct(&requests, settle_nothing, dot, state.clock());
     Ok(merged(counter, &cells))
 }

@@ -1,7 +1,8 @@
 //! Turns a [`WriteBody`] into a [`Command`]. Batches and offline edits both use it, so they accept
 //! the same words.
 //!
-//! Each function takes the fields that it uses out of the body. [`check_all_used`] refuses the rest.
+//! Each function takes the fields that it uses out of the body. [`check_all_used`] refuses the
+//! rest.
 
 use grapevine_api::{InvalidField, WriteBody};
 use grapevine_model::{Collection, EntityId, IdempotencyKey, MessageDraft};

@@ -23,8 +23,8 @@ struct MetadataItem {
 
 /// List metadata
 ///
-/// For `grapevine dump`: the external counts of counters, the bindings of keys, the idempotency keys
-/// and the other state that later requests depend on.
+/// For `grapevine dump`: the external counts of counters, the bindings of keys, the idempotency
+/// keys and the other state that later requests depend on.
 #[utoipa::path(
     get, path = "/v1/metadata/{collection}", tag = "admin: backups", operation_id = "listMetadata",
     params(

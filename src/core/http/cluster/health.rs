@@ -44,8 +44,8 @@ pub(crate) async fn live(Extension(state): Extension<Arc<HttpState>>) -> ApiResu
 
 /// Check whether the node is ready for requests
 ///
-/// A node is ready if its store reads and writes, it has met its cluster, it has caught up since its
-/// start and has its partitions, its clock is right, and it is neither stopping nor leaving.
+/// A node is ready if its store reads and writes, it has met its cluster, it has caught up since
+/// its start and has its partitions, its clock is right, and it is neither stopping nor leaving.
 #[utoipa::path(
     get, path = "/readyz", tag = "admin: health", operation_id = "getReadiness",
     responses((

@@ -91,7 +91,8 @@ impl OfflineEdit {
         hidden.truncate();
         if self.version.lacking(context.vector) > 0 {
             // The client may have sent a hidden value of its own again. Without the first write,
-            // only the time shows that it is from before the reading. A version of a contact has none.
+            // only the time shows that it is from before the reading. A version of a contact has
+            // none.
             let read_time = self.version.observation.time();
             let repeated = entity.cells().filter(|(_, cell)| {
                 context.own.contains(&cell.dot)

@@ -25,7 +25,7 @@ const MAX_WAITING_BYTES: usize = 64 * 1_024 * 1_024;
 /// The maximum number of waiting events.
 const MAX_WAITING_EVENTS: usize = 65_536;
 /// The memory that changes may take for each listener.
-const MAX_SMALL_BYTES: usize = 64 * 1_024;
+const MAX_COPIED_BYTES: usize = 64 * 1_024;
 
 /// The next event for a listener.
 #[derive(Clone, Debug)]
@@ -79,6 +79,7 @@ impl ChangeItem {
 
     /// Returns a change that a replica has sent.
     pub const fn remote(id: EntityId, json: Bytes, dots: Box<[Dot]>) -> Self {
+        // No commit of this node has the change, so no listener skips it by its commit.
         let commit = u64::MAX;
         Self {
             id,
@@ -123,7 +124,7 @@ impl Changes {
     /// Returns true if the changes are too large for each listener to have its own copy.
     #[must_use]
     pub fn are_large(&self) -> bool {
-        self.bytes() > MAX_SMALL_BYTES
+        self.bytes() > MAX_COPIED_BYTES
     }
 
     /// Returns the changes as a protocol sends them. `encode` runs once for all listeners.
@@ -159,38 +160,42 @@ impl WaitingEvent {
 struct MeteredEvent {
     event: Event,
     bytes: usize,
-    all: Arc<AtomicUsize>,
+    total_bytes: Arc<AtomicUsize>,
 }
 
 impl MeteredEvent {
-    fn new(event: Event, all: &Arc<AtomicUsize>) -> Self {
+    fn new(event: Event, total_bytes: &Arc<AtomicUsize>) -> Self {
         let bytes = match &event {
             Event::Changes(changes) => changes.bytes(),
             Event::Heartbeat | Event::Overflow | Event::End => 0,
         };
-        all.fetch_add(bytes, Ordering::Relaxed);
-        let all = Arc::clone(all);
-        Self { event, bytes, all }
+        total_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let total_bytes = Arc::clone(total_bytes);
+        Self {
+            event,
+            bytes,
+            total_bytes,
+        }
     }
 }
 
 impl Drop for MeteredEvent {
     fn drop(&mut self) {
-        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.total_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 /// All waiting events.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingEvents {
-    all: Arc<AtomicUsize>,
+    total_bytes: Arc<AtomicUsize>,
     events: VecDeque<Weak<WaitingEvent>>,
 }
 
 impl WaitingEvents {
     /// Keeps an event until every listener has it. `commit` is the number of its last commit.
     pub(crate) fn keep(&mut self, commit: u64, event: Event) -> Arc<WaitingEvent> {
-        let slot = Mutex::new(MeteredEvent::new(event, &self.all));
+        let slot = Mutex::new(MeteredEvent::new(event, &self.total_bytes));
         let event = Arc::new(WaitingEvent { commit, slot });
         self.events.push_back(Arc::downgrade(&event));
         self.bound(MAX_WAITING_BYTES);
@@ -201,11 +206,11 @@ impl WaitingEvents {
     fn bound(&mut self, max_bytes: usize) {
         while let Some(oldest) = self.events.front() {
             if let Some(event) = oldest.upgrade() {
-                let bytes = self.all.load(Ordering::Relaxed);
+                let bytes = self.total_bytes.load(Ordering::Relaxed);
                 if bytes <= max_bytes && self.events.len() <= MAX_WAITING_EVENTS {
                     break;
                 }
-                *lock(&event.slot) = MeteredEvent::new(Event::Overflow, &self.all);
+                *lock(&event.slot) = MeteredEvent::new(Event::Overflow, &self.total_bytes);
             }
             self.events.pop_front();
         }
@@ -237,7 +242,7 @@ mod tests {
         };
         assert_eq!(changes.items[0].json.len(), 1_000);
         drop((first, second));
-        assert_eq!(waiting.all.load(Ordering::Relaxed), 0);
+        assert_eq!(waiting.total_bytes.load(Ordering::Relaxed), 0);
         let _third = waiting.keep(3, event(1));
         assert_eq!(waiting.events.len(), 1, "dropped events are forgotten");
     }

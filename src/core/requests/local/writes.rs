@@ -63,7 +63,8 @@ impl ReplicaWrites for LocalReplicas {
 }
 
 impl LocalReplicas {
-    /// Like [`Self::commit_here`]. The writes of a user take one commit for each turn that they need.
+    /// Like [`Self::commit_here`]. The writes of a user take one commit for each turn that they
+    /// need.
     async fn commit_in_turns(
         &self,
         request: &WriteRequest<'_>,

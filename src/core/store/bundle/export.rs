@@ -140,7 +140,8 @@ impl Export {
         since: Cut,
     ) -> Result<Self, BundleError> {
         let state = source.snapshot().state().clone();
-        // A bundle passes on the writes of partial partitions. A backup would pass for a copy.
+        // A bundle includes partial partitions. A backup omits them, because a restore would treat
+        // them as complete.
         let partitions = match source {
             ExportSource::Live(_) => state.present(),
             ExportSource::Snapshot(_) => state.whole(),
@@ -186,7 +187,8 @@ impl Export {
         }
         self.require_intact(&snapshot)?;
         let damaged = Arc::clone(&snapshot.state().partition(id).damaged);
-        // The header lists the partition, so it would count as empty after a release.
+        // If the node has released the partition meanwhile, the export fails. The header lists the
+        // partition, so a reader would take it for empty.
         snapshot.require_present(id)?;
         let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
         if let Some(head) = head {

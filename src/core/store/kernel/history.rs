@@ -1,11 +1,13 @@
 //! Stores the earlier versions of entities, for collections that have a history. These rows exist
 //! only on this node. They are written together with the row that changes.
 //!
-//! A replay creates the same rows. It does not know confirmed time, so it may delete more old ones.
-//! They are in no digest and no peer gets them, so nodes may store different versions. Two limits
-//! apply: the number of versions of an entity, and their age. Each new version deletes up to
-//! [`MAX_SWEPT_VERSIONS`] versions that are too old, so old versions disappear faster than new ones
-//! come.
+//! A replay of the write-ahead log creates the same rows. The replay does not know confirmed time,
+//! so it may delete more old rows. The rows are in no digest and no peer gets them, so nodes may
+//! store different versions.
+//!
+//! Two limits apply: the number of versions of an entity, and their age. Each new version deletes
+//! up to [`MAX_SWEPT_VERSIONS`] versions that are too old, so old versions disappear faster than
+//! new ones come.
 
 use grapevine_crdt::raw::Timestamp;
 use grapevine_model::{EntityId, PartitionId, Usage};
@@ -68,6 +70,7 @@ impl WriteBatch<'_> {
         {
             let [from, end] = row_format::history_range(partition, id);
             let mut changes = self.dirty[Table::History.index()].range(from..end);
+            // The prefetched keys are valid only if this batch has not changed the history.
             if changes.next().is_none() {
                 debug_assert_eq!(versions, history_keys(self, partition, id)?);
                 return Ok(versions);

@@ -1,4 +1,7 @@
 //! The rules that keep garbage collection, rejoins and moves of partitions safe. Each has a name.
+//!
+//! `docs/reference/glossary.md` explains their words, and `docs/design/invariants.md` has their
+//! numbers.
 
 macro_rules! rules {
     ($visibility:vis) => {
@@ -20,7 +23,8 @@ macro_rules! rules {
             $visibility reads_the_member_list: bool,
             /// A newer report replaces the older one, and a reconnect forgets all earlier reports.
             $visibility replaces_reports: bool,
-            /// After an eviction, a report counts only if its origin had settled with the eviction.
+            /// After an eviction, a report counts only if its origin had applied all that it had
+            /// received from the evicted member.
             $visibility waits_for_settled: bool,
             /// A leaf collects only if its vector includes the report of its hub.
             $visibility covers_hub: bool,
@@ -39,22 +43,23 @@ macro_rules! rules {
             $visibility keeps_evicted_apart: bool,
             /// Only a present partition is the source of a bootstrap (invariant 13).
             $visibility serves_whole_partitions: bool,
-            /// User data is exchanged only under the same layout (14).
+            /// User data is exchanged only under the same layout (invariant 14).
             $visibility compares_layouts: bool,
-            /// A release needs the confirmation of every owner (15).
+            /// A release needs the confirmation of every owner (invariant 15).
             $visibility waits_for_confirmations: bool,
-            /// A confirmation includes unclaimed cells (16).
+            /// A confirmation includes unclaimed cells (invariant 16).
             $visibility confirms_unclaimed: bool,
-            /// The store releases only the confirmed state, under the same layout (17).
+            /// The store releases only the confirmed state, under the same layout (invariant 17).
             $visibility rechecks_releases: bool,
-            /// An incarnation does not bootstrap a partition that it has released (18).
+            /// An incarnation does not bootstrap a partition that it has released (invariant 18).
             $visibility renews_incarnation: bool,
             /// Nothing is collected before all members have our layout, and all owners the
-            /// partition (19).
+            /// partition (invariant 19).
             $visibility waits_for_owners: bool,
-            /// An evicted store serves no bootstrap, confirms nothing and releases nothing (20).
+            /// An evicted store serves no bootstrap, confirms nothing and releases nothing
+            /// (invariant 20).
             $visibility excludes_evicted_replicas: bool,
-            /// A bootstrap or a rejoin waits for the horizon of its source (21).
+            /// A bootstrap or a rejoin waits for the horizon of its source (invariant 21).
             $visibility waits_for_horizon: bool,
             /// A barrier uses only reports that were made after it began.
             $visibility waits_for_poll: bool,
@@ -64,9 +69,10 @@ macro_rules! rules {
             $visibility retains_copies: bool,
             /// Pulls and rejoins store no counter before its idempotency records.
             $visibility withholds_counters: bool,
-            /// The next pass of a pull fetches the counters that had no space to wait.
+            /// The next pass of a pull fetches the counters that were dropped, because too many
+            /// waited for their records.
             $visibility refetches_counters: bool,
-            /// Of the system's data, a hub takes only a leaf's own entries (42).
+            /// Of the system's data, a hub takes only a leaf's own entries (invariant 42).
             $visibility restricts_leaves: bool,
         }
     };

@@ -1,13 +1,13 @@
 //! A Bloom filter of the folders that each partition of `data.redb` has.
 //!
 //! The key `users/ann/7` is in the folders `users/` and `users/ann/`. Ten such keys are in at most
-//! ten partitions, and the filter saves a sync the seeks in all others.
+//! ten partitions, so a read of the folder need not search the other partitions.
 //!
 //! The filter is only in memory. Each flush adds the keys that it writes or deletes. The look-ups
 //! after a start scan the other keys, a few at a time.
 //!
-//! Invariant: after its scan, a partition's filter has the folders of every view of the open file.
-//! A key is either in all views, so that the scan finds it, or a flush has added it.
+//! Invariant: after its scan, a partition's filter has the folders of every snapshot of the open
+//! file. A key is either in all snapshots, so that the scan finds it, or a flush has added it.
 
 use std::sync::Mutex;
 

@@ -3,13 +3,13 @@
 //! The hub finds them from the reports of all members (`stability`), and sends them with a later
 //! report of its own. A leaf collects by them under two conditions:
 //!
-//! - **It has all that the hub's report shows.** The hub covered the report of every member, so the
-//!   leaf then covers them too (invariant 8).
+//! - **It has all that the hub's report shows.** The hub had all writes that any member had
+//!   reported, so the leaf then has these writes too (invariant 8).
 //! - **It has the member list that the hub used.** So it knows of no member for which the hub has
 //!   not waited, and it refuses the same evicted stores.
 //!
-//! The stable vectors are sent as their difference from the last ones, and at first from the
-//! report. A leaf that cannot decode them says so, and the hub begins again.
+//! The stable vectors are sent as their difference from the last ones. The first are sent as their
+//! difference from the hub's report. If a leaf cannot decode them, the hub begins again.
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{PartitionId, PartitionSet};

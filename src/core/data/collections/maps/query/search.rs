@@ -1,8 +1,8 @@
 //! Finds the matches of one page in one snapshot.
 //!
 //! There are two ways. A *walk* reads maps in the order of the result, which is fast if many match.
-//! A *lookup* reads all maps that one index names, which is fast if few match. The search tries both
-//! in turns with a growing budget, so it needs no statistics.
+//! A *lookup* reads all maps that one index names, which is fast if few match. The search tries
+//! both in turns with a growing budget, so it needs no statistics.
 //!
 //! An index only proposes keys: the stored map decides about each match. A search reads no row of a
 //! key that its client may not read, so neither its cost nor its cursor depends on such keys.
@@ -214,7 +214,8 @@ impl Search<'_> {
         break_if(progress.is_some())
     }
 
-    /// Completes the page from the index with the fewest keys. Returns false if that costs too much.
+    /// Completes the page from the index with the fewest keys. Returns false if that costs too
+    /// much.
     fn look_up(&mut self, prefix: &str, budget: usize) -> Result<bool, ServiceError> {
         let query = self.query;
         let order = query.order.as_deref();

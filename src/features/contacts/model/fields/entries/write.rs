@@ -1,4 +1,8 @@
 //! Completes the writes to entries, and trims conflicts without losing a part that is shown.
+//!
+//! The [parent module](super) has an example, and explains *twins*. The *provenance* of a value
+//! says which write last changed each of its parts. A *source* is a cell that is not the latest in
+//! its field, but gives the shown value one of its parts.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +99,20 @@ fn delete_twins(entries: &[Entry<'_>], cells: &mut Vec<FieldCell>) {
     }
 }
 
-/// Returns true if an element gets a new content, which may have a twin.
+/// Returns the entries that the writer knew, and that its `cells` leave as they are.
+fn unchanged_entries<'a, 'e>(
+    entries: &'a [Entry<'e>],
+    cells: &'a [FieldCell],
+    read: Option<StaleRead<'a>>,
+) -> impl Iterator<Item = &'a Entry<'e>> {
+    entries
+        .iter()
+        .filter(|entry| find_cell(cells, entry.attribute).is_none())
+        .filter(move |entry| read.is_none_or(|read| read.knows_content(entry)))
+}
+
+/// Stores with the value of each entry in `cells` its provenance, and whether the writer wants it
+/// as a duplicate. Returns true if an entry gets a new content, which may have a twin.
 fn add_provenance(
     entity: &Entity,
     entries: &[Entry<'_>],
@@ -107,16 +124,14 @@ fn add_provenance(
         Some((parts.keys(), parts))
     };
     let decoded: Vec<_> = cells.iter().map(decode).collect();
-    let written_keys = decoded.iter().flatten().flat_map(|(keys, _)| keys);
-    let unchanged_keys: Vec<_> = entries
+    let written_keys = decoded
         .iter()
-        .filter(|entry| find_cell(cells, entry.attribute).is_none())
-        .filter(|entry| read.is_none_or(|read| read.knows_content(entry)))
-        .flat_map(|entry| entry.revision.parts.keys())
-        .collect();
-    // How often the writer wants each number and address.
+        .flatten()
+        .flat_map(|(keys, _)| keys.iter().cloned());
+    // A number or an address that the writer knowingly has twice must not be hidden as a twin.
     let mut counts = BTreeMap::new();
-    for key in written_keys.chain(&unchanged_keys) {
+    let unchanged = unchanged_entries(entries, cells, read);
+    for key in written_keys.chain(unchanged.flat_map(|entry| entry.revision.parts.keys())) {
         *counts.entry(key).or_insert(0) += 1;
     }
     let mut has_new_content = false;
@@ -159,10 +174,13 @@ fn add_provenance(
 fn mark_addition(entity: &Entity, cells: &[FieldCell]) -> Option<FieldCell> {
     let created = stored_field(entity, CREATED).filter(|_| find_cell(cells, CREATED).is_none())?;
     let seen = if !has_twins(&Entry::read_combined(&merged(entity, cells))) {
+        // No twins are left, so the new cell replaces all cells of `created`.
         created.seen()
     } else if created.cells().filter_map(Cell::bytes).count() == 1 {
+        // The new cell has seen nothing, so it becomes a second, concurrent cell.
         CausalContext::default()
     } else {
+        // The field has concurrent cells already.
         return None;
     };
     let field = FieldKey::Attribute(CREATED.to_owned());
