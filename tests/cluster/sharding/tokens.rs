@@ -109,6 +109,25 @@ async fn the_hints_of_a_revoked_token_are_listed_and_not_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_learns_why_a_write_of_its_batch_is_no_hint() {
+    let site = TestCluster::new();
+    let mut gateway = site.start("gateway", &[]).secret().sharded(1, 1).await;
+    let replicas = std::mem::take(&mut gateway.replicas);
+    let (_, public) = Holder::admin_and("add", &gateway).await;
+    close(replicas).await;
+    sees_replicas(&gateway, 0).await;
+    let count = json!({"collection": "counters", "key": "visits", "op": "increment", "by": 1});
+    let batch = public
+        .request(&gateway, "POST", "/v1/batch")
+        .json(&json!({"writes": [count]}));
+    let response = send(batch.header("grapevine-write-concern", "any")).await;
+    let text = expect(response, 200).await.to_string();
+    assert!(text.contains("cannot wait as a hint, because"), "{text}");
+    assert!(!text.contains("shard0"), "{text}");
+    gateway.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn invented_sessions_of_one_token_delay_no_other_client() {
     let site = TestCluster::new();
     // Requests wait until the test ends. A call that may take so long also survives a replica
