@@ -281,6 +281,29 @@ test("discarding a group keeps the later work on its other records", async (t) =
   assert.deepEqual(await stored(), { status: "review", text: "report" });
 });
 
+test("the refusal of a group that was discarded during its request stops no later work", async (t) => {
+  const { ann, setSchema, stored } = await newTeam(t);
+  await setSchema(EMAIL);
+  const [first, second] = (await ann.orders.list()).map((order) => ann.orders.form(order));
+  await ann.copy.batch((batch) => [batch.save(first, { status: "done" }), batch.save(second, { email: "bad" })]);
+  await ann.connect();
+  /** @type {Promise<void>[]} */
+  const syncs = [];
+  const realFetch = fetch;
+  t.mock.method(globalThis, "fetch", async (/** @type {URL} */ url, /** @type {RequestInit} */ init = {}) => {
+    if (!syncs.length && (await new Response(init.body).text()).includes("report")) {
+      await ann.orders.discard("2");
+      syncs.push(ann.copy.sync());
+    }
+    return realFetch(url, init);
+  });
+  await first.save({ status: "review", text: "report" });
+  await until(async () => syncs.length > 0, "the change is sent");
+  await syncs[0];
+  assert.deepEqual(await refusals(ann.copy), []);
+  assert.deepEqual(await stored(), { status: "review", text: "report" });
+});
+
 test("a batch corrects a batch that a firewall blocks, and both count", async (t) => {
   const { ann, prefix, texts } = await newTeam(t);
   recordBodies(t, "DROP TABLE");

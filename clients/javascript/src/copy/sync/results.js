@@ -60,6 +60,7 @@ export async function storeResults(tables, results) {
     ({ group, id }) => group ?? id,
   );
   const lastResults = new Map(results.map(({ edit, result }) => [orderKey(edit), result]));
+  const gone = new Set(results.flatMap(({ edit }, at) => (stored[at]?.id === edit.id ? [] : edit)));
   const merged = [];
   const refused = [];
   for (const [index, { edit, result }] of results.entries()) {
@@ -72,12 +73,15 @@ export async function storeResults(tables, results) {
       queue.delete(edit.seq);
       continue;
     }
-    queue.put({
-      ...current,
-      state: result.status in FINAL_REASONS ? "failed" : "refused",
-      refusal: refusalOf(result, units.get(edit.group ?? edit.id) ?? [edit]),
-      mayHaveArrived: current.mayHaveArrived || edit.mayHaveArrived,
-    });
+    const unit = units.get(edit.group ?? edit.id) ?? [edit];
+    const mayHaveArrived = current.mayHaveArrived || edit.mayHaveArrived;
+    // A discarded edit may have caused the refusal, so the rest of its group gets a new try.
+    if (unit.some((other) => gone.has(other))) {
+      queue.put({ ...current, state: "waiting", refusal: undefined, mayHaveArrived });
+      continue;
+    }
+    const state = result.status in FINAL_REASONS ? "failed" : "refused";
+    queue.put({ ...current, state, refusal: refusalOf(result, unit), mayHaveArrived });
     if (!isCount(edit)) refused.push(edit);
   }
   // Chromium leaves deleted rows in an index, where each read must skip them, until a full clear.
