@@ -181,7 +181,9 @@ def test_root_works_in_the_directory_of_a_user_only_with_the_rights_of_that_user
 
 
 @pytest.mark.needs_root
-def test_root_replaces_no_file_through_the_link_of_a_user(start_node, secret, shell, tmp_path):
+def test_root_replaces_no_file_through_the_link_of_a_user(
+    start_node, secret, shell, home, tmp_path
+):
     hub = start_node("hub", cluster_secret_file=secret)
     shell("chmod 755 . && install -d -o 1234 -g 1234 home home/below && ln -s home shortcut")
     shell("install -d -m 700 vault && grapevine backup -o vault/backup", hub)
@@ -203,10 +205,11 @@ def test_root_replaces_no_file_through_the_link_of_a_user(start_node, secret, sh
     assert "secret" in refusal.stderr
     assert not (tmp_path / "home/data").exists()
 
-    shell("grapevine backup -o home/below/monday && grapevine bundle import home/below/monday", hub)
-    assert (tmp_path / "home/below/monday").stat().st_uid == 1234
+    shell(f"grapevine backup -o {home}/monday && grapevine bundle import {home}/monday", hub)
+    shell(f"grapevine backup --dir {home}/daily", hub)
+    assert {path.stat().st_uid for path in home.rglob("*")} == {1234}
     shell("install -o 1234 vault/secret home/below/own && ln -s below/own home/current")
-    shell(f"{restore} shortcut/below/monday --secret-file home/current")
+    shell(f"{restore} {home}/monday --secret-file home/current")
 
 
 @pytest.mark.needs_root
