@@ -13,7 +13,7 @@ const MAX_INLINE_BYTES: usize = 65_536;
 /// A larger change is sent without its value.
 const MAX_CHANGE_BYTES: usize = 1_048_576;
 
-/// What a collection needs to show the value of a change.
+/// The inputs from which a collection shows the value of a change.
 pub struct ChangeFormat<'a> {
     /// Signs the version in the value.
     pub signer: &'a VersionSigner,

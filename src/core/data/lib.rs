@@ -1,4 +1,4 @@
-//! What each read and each write means, for every collection.
+//! The meaning of each read and each write, for every collection.
 //!
 //! This crate works on the rows that it is given. It knows no peer, and no protocol.
 //!

@@ -51,7 +51,7 @@ pub enum Metadata {
     },
     /// Further fields of a map that is too large for one request, as a merge patch.
     Fields(Map<String, Value>),
-    /// How a message was posted.
+    /// The origin of a message.
     Post {
         /// The digest of its idempotency key.
         request: Option<[u8; 16]>,

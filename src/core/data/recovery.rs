@@ -18,7 +18,7 @@ pub struct RecoverCommand {
     pub overwrite: bool,
 }
 
-/// How the current entity differs from that of a backup.
+/// The difference between the current entity and that of a backup.
 #[derive(Clone, Copy, Debug)]
 pub enum Comparison {
     /// Only the backup shows a value.

@@ -224,7 +224,7 @@ pub trait ReplicaCopies {
 /// Commands that only read, in their order. One that could not be parsed has its error.
 pub type ReadQueue = VecDeque<Result<Write, ServiceError>>;
 
-/// What all commits of one request share.
+/// The state that all commits of one request share.
 pub struct WriteRequest<'a> {
     /// The client, whose rights were checked.
     pub caller: &'a Caller,

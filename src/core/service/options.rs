@@ -31,7 +31,7 @@ pub struct ServiceOptions {
     pub peers: Option<Keyring>,
     /// The file of these secrets, which a rotation changes.
     pub secret_file: Option<Arc<SecretFile>>,
-    /// Whether requests need no token until the first one is created.
+    /// True if requests need no token until the first one is created.
     pub is_open: bool,
     /// The issuer whose JWTs are accepted. With one, every request needs a token.
     pub issuer: Option<Arc<Issuer>>,
@@ -41,11 +41,11 @@ pub struct ServiceOptions {
     pub audit: AuditLog,
     /// The region of this node, as a code of ISO 3166-1. Features read values by its rules.
     pub region: Option<Arc<str>>,
-    /// How many messages a topic keeps at most, and for how long.
+    /// The maximum number and age of the messages of a topic.
     pub retention: Retention,
-    /// How long a request waits for the writes that its session token names.
+    /// The longest wait of a request for the writes that its session token names.
     pub token_wait: Duration,
-    /// How far the clocks of two members may differ, in milliseconds.
+    /// The greatest allowed difference between the clocks of two members, in milliseconds.
     pub max_clock_skew_ms: u64,
     /// The maximum number of clients that listen to changes.
     pub max_listeners: usize,

@@ -46,7 +46,7 @@ use crate::{
     runtime::Erased, scan_usage,
 };
 
-/// How a batch is committed.
+/// The way in which a batch is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteMode {
     /// On the writer thread. The calling thread is free meanwhile.

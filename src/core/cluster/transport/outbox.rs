@@ -100,7 +100,7 @@ impl Queue {
     }
 }
 
-/// Whether the peer gets pushes.
+/// The state of the pushes to the peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Pushes {
     #[default]

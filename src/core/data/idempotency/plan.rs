@@ -37,7 +37,7 @@ struct Duplicates {
     settle_until: Timestamp,
 }
 
-/// What one round deletes from a pool of remembered requests.
+/// The deletions of one round in a pool of remembered requests.
 #[derive(Debug, Default)]
 pub struct PoolPlan {
     /// The number of requests that are deleted.

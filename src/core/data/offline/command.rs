@@ -30,7 +30,7 @@ use crate::{
 /// explains the times.
 #[derive(Clone, Debug)]
 pub struct OfflineCommand {
-    /// What the client has changed, with its time and the version that it had read.
+    /// The change of the client, with its time and the version that it had read.
     pub edit: OfflineEdit,
     /// The same edit, for another node.
     pub source: EditSource,

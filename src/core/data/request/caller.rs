@@ -16,7 +16,7 @@ use crate::{AuditEntry, Clients, LongReads, ServiceError, WriteTracker, request:
 /// A client that was admitted, with its rights. Every operation of the service checks them.
 #[derive(Clone)]
 pub struct Caller {
-    /// Who the client is. Its rights follow from this.
+    /// The identity of the client, from which its rights follow.
     pub principal: Principal,
     pub(crate) source: RequestSource,
     /// `None` if the client is no user.
@@ -34,7 +34,7 @@ pub struct Caller {
     pub(crate) tracker: Option<WriteTracker>,
     /// True if its lists and exports leave damaged entities out, instead of failing.
     pub skips_damaged: bool,
-    /// How this node commits its writes.
+    /// The mode in which this node commits the writes of the client.
     pub write_mode: WriteMode,
 }
 

@@ -14,7 +14,7 @@ const BASE_URL: &str = "schema:/record";
 
 /// A valid schema with its validator.
 pub struct CompiledSchema {
-    /// What the store needs of the schema, such as its indexes.
+    /// The parts of the schema that the store needs, such as its indexes.
     pub definition: RecordSchema,
     json: Value,
     validator: Schemas,

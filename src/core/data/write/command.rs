@@ -91,7 +91,7 @@ impl<T: FeatureCommand> From<T> for Command {
 pub struct Write {
     /// The entity to change.
     pub id: EntityId,
-    /// What the writer thread does with that entity.
+    /// The operation that the writer thread runs on that entity.
     pub command: Command,
     /// The conditions that the entity must meet before the change.
     pub preconditions: Preconditions,

@@ -29,6 +29,6 @@ pub struct HintEdit {
     pub id: Uuid,
     /// The entity that the client has written to.
     pub target: EntityId,
-    /// What a replica must do with that entity.
+    /// The change that a replica must make to that entity.
     pub change: HintedChange,
 }

@@ -40,7 +40,7 @@ pub struct RequestContext {
     pub uncertainty: TimeUncertainty,
     /// The region of the node that got the request, for values that depend on one.
     pub region: Option<Arc<str>>,
-    /// How long the idempotency key of a count is remembered, in milliseconds.
+    /// The time for which the idempotency key of a count is remembered, in milliseconds.
     pub idempotency_lifetime_ms: u64,
     /// The access token, if the request has one.
     pub grant: Option<Arc<Grant>>,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{Entity, LazyOrMap, OrMapView, VersionVector};
 use grapevine_model::{Collection, EntityId};
 
-/// What is known of a map before a change.
+/// The state of a map before a change, as far as it is known.
 #[derive(Clone, Debug)]
 pub enum PreviousState {
     /// The map may have had any content.
