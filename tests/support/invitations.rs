@@ -15,8 +15,13 @@ use grapevine_util::clock::{SystemClock, WallClock as _};
 use super::nodes::{TestNode, cluster_of, secrets};
 
 pub fn registry(hub: &TestNode) -> Registry {
-    let (keyring, _writer) = Keyring::new(&secrets(), &cluster_of(hub));
-    Registry::new(hub.store().clone(), keyring)
+    registry_in(&cluster_of(hub), hub)
+}
+
+/// Like [`registry`], for a node of any kind that acts as a hub of `cluster`.
+pub fn registry_in(cluster: &str, node: &TestNode) -> Registry {
+    let (keyring, _writer) = Keyring::new(&secrets(), cluster);
+    Registry::new(node.store().clone(), keyring)
 }
 
 /// Invites the leaf `name`. It gets no access token.

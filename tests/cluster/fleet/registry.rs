@@ -15,8 +15,8 @@ use grapevine_service::access::Grants;
 use grapevine_store::WriteMode;
 
 use crate::support::{
-    invitations::registry,
-    nodes::{Kind, TestCluster, TestNode, close, pull},
+    invitations::registry_in,
+    nodes::{Kind, TestCluster, TestNode, cluster_of, pull},
     wait::eventually,
 };
 
@@ -244,19 +244,20 @@ async fn hubs_that_were_apart_report_extra_joins_and_a_lock_out_wins_the_merge()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_after_a_lock_out_ends_when_its_hub_hears_of_it_and_an_earlier_join_stays() {
+    // Only a full node ends late joins. It also collects garbage, because it knows no other member.
+    // So only a node without data can pull from it.
+    let manual = TestCluster::with_nodes(Kind::Manual, &["new", "ann"]).await;
     let site = TestCluster::new();
-    let nodes = vec![
-        site.start("ann", &[]).secret().await,
-        site.start("bob", &[]).secret().await,
-    ];
-    let [ann, mut bob] = [0, 1].map(|index| Hub {
-        registry: registry(&nodes[index]),
-        ..Hub::new(&nodes[index])
+    let full = site.start("bob", &[]).secret().await;
+    let nodes = [&manual.nodes[1], &full, &manual.nodes[0]];
+    let [ann, mut bob, new] = nodes.map(|node| Hub {
+        registry: registry_in(&cluster_of(&full), node),
+        ..Hub::new(node)
     });
     let is_registry = |partition| partition == PartitionId::tokens();
     let stolen = ann.invite(image(9)).await;
     ann.join(&stolen, 1, "till").await.expect("a use");
-    nodes[1].pull_partitions(&nodes[0], is_registry).await;
+    nodes[1].pull_partitions(nodes[0], is_registry).await;
     let honest = bob.join(&stolen, 2, "honest").await.expect("a use");
     ann.lock_out("till").await;
     bob.now_ms = nodes[0].store().clock().unix_ms() + 60_000;
@@ -266,17 +267,17 @@ async fn a_join_after_a_lock_out_ends_when_its_hub_hears_of_it_and_an_earlier_jo
         .expect("bob has not heard");
     // The repeated command knows the thief's key, and must not make it valid.
     bob.lock_out("till").await;
-    nodes[1].pull_partitions(&nodes[0], is_registry).await;
+    nodes[1].pull_partitions(nodes[0], is_registry).await;
     eventually("the end of the key", async || {
         (!bob.accepts(3)).then_some(())
     })
     .await;
-    nodes[0].pull_partitions(&nodes[1], is_registry).await;
-    for hub in [ann, bob] {
+    nodes[2].pull_partitions(nodes[1], is_registry).await;
+    for hub in [new, bob] {
         assert!(!hub.accepts(3) && !hub.accepts_token(&thief));
         assert!(hub.accepts(2) && hub.accepts_token(&honest));
     }
-    close(nodes).await;
+    full.shutdown().await;
 }
 
 #[tokio::test]

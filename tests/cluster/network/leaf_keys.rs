@@ -9,8 +9,8 @@ use grapevine_sync::{EndpointId, Message, PeerInfo};
 
 use super::secret::refuses;
 use crate::support::{
-    invitations::{invite, leaf_credential, registry},
-    nodes::{TestCluster, TestNode, close, cluster_of, get, put, secrets},
+    invitations::{invite, leaf_credential, registry, registry_in},
+    nodes::{Kind, TestCluster, TestNode, close, cluster_of, get, put, secrets},
     raw_peer::{RawPeer, replica},
     wait::eventually,
 };
@@ -126,11 +126,12 @@ async fn a_link_outlasts_a_routine_change_of_the_secret_and_ends_with_a_lock_out
     eventually("the write", async || get(hub.store(), "after")).await;
     assert_eq!(shop.sync_totals().handshakes, 1);
 
-    // This hub has no link to the leaf, and evicts nobody.
-    let other = site.start("other", &[]).secret().await;
+    // This hub has no link to the leaf. It evicts nobody, and collects no garbage.
+    let manual = TestCluster::with_kind(Kind::Manual);
+    let other = manual.start("other", &[]).await;
     let is_registry = |partition| partition == PartitionId::tokens();
     other.pull_partitions(&hub, is_registry).await;
-    registry(&other)
+    registry_in(&cluster_of(&hub), &other)
         .lock_out("shop".to_owned())
         .await
         .expect("it has joined");
