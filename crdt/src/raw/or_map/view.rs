@@ -299,14 +299,15 @@ impl<'a> OrMapView<'a> {
 
     /// Returns the live values of a field. The first is visible, and the others are conflicts.
     pub fn values(&self, name: &str, now_ms: u64) -> impl Iterator<Item = &Entry<'a>> {
-        self.entries_at(&name.into())
+        self.entries_of(name)
             .iter()
+            .take_while(|entry| entry.members.is_empty())
             .filter(move |entry| entry.is_live(now_ms))
     }
 
     /// Returns the live writes at a field and below it: by path, then the latest first.
     pub fn writes(&self, name: &str, now_ms: u64) -> impl Iterator<Item = &Entry<'a>> {
-        self.entries_below(&name.into())
+        self.entries_of(name)
             .iter()
             .filter(move |entry| entry.is_live(now_ms))
     }
@@ -412,6 +413,12 @@ impl<'a> OrMapView<'a> {
     /// Returns the entries, and the creations of the map.
     pub(super) fn all_entries(&self) -> impl Iterator<Item = &Entry<'a>> {
         self.entries.iter().chain(&self.creations)
+    }
+
+    /// Returns the entries of the field `name`. Those of its members come last.
+    fn entries_of(&self, name: &str) -> &[Entry<'a>] {
+        let rest = &self.entries[self.entries.partition_point(|entry| entry.name < name)..];
+        &rest[..rest.partition_point(|entry| entry.name == name)]
     }
 
     /// Returns the entries at `path` and below it.

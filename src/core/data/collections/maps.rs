@@ -12,12 +12,14 @@ use grapevine_model::{
     map::{self, Map, MapConflicts, MapEdit, Patch},
 };
 use grapevine_store::Snapshot;
-use serde_json::json;
 use uuid::Uuid;
 
 use super::{
     has_or_map_data,
-    maps::{commands::read_fields, reads::map_entry},
+    maps::{
+        commands::read_fields,
+        reads::{entry_json, map_entry},
+    },
     purge_or_map,
 };
 use crate::{
@@ -28,7 +30,7 @@ use crate::{
     offline::parse::{INCREMENT, not_mergeable},
     recovery::no_backup_value,
     write::{
-        grammar::{amount, read, required, take_by, take_lifetime, take_patch, unknown},
+        grammar::{amount, read_object, required, take_by, take_lifetime, take_patch, unknown},
         writer::map_edit,
     },
 };
@@ -69,11 +71,7 @@ impl CollectionType for Maps {
         };
         Some(Change {
             conflicts: (conflicts > 0).then_some(conflicts),
-            ..Change::new(
-                id.collection().name(),
-                id.key(),
-                entry.map(|entry| json!(entry)),
-            )
+            ..Change::new(id.collection().name(), id.key(), entry.map(entry_json))
         })
     }
 
@@ -178,7 +176,7 @@ impl CollectionType for Maps {
 fn parse_write(body: &mut WriteBody, now_ms: u64) -> Result<(EntityId, MapCommand), ServiceError> {
     let command = match &*body.op.clone() {
         "put" => MapCommand::Put {
-            fields: read(required("fields", body.fields.take())?)?,
+            fields: read_object(required("fields", body.fields.take())?)?,
             lifetime: take_lifetime(now_ms, body)?.or_remove(),
         },
         "patch" => MapCommand::Patch {

@@ -7,7 +7,7 @@
 use grapevine_api::{InvalidField, WriteBody};
 use grapevine_model::{Collection, EntityId, IdempotencyKey, MessageDraft};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map as Object, Value};
 
 use crate::{Command, Lifetime, ServiceError, core_collection};
 
@@ -16,10 +16,10 @@ pub const WHOLE_WRITE: &str = "body";
 
 /// Checks one write against the schema of [`WriteBody`], which is stricter than serde.
 pub fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
-    let Some(fields) = write.as_object() else {
+    let Value::Object(mut fields) = write else {
         return Err(InvalidField::new(WHOLE_WRITE, "must be an object"));
     };
-    for (name, value) in fields {
+    for (name, value) in &fields {
         let detail = match name.as_str() {
             "contact" | "patch" | "fields" | "message" if !value.is_object() => "must be an object",
             "collection"
@@ -35,7 +35,13 @@ pub fn check_schema(write: Value) -> Result<WriteBody, InvalidField> {
         };
         return Err(InvalidField::new(name, detail));
     }
-    let body: WriteBody = serde_path_to_error::deserialize(write)?;
+    // These are most of a write, and serde would build each of their members again.
+    let body = WriteBody {
+        contact: fields.remove("contact"),
+        patch: fields.remove("patch"),
+        fields: fields.remove("fields"),
+        ..serde_path_to_error::deserialize(Value::Object(fields))?
+    };
     if let Some(message) = body.message.clone()
         && message.encoding.is_none()
         && message.channel.is_none()
@@ -113,4 +119,12 @@ pub fn required<T>(name: &str, value: Option<T>) -> Result<T, ServiceError> {
 pub fn read<T: DeserializeOwned>(value: Value) -> Result<T, ServiceError> {
     let read = serde_path_to_error::deserialize(value);
     Ok(read.map_err(InvalidField::from)?)
+}
+
+/// Like [`read`], for an object with any members. It does not build them again.
+pub fn read_object(value: Value) -> Result<Object<String, Value>, ServiceError> {
+    match value {
+        Value::Object(members) => Ok(members),
+        other => read(other),
+    }
 }

@@ -140,20 +140,19 @@ pub(crate) fn parse<T: DeserializeOwned>(
         return Err(Problem::invalid("body", "the body must be a JSON object"));
     }
     check_size(bytes)?;
-    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    let not_json = |error: &serde_json::Error| {
-        Problem::malformed("body", format!("the body is not JSON: {error}"))
-    };
-    let value = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| {
-        if error.inner().is_data() {
-            InvalidField::from(error).into()
-        } else {
-            not_json(error.inner())
-        }
-    })?;
-    deserializer.end().map_err(|error| not_json(&error))?;
+    let value = serde_json::from_slice(bytes).map_err(|error| parse_problem::<T>(bytes, &error))?;
     check_exact(bytes)?;
     Ok(Some(value))
+}
+
+/// Explains why `bytes` are no `T`. It parses them again to find the invalid field, because
+/// tracking the path of each member would slow down all valid requests.
+fn parse_problem<T: DeserializeOwned>(bytes: &[u8], error: &serde_json::Error) -> Problem {
+    let mut deserializer = serde_json::Deserializer::from_slice(bytes);
+    match serde_path_to_error::deserialize::<_, T>(&mut deserializer) {
+        Err(error) if error.inner().is_data() => InvalidField::from(error).into(),
+        _ => Problem::malformed("body", format!("the body is not JSON: {error}")),
+    }
 }
 
 /// Refuses a body whose media type is not JSON.

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use grapevine_crdt::raw::Entity;
-use grapevine_model::map::Map;
+use grapevine_model::{json_size::json_bytes, map::Map};
 use grapevine_store::blocking;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map as Object, Value};
@@ -22,7 +22,7 @@ impl MapFields {
     /// Returns the approximate size of the JSON.
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Self::Json(fields) => serde_json::to_vec(fields).map_or(0, |json| json.len()),
+            Self::Json(fields) => json_bytes(fields),
             Self::Large(entity, _) => entity.data_bytes(),
         }
     }

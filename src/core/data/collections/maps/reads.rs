@@ -3,6 +3,7 @@
 use grapevine_api::{MapEntry, SchemaError};
 use grapevine_crdt::raw::Entity;
 use grapevine_model::{EntityId, json_size::MAX_ITEM_BYTES, map::Map, rfc3339};
+use serde_json::{Value, json};
 
 use crate::{MAX_REPORTED_ERRORS, RecordSchemas, ServiceError, VersionSigner, to_api};
 
@@ -54,4 +55,12 @@ pub(super) fn map_entry(
         expires_at: map.expires_ms.map(to_api::time),
         version: signer.version(id, entity, conflicts.hidden_values()),
     }
+}
+
+/// Returns `entry` as JSON, without a copy of its fields.
+pub(super) fn entry_json(mut entry: MapEntry) -> Value {
+    let fields = std::mem::take(&mut entry.fields);
+    let mut json = json!(entry);
+    json["fields"] = fields.into();
+    json
 }

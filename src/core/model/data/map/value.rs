@@ -125,20 +125,17 @@ impl FieldValue {
     pub(super) fn into_json(self) -> Value {
         match self {
             Self::Json(json) => json,
-            Self::Bytes(_) => self.to_json(),
+            Self::Bytes(bytes) => match String::from_utf8(bytes) {
+                Ok(text) => text.into(),
+                Err(error) => json!({ BASE64: STANDARD.encode(error.as_bytes()) }),
+            },
         }
     }
 
     /// Returns the value as JSON.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        match self {
-            Self::Json(json) => json.clone(),
-            Self::Bytes(bytes) => match core::str::from_utf8(bytes) {
-                Ok(text) => text.into(),
-                Err(_) => json!({ BASE64: STANDARD.encode(bytes) }),
-            },
-        }
+        self.clone().into_json()
     }
 
     /// Returns the value for clients that know no JSON.
@@ -160,7 +157,11 @@ impl FieldValue {
     pub(super) fn encode(&self) -> Vec<u8> {
         match self {
             Self::Bytes(bytes) => [&[BYTES_FORMAT], &bytes[..]].concat(),
-            Self::Json(json) => [&[JSON_FORMAT], json.to_string().as_bytes()].concat(),
+            Self::Json(json) => {
+                let mut encoded = vec![JSON_FORMAT];
+                serde_json::to_writer(&mut encoded, json).expect("each JSON value has a text");
+                encoded
+            }
         }
     }
 
