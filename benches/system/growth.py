@@ -89,7 +89,8 @@ class MeasuredNode(Node):
         return float(re.search(rb"^grapevine_store_memtable_rows (\S+)", metrics, re.M)[1])
 
     def wait_for_flush(self):
-        while self.memtable_rows() > 20_000:
+        # An idle node keeps up to 8 MiB of rows in its memtable.
+        while self.memtable_rows() > 60_000:
             time.sleep(0.1)
 
     def fill(self, keys):

@@ -31,7 +31,8 @@ pub struct StoreOptions {
     /// milliseconds. Default 500.
     pub idle_apply_after_ms: u64,
     /// The least size of such a batch, in bytes. Less stays in the memtable and in the write-ahead
-    /// log, because even one row costs `data.redb` more than 100 kB of writes. Default 1 MiB.
+    /// log. A flush writes each page of `data.redb` in which a row changes, so a small one writes
+    /// many times its size, which wears out an SD card. Default 8 MiB.
     pub idle_apply_bytes: usize,
     /// How long writes are refused before failed files are opened again, in milliseconds. Default
     /// 1,000.
@@ -57,11 +58,24 @@ impl StoreOptions {
             queue_length: 4_096,
             queue_wait_ms: 1_000,
             idle_apply_after_ms: 500,
-            idle_apply_bytes: 1024 * 1024,
+            idle_apply_bytes: 8 * 1024 * 1024,
             reopen_period_ms: 1_000,
             renew_id: false,
             leaf: None,
             history: HistoryLimits::default(),
+        }
+    }
+
+    /// Sets the size of the cache in bytes, and limits each of the two memtables to a quarter of
+    /// it. So all memory of the store follows this one size.
+    #[must_use]
+    pub fn with_cache(self, cache_bytes: usize) -> Self {
+        let divisor = (4 * self.batch_bytes).div_ceil(cache_bytes.max(1)).max(1);
+        Self {
+            cache_bytes,
+            batch_rows: self.batch_rows / divisor,
+            batch_bytes: self.batch_bytes / divisor,
+            ..self
         }
     }
 

@@ -37,13 +37,13 @@ pub(super) async fn open_store(
 
 pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
     StoreOptions {
-        cache_bytes: config.cache_mib * 1024 * 1024,
         leaf: config.leaf.as_ref().map(|leaf| LeafId::new(&leaf.name)),
         history: HistoryLimits {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),
         },
         ..StoreOptions::new(config.data.clone(), features::store_hooks(config.features))
+            .with_cache(config.cache_mib * 1024 * 1024)
     }
 }
 
@@ -62,6 +62,7 @@ mod tests {
         config.contact_history_age_s = 60;
         let options = store_options(&config);
         assert_eq!(options.cache_bytes, 8 * 1024 * 1024);
+        assert_eq!(options.batch_bytes, 2 * 1024 * 1024);
         let history = HistoryLimits {
             versions: 3,
             age_ms: 60_000,

@@ -157,7 +157,9 @@ async fn few_writes_stay_in_the_wal_until_they_are_worth_a_flush() -> TestResult
     assert_eq!(store.stats().applied_batches, 0);
     let crashed = copy_of(directory.path())?;
     assert!(get(&open(options(crashed.path()))?.snapshot(), "k99").is_some());
-    put(&store, "large", &vec![1; 1024 * 1024]).await?;
+    for number in 0..8 {
+        put(&store, &format!("large {number}"), &vec![1; 1024 * 1024]).await?;
+    }
     until(|| store.stats().applied_batches == 1).await;
     Ok(())
 }
