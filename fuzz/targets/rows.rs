@@ -37,7 +37,8 @@ fn entity(row: &[u8]) {
     )]);
     if let Ok(Some(entity)) = read_entity(&rows, &id) {
         let _visible = entity.is_visible();
-        assert!(entity.dots().len() <= row.len());
+        // LZ4 expands a byte to at most 255.
+        assert!(entity.dots().len() <= 255 * row.len());
         entity_hash(&id, &entity).expect("a decoded value can be encoded");
     }
 }

@@ -10,6 +10,7 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
+    process::Stdio,
     sync::Arc,
     time::Instant,
 };
@@ -33,7 +34,8 @@ use tokio::task::spawn_blocking;
 use crate::support::{
     client::NodeClient,
     nodes::{TestCluster, TestNode, close, get, put, url},
-    wait::{eventually, until},
+    program::{grapevine, run, text},
+    wait::{DEADLINE, eventually, until},
 };
 
 /// The format byte of the rows of `lease.redb`.
@@ -268,6 +270,55 @@ async fn the_directory_of_every_release_opens() {
         let home = fixture.start("home", &[]).await;
         fixture.check(&home, true).await;
         home.shutdown().await;
+    }
+}
+
+/// Runs `compact`, and kills it when it has changed the files `changes` times. Returns false if it
+/// has ended before.
+fn kill_compaction(data: &Path, changes: usize) -> bool {
+    let modified = || {
+        ["wal.log", "data.redb"].map(|name| {
+            let time = fs::metadata(data.join(name)).and_then(|file| file.modified());
+            time.expect("the file exists")
+        })
+    };
+    let mut times = vec![modified()];
+    let mut command = grapevine();
+    command.args(["compact", "--data", text(data)]);
+    let mut child = command.stdout(Stdio::null()).spawn().expect("it starts");
+    let start = Instant::now();
+    while times.len() <= changes && start.elapsed() < DEADLINE {
+        if let Some(status) = child.try_wait().expect("it has a status") {
+            assert!(status.success());
+            return false;
+        }
+        times.push(modified());
+        times.dedup();
+        std::thread::yield_now();
+    }
+    child.kill().expect("it can be killed");
+    child.wait().expect("it ends");
+    assert!(times.len() > changes, "the compaction hangs");
+    true
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_during_the_conversion_of_a_directory_loses_nothing() {
+    for changes in (0..).map(|power| 3_usize.pow(power)) {
+        let mut was_killed = false;
+        for fixture in Fixture::all("replicated") {
+            fixture.unpack("home");
+            let data = fixture.site.data("home");
+            was_killed |= kill_compaction(&data, changes);
+            let verified = run(grapevine().args(["verify", "--data", text(&data)]));
+            assert!(verified.status.success(), "{changes}: {verified:?}");
+            let home = fixture.start("home", &[]).await;
+            fixture.check(&home, true).await;
+            home.shutdown().await;
+        }
+        if !was_killed {
+            break;
+        }
     }
 }
 

@@ -40,7 +40,7 @@ mod table;
 mod usage;
 mod writing;
 
-pub use entity_row::entity_hash;
+pub use entity_row::{StoredEntity, entity_hash};
 pub use error::{StoreError, WriteError, is_no_space};
 pub use field_index::catalog::IndexCatalog;
 pub use field_index::reader::IndexReader;
@@ -75,7 +75,6 @@ pub use reading::listing::{Listing, list_entities};
 pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
 pub use reading::required_writes::{CompactWrites, RequiredWrites};
 pub use replica_id::has_store_mark;
-pub use row_format::StoredEntity;
 pub use row_value::RowValue;
 pub use rows::{
     MemoryRows, RowChange, Rows, Visit, break_if, break_on_error, read_entity, require_intact,

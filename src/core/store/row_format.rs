@@ -13,8 +13,10 @@ use grapevine_model::{
 use grapevine_util::codec;
 use serde::de::DeserializeOwned;
 
-pub(crate) use crate::entity_row::{encode_entity, entity_hash, stored_hash};
-use crate::{StoreError, Table, entity_row::ENTITY_FORMAT};
+pub(crate) use crate::entity_row::{
+    decode_entity, encode_entity, entity_hash, plain_length, stored_hash,
+};
+use crate::{StoreError, StoredEntity, Table};
 
 const LOG_FORMAT: u8 = 1;
 const INDEX_FORMAT: u8 = 1;
@@ -247,6 +249,16 @@ pub(super) fn parse_history_time(key: &[u8]) -> Option<(Timestamp, Vec<u8>)> {
     Some((time, version.to_vec()))
 }
 
+/// Returns the length of a value of `table` without compression. The write-ahead log is not
+/// compressed, so the limits of a commit and of a memtable must count this length.
+pub(super) fn plain_value_length(table: Table, value: &[u8]) -> usize {
+    if table == Table::Entities {
+        plain_length(value)
+    } else {
+        value.len()
+    }
+}
+
 /// Returns the value of an index row that has all its information in the key.
 pub(super) fn index_value() -> Bytes {
     Bytes::from_static(&[INDEX_FORMAT])
@@ -260,28 +272,4 @@ pub(super) fn bytes_value(bytes: u64) -> Bytes {
 /// Reads the result of [`bytes_value`].
 pub(super) fn parse_bytes_value(row: &[u8]) -> u64 {
     row.last_chunk().copied().map_or(0, u64::from_be_bytes)
-}
-
-/// A stored entity: its share of the digest, and its cells.
-#[derive(Clone, Debug, Default)]
-pub struct StoredEntity {
-    pub(crate) hash: u128,
-    pub(crate) entity: Entity,
-    pub(crate) row_bytes: usize,
-    /// The memory that the changes of a large entity have taken since its row was decoded.
-    pub(crate) copied_bytes: usize,
-}
-
-pub(super) fn decode_entity(bytes: &[u8]) -> Result<StoredEntity, StoreError> {
-    let row = |source| StoreError::Row {
-        table: Table::Entities.name(),
-        source,
-    };
-    let (hash, entity) = codec::decode_versioned(ENTITY_FORMAT, bytes).map_err(row)?;
-    Ok(StoredEntity {
-        hash: u128::from_be_bytes(hash),
-        entity,
-        row_bytes: bytes.len(),
-        copied_bytes: 0,
-    })
 }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod commit;
+mod compression;
 mod copies;
 mod crash;
 mod damage;

@@ -27,14 +27,15 @@ use grapevine_model::PARTITIONS;
 
 use super::memtable::shard::Shard;
 use crate::{
-    RowChange, RowValue, StoreError, StoredEntity, Table, options::BatchLimits, rows::Order,
+    RowChange, RowValue, StoreError, StoredEntity, Table, options::BatchLimits,
+    row_format::plain_value_length, rows::Order,
 };
 
 /// The memory that a row takes besides its key and its value.
 const ENTRY_BYTES: usize = 64;
 
 /// An idle store lets large entities take this many times as much memory as other rows.
-const IDLE_LARGE_DIVISOR: usize = 16;
+const IDLE_LARGE_DIVISOR: usize = 2;
 
 /// The maximum number of rows that a scan copies at once. It begins with one.
 const MAX_SCAN_PAGE_ROWS: usize = 64;
@@ -150,7 +151,7 @@ impl Memtable {
                 .expect(NOT_POISONED);
             bytes += ENTRY_BYTES + key.len();
             match &value {
-                Some(RowValue::Bytes(row)) => bytes += row.len(),
+                Some(RowValue::Bytes(row)) => bytes += plain_value_length(table, row),
                 Some(RowValue::Large(large)) => {
                     let earlier = shard
                         .get(&key, commit)
@@ -220,7 +221,7 @@ impl Memtable {
         self.bytes() - large_bytes + large_bytes / IDLE_LARGE_DIVISOR
     }
 
-    /// Returns the memory that the rows take, in bytes.
+    /// Returns the memory that the rows would take without compression, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }

@@ -72,7 +72,7 @@ impl Opener {
         // A start on a full disk needs the space of the reserve.
         self.has_space(0);
         let new_store_id = (!data_exists).then(Uuid::now_v7);
-        let wal = self.open_wal(new_store_id)?;
+        let mut wal = self.open_wal(new_store_id)?;
         if !data_exists && !wal.is_empty() {
             return Err(StoreError::FileMissing {
                 missing: DATA,
@@ -82,6 +82,7 @@ impl Opener {
         if !wal_exists {
             sync_directory(directory).map_err(|source| self.directory_error(source))?;
         }
+        wal.raise_format()?;
         let data = self.use_data(self.open_intact()?, wal.store_id())?;
         sync_directory(directory).map_err(|source| self.directory_error(source))?;
         check_same_store(wal.store_id(), &data)?;

@@ -23,8 +23,8 @@ use uuid::Uuid;
 use super::{
     data::Mark,
     wal::format::{
-        Marker, RECORD_HEADER_BYTES, Record, encode_header, encode_record, parse_header,
-        record_length, record_number,
+        DIRECTORY_FORMAT, Marker, RECORD_HEADER_BYTES, Record, encode_header, encode_record,
+        parse_header, record_length, record_number,
     },
 };
 use crate::{StoreError, WalEntry};
@@ -45,6 +45,8 @@ const MAX_RETAINED_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct Wal {
     file: Box<dyn StorageBackend>,
+    /// The format of the directory, as the header names it.
+    format: u8,
     store_id: Uuid,
     marker: Marker,
     /// For each segment, the last commit that has bytes in it.
@@ -73,22 +75,22 @@ impl Wal {
         if length >= HEADER_BYTES {
             file.read(0, &mut header).map_err(StoreError::storage)?;
         }
-        let (store_id, marker) = match (parse_header(&header), new_store_id) {
+        let (format, store_id, marker) = match (parse_header(&header), new_store_id) {
             (Some(identity), _) => identity,
             // Segments are only added to a finished file.
             (None, Some(store_id)) if length <= HEADER_BYTES => {
                 let marker = rand::random();
                 file.set_len(HEADER_BYTES as u64)
-                    .and_then(|()| file.write(0, &encode_header(store_id, &marker)))
-                    .and_then(|()| file.sync_data())
+                    .and_then(|()| write_header(&*file, store_id, &marker))
                     .map_err(StoreError::storage)?;
                 length = HEADER_BYTES;
-                (store_id, marker)
+                (DIRECTORY_FORMAT, store_id, marker)
             }
             (None, _) => return Err(StoreError::WalHeader),
         };
         let mut wal = Self {
             file,
+            format,
             store_id,
             marker,
             segments: vec![0; (length - HEADER_BYTES).div_ceil(SEGMENT_BYTES)],
@@ -139,8 +141,17 @@ impl Wal {
         if marker == Marker::default() {
             marker = rand::random();
         }
-        file.write(0, &encode_header(store_id, &marker))?;
-        file.sync_data()
+        write_header(file, store_id, &marker)
+    }
+
+    /// Gives the directory of an older version the format of this one, durably. Call it before
+    /// the first row is written. The header is within one sector, so a crash leaves it whole.
+    pub(crate) fn raise_format(&mut self) -> Result<(), StoreError> {
+        if self.format < DIRECTORY_FORMAT {
+            write_header(&*self.file, self.store_id, &self.marker).map_err(StoreError::storage)?;
+            self.format = DIRECTORY_FORMAT;
+        }
+        Ok(())
     }
 
     /// Erases the records from the commit `first` on, durably.
@@ -207,7 +218,7 @@ impl Wal {
     /// bytes that the disk does not have, and never write them. All earlier records are durable,
     /// because each was synced before the next one was written.
     pub(crate) fn rewrite_tail(&self) -> Result<(), StoreError> {
-        let header = encode_header(self.store_id, &self.marker);
+        let header = encode_header(self.format, self.store_id, &self.marker);
         self.file.write(0, &header).map_err(StoreError::storage)?;
         let mut last = vec![0; self.last_record.len()];
         self.read(self.last_record.start, &mut last)?;
@@ -372,4 +383,9 @@ fn positions(record_index: &[(u64, usize)], number: u64) -> impl Iterator<Item =
         .iter()
         .take_while(move |(other, _)| *other == number)
         .map(|(_, position)| *position)
+}
+
+fn write_header(file: &dyn StorageBackend, store_id: Uuid, marker: &Marker) -> std::io::Result<()> {
+    file.write(0, &encode_header(DIRECTORY_FORMAT, store_id, marker))?;
+    file.sync_data()
 }

@@ -96,7 +96,7 @@ impl WriteBatch<'_> {
                     return Ok(ControlFlow::Break(()));
                 }
                 entities += 1;
-                bytes += row.len();
+                bytes += row_format::plain_length(row);
                 visit(key, row).map(ControlFlow::Continue)
             })?;
             if next.is_some() {

@@ -175,7 +175,7 @@ impl WriteBatch<'_> {
             )
         } else {
             let (hash, row) = hash_and_encode(id, entity)?;
-            (hash, row.len(), RowValue::Bytes(row))
+            (hash, row_format::plain_length(&row), RowValue::Bytes(row))
         };
         if row_bytes <= MAX_ASSERTED_BYTES {
             debug_assert_eq!(hash, row_format::entity_hash(id, entity)?);

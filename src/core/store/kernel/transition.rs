@@ -174,7 +174,7 @@ impl WriteBatch<'_> {
                     && (self.hooks.is_indexed(&id) || self.usage.is_some())
                 {
                     let entity = row_format::decode_entity(&row)?.entity;
-                    let usage = Usage::new(&id, &entity, row.len());
+                    let usage = Usage::new(&id, &entity, row_format::plain_length(&row));
                     self.add_usage(id.collection(), id.key(), Usage::default() - usage);
                     for index_row in self.index_rows(&id, &entity) {
                         self.put_index_row(&index_row, None);

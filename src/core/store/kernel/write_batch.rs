@@ -23,6 +23,7 @@ use super::{
 use crate::{
     RowValue, Rows, State, StoreError, StoredEntity, Table,
     prefetch::HistoryKeys,
+    row_format,
     usage::changes::{UsageChange, UsageChanges},
 };
 
@@ -444,7 +445,7 @@ impl<'a> WriteBatch<'a> {
     pub(super) fn put_value(&mut self, table: Table, key: Vec<u8>, value: Option<RowValue>) {
         self.bytes += key.len();
         self.bytes += match &value {
-            Some(RowValue::Bytes(bytes)) => bytes.len(),
+            Some(RowValue::Bytes(bytes)) => row_format::plain_value_length(table, bytes),
             Some(RowValue::Large(large)) => large.work_bytes,
             None => 0,
         };

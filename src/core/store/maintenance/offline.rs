@@ -3,7 +3,7 @@
 //! They lock the files as a node does. So they fail while a node runs, and no node can start while
 //! they run.
 
-use std::{path::Path, sync::Arc};
+use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use grapevine_crdt::raw::{HybridClock, Rank, ReplicaId, Timestamp};
 use grapevine_model::{
@@ -14,8 +14,8 @@ use uuid::Uuid;
 use super::alarm::Alarm;
 use super::confirmed_clock::CONFIRMED_TIME_FILE;
 use crate::{
-    Finding, Rows, Snapshot, State, StoreError, StoreOptions, Table, WriteBatch, check_partition,
-    check_search,
+    Finding, RowValue, Rows, Snapshot, State, StoreError, StoreOptions, Table, WriteBatch,
+    check_partition, check_search,
     files::{
         data::{Data, Mark},
         disk::{FileSystem, WAL},
@@ -28,6 +28,7 @@ use crate::{
     },
     integrity::catch_corruption,
     row_format,
+    rows::try_scan,
 };
 
 /// The size of both files together, in bytes.
@@ -131,9 +132,7 @@ fn check_files(
     let snapshot = view(data, state, mark)?;
     snapshot.data.check_state()?;
     for table in Table::ALL {
-        snapshot.scan(table.full_range(), &mut |_, _| {
-            std::ops::ControlFlow::Continue(())
-        })?;
+        snapshot.scan(table.full_range(), &mut |_, _| ControlFlow::Continue(()))?;
     }
     let mut entities = 0;
     for partition in PartitionId::all() {
@@ -156,10 +155,11 @@ pub fn salvage(
 ) -> Result<(), StoreError> {
     let opener = opener(directory, hooks)?;
     // The open log locks the directory while `data.redb` is replaced.
-    let wal = match opener.open_wal(None) {
+    let mut wal = match opener.open_wal(None) {
         Err(StoreError::WalHeader) => None,
         wal => Some(wal?),
     };
+    wal.as_mut().map_or(Ok(()), Wal::raise_format)?;
     let database = opener.open_database()?;
     let rebuilt = opener.rebuild().run(&database, Losses::Any);
     close_damaged(database);
@@ -214,14 +214,45 @@ pub fn compact(
         bytes.map_err(|source| opener.directory_error(source))
     };
     let before = size()?;
-    flush_log(&opener, &mut files)?;
+    let (mark, state) = flush_log(&opener, &mut files)?;
     files.wal.clear()?;
+    compress_rows(&files.data, &state, mark)?;
     files.data.compact()?;
     drop(files);
     Ok(CompactionStats {
         before,
         after: size()?,
     })
+}
+
+/// Compresses the rows of entities that 0.5.0 has written. They mean the same in both forms, so a
+/// crash between two transactions does no harm.
+fn compress_rows(data: &Data, state: &State, mark: Mark) -> Result<(), StoreError> {
+    for partition in state.present().iter() {
+        let mut shorter = Vec::new();
+        let snapshot = view(data, State::default(), mark)?;
+        let [from, to] = row_format::keys_after(partition, None);
+        try_scan(
+            &snapshot,
+            Table::Entities.range(&from, &to),
+            &mut |key, row| {
+                let stored = row_format::decode_entity(row)?;
+                let encoded = row_format::encode_entity(stored.hash, &stored.entity)?;
+                if encoded.len() < row.len() {
+                    let value = RowValue::Bytes(encoded);
+                    shorter.push(((Table::Entities, key.to_vec()), Some(value)));
+                }
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
+        drop(snapshot);
+        if !shorter.is_empty() {
+            let rows = Memtable::default();
+            rows.put(shorter, mark.number);
+            data.apply(&rows, state, state, &mark)?;
+        }
+    }
+    Ok(())
 }
 
 /// Repairs the data of a closed store that was written under a wrong clock. Every edit with a time
@@ -320,7 +351,7 @@ fn latest_within(
             let timed = stored.entity.cells().filter(|(field, _)| field.is_timed());
             timed.for_each(|(_, cell)| see(cell.rank));
         }
-        std::ops::ControlFlow::Continue(())
+        ControlFlow::Continue(())
     })?;
     Ok(sane)
 }

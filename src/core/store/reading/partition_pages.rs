@@ -51,7 +51,11 @@ pub fn read_state(
         let names = CellName::all(&stored.entity);
         let cells = stored.entity.delta(vector);
         bytes += id.key().len() + names.len() * DOT_BYTES;
-        bytes += if cells.is_empty() { 0 } else { row.len() };
+        bytes += if cells.is_empty() {
+            0
+        } else {
+            stored.row_bytes
+        };
         page.entities.push(EntityState {
             id,
             names,
@@ -115,11 +119,11 @@ pub fn read_entities(
             });
             continue;
         };
-        if handled > 0 && (bytes + row.len() > budget.bytes || handled >= budget.entities) {
+        bytes += row_format::plain_length(&row);
+        if handled > 0 && (bytes > budget.bytes || handled >= budget.entities) {
             return Ok((handled, entities));
         }
         let stored = row_format::decode_entity(&row)?;
-        bytes += row.len();
         let nothing = VersionVector::default();
         entities.push(EntityCells::delta(id.clone(), &stored.entity, &nothing));
     }

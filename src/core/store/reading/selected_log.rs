@@ -112,7 +112,7 @@ impl SelectedLog<'_> {
                 batch.cost += 1;
                 return break_if(batch.cost > max_cost);
             }
-            batch.cost += match row.len() {
+            batch.cost += match row_format::plain_length(row) {
                 0 => LONG_ENTITY_COST,
                 bytes => ENTITY_COST + bytes / BYTES_PER_COST,
             };

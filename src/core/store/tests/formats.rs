@@ -21,6 +21,11 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
+fn unhex(text: &str) -> Vec<u8> {
+    let byte = |start| u8::from_str_radix(&text[start..start + 2], 16).expect("it is hexadecimal");
+    (0..text.len()).step_by(2).map(byte).collect()
+}
+
 fn dot() -> Dot {
     Dot::new(ReplicaId::from_bytes([0xA1; 16]), Seq::new(300))
 }
@@ -121,9 +126,12 @@ fn the_stored_bytes_of_a_value_a_slot_and_a_lifetime_stay_the_same() -> TestResu
         .expire(Deadline::At(7))
         .finish();
     entity.merge_under(None, cells);
-    assert_eq!(
-        hex(&row_format::encode_entity(0, &entity)?),
-        "01000000000000000000000000000000000003010e2b6e6131613161316131613161310910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000301a1a1a1a1a1a1fb2c01000001fb2c01fb2c0103090109a1a1a1a1a1a10001023d760910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003000109a1a1a1a1a1a101ee0001096c69666574696d65730910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003020109a1a1a1a1a1a110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c0100070110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010000"
-    );
+    let plain = "01000000000000000000000000000000000003010e2b6e6131613161316131613161310910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c01000301a1a1a1a1a1a1fb2c01000001fb2c01fb2c0103090109a1a1a1a1a1a10001023d760910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003000109a1a1a1a1a1a101ee0001096c69666574696d65730910a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010003020109a1a1a1a1a1a110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c0100070110a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1fb2c010000";
+    let compressed = "0200000000000000000000000000000000c6000000860003010e2b6e613102003b0910a1010062fb2c010003011500f201fb2c01000001fb2c01fb2c010309010916005f0001023d7639000414002500ef01ee0001096c69666574696d65732e000414022e000f8600022d0701170050fb2c010000";
+    // Another version of LZ4 may choose other matches, so only the decoding must stay the same.
+    for row in [plain, compressed] {
+        assert_eq!(row_format::decode_entity(&unhex(row))?.entity, entity);
+    }
+    assert_eq!(hex(&grapevine_util::codec::encode(&entity)?), plain[34..]);
     Ok(())
 }

@@ -309,7 +309,7 @@ proptest! {
             let change = earlier.map(|before| FieldChange { before, keys });
             let large = LargeEntity::new(&id, &entity, 0, change.as_ref())?;
             prop_assert_eq!(large.stored.hash, row_format::entity_hash(&id, &entity)?);
-            prop_assert_eq!(large.stored.row_bytes, large.to_row().len());
+            prop_assert_eq!(large.stored.row_bytes, row_format::plain_length(&large.to_row()));
             prop_assert!(row_format::decode_entity(&large.to_row())?.entity == entity);
             earlier = Some(large.stored);
         }

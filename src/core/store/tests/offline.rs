@@ -18,7 +18,7 @@ use crate::{
     read_delta, repair_clock, verify,
 };
 
-fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
+pub(super) fn findings(directory: &Path) -> Result<Vec<String>, StoreError> {
     let mut found = Vec::new();
     verify(
         directory,

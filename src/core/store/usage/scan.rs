@@ -58,8 +58,9 @@ fn visit_entities(
         let to = [&from[..], &[AFTER_TEXT]].concat();
         try_scan(rows, Table::Entities.range(&from, &to), &mut |key, row| {
             let id = row_format::parse_entity_key(key)?;
-            let entity = row_format::decode_entity(row)?.entity;
-            visit(collection, id.key(), Usage::new(&id, &entity, row.len()));
+            let stored = row_format::decode_entity(row)?;
+            let usage = Usage::new(&id, &stored.entity, stored.row_bytes);
+            visit(collection, id.key(), usage);
             Ok(ControlFlow::Continue(()))
         })?;
         try_scan(rows, Table::History.range(&from, &to), &mut |key, row| {

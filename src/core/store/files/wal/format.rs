@@ -7,7 +7,7 @@
 //! `data.redb` stores the chain of its last commit. So the chain proves that a record is undamaged,
 //! and that it was written on top of that state.
 
-use std::{cmp::Ordering, io::Read, ops::Range, path::Path};
+use std::{io::Read, ops::Range, path::Path};
 
 use grapevine_model::short_hash;
 use grapevine_util::codec;
@@ -18,8 +18,11 @@ use crate::{StoreError, WalEntry};
 const MAGIC: &[u8; 8] = b"GRAPEWAL";
 
 /// The format of the whole data directory. Raise it whenever the format of the data in any file
-/// changes, so that the store refuses directories of other versions.
-const DIRECTORY_FORMAT: u8 = 17;
+/// changes, so that older versions refuse the directory.
+pub(crate) const DIRECTORY_FORMAT: u8 = 18;
+
+/// The format of 0.5.0. It differs only in that no row of an entity is compressed.
+const OLDEST_FORMAT: u8 = 17;
 
 // The fields of the header of the file.
 const FORMAT: usize = MAGIC.len();
@@ -97,32 +100,33 @@ pub(crate) fn encode_record(
 
 /// Encodes the header: the magic bytes, the format of the directory, the store id, the marker, and
 /// a hash.
-pub(crate) fn encode_header(store_id: Uuid, marker: &Marker) -> Vec<u8> {
-    let mut header = [MAGIC, &[DIRECTORY_FORMAT][..], store_id.as_bytes(), marker].concat();
+pub(crate) fn encode_header(format: u8, store_id: Uuid, marker: &Marker) -> Vec<u8> {
+    let mut header = [MAGIC, &[format][..], store_id.as_bytes(), marker].concat();
     let hash = short_hash(&header);
     header.extend_from_slice(&hash.to_be_bytes());
     header
 }
 
 /// Decodes a header. Returns `None` if it is damaged or was never written.
-pub(crate) fn parse_header(header: &[u8]) -> Option<(Uuid, Marker)> {
+pub(crate) fn parse_header(header: &[u8]) -> Option<(u8, Uuid, Marker)> {
+    let format = header[FORMAT];
     let store_id = Uuid::from_bytes(field(header, STORE_ID));
     let marker = field(header, FILE_MARKER);
-    let is_valid = header.starts_with(&encode_header(store_id, &marker));
-    is_valid.then_some((store_id, marker))
+    let is_valid = header.starts_with(&encode_header(format, store_id, &marker));
+    is_valid.then_some((format, store_id, marker))
 }
 
-/// Returns an error if the header of `wal` names another format. A missing or damaged header names
-/// none. `directory` is only for the error message.
+/// Returns an error if the header of `wal` names a format that this version cannot read. A missing
+/// or damaged header names none. `directory` is only for the error message.
 pub(crate) fn check_format(mut wal: impl Read, directory: &Path) -> Result<(), StoreError> {
     let mut header = [0; FORMAT + 1];
     if wal.read_exact(&mut header).is_err() || !header.starts_with(MAGIC) {
         return Ok(());
     }
-    match header[FORMAT].cmp(&DIRECTORY_FORMAT) {
-        Ordering::Less => Err(StoreError::OlderVersion(directory.to_owned())),
-        Ordering::Equal => Ok(()),
-        Ordering::Greater => Err(StoreError::NewerVersion(directory.to_owned())),
+    match header[FORMAT] {
+        ..OLDEST_FORMAT => Err(StoreError::OlderVersion(directory.to_owned())),
+        OLDEST_FORMAT..=DIRECTORY_FORMAT => Ok(()),
+        _ => Err(StoreError::NewerVersion(directory.to_owned())),
     }
 }
 
