@@ -154,7 +154,7 @@ settings! {
     /// Pause after each partition or mebibyte in the background check of the stored data (scrub); 0 turns the
     /// check off
     scrub_pause_ms: u64 = 60_000, "MS", number(0..=86_400_000, "milliseconds");
-    /// Memory for the storage cache
+    /// Memory for the storage cache. The newest writes take up to half as much again
     ///
     /// Default: a sixteenth of the memory of the machine or its cgroup, from 64 to 4096; 64 for
     /// `dev`, for an embedded node, and on systems other than Linux
@@ -193,8 +193,8 @@ settings! {
     /// How long deletions are remembered, positions of clients are valid, and offline edits are
     /// accepted
     remember_deletions_s: u64 = 2_592_000, "S", number(1..=31_536_000, "seconds");
-    /// Space for remembered deletions; above this limit, the oldest are forgotten sooner. Each
-    /// prefix with a quota has half as much for itself
+    /// Size above which deletions are remembered for a shorter time: at ten times this size, for a
+    /// tenth of `remember_deletions_s`. Each prefix with a quota may have half as much for itself
     remember_deletions_mib: u64 = 1_024, "MIB", number(1..=1_048_576, "MiB");
     /// Space for expired values that an absent member may have renewed; above this limit, the
     /// oldest are removed
