@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, before, describe, test } from "node:test";
 import { Grapevine, uuid } from "../src/client.js";
-import { Cluster, Playground, program, until } from "./cluster.js";
+import { Cluster, later, Playground, program, until } from "./cluster.js";
 import { openDevice, untilSynced, update } from "./device.js";
 import { plainValue } from "./dictionary.js";
 
+/** @import { TestContext } from "node:test" */
 /** @import { LocalCopy } from "../src/client.js" */
 
 const collections = ["maps", "counters", "kv"];
@@ -93,6 +94,57 @@ describe("without a layout", () => {
       assert.deepEqual(merged, { ...expected, sum: 128, unseen: { x: 3 } });
       assert.deepEqual([await reloaded.pending(), await reloaded.setAside()], [[], []]);
     }
+  });
+
+  /** Returns a copy that combines record 1 from two nodes, and its second node. @param {TestContext} context */
+  async function combiningCopy(context) {
+    const prefix = `${uuid()}/`;
+    const [first, office] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
+    await office.maps.put(`${prefix}1`, { text: "old" });
+    await cluster.heal();
+    const device = await openDevice(context, addressOf(cluster.urls[0]), { prefix });
+    await cluster.cut("node-1");
+    context.after(() => cluster.heal());
+    await first.maps.patch(`${prefix}1`, { title: "only on the first node" });
+    await untilSynced(device.copy);
+    device.client.addNode(cluster.urls[1]);
+    device.link.set("partitioned");
+    await until(() => device.copy.state.isBehind, "the copy uses the second node", 60);
+    /** The visible text, and then its conflicts. */
+    const texts = async () => {
+      await untilSynced(device.copy);
+      const { items } = await office.maps.conflicts(`${prefix}1`);
+      return [(await office.maps.get(`${prefix}1`))?.text, ...items.map(({ value }) => value)];
+    };
+    return { ...device, prefix, office, texts };
+  }
+
+  test("a text in a combined record replaces the visible text, and no conflict", async (context) => {
+    const { notes, read, prefix, office, texts } = await combiningCopy(context);
+    await office.maps.patch(`${prefix}1`, { text: "office" });
+    await texts();
+    const bob = await openDevice(context, addressOf(cluster.urls[1]), { prefix });
+    const form = bob.notes.form(await bob.read());
+    await update(notes, "1", { text: "ann" });
+    await texts();
+    await later();
+    await form.save({ text: "bob" });
+    await untilSynced(bob.copy);
+    assert.deepEqual([await texts(), (await read()).text], [["bob", "ann"], "bob"]);
+    await update(notes, "1", { text: "ann again" });
+    assert.deepEqual(await texts(), ["ann again", "ann"]);
+  });
+
+  test("the correction of a refused text in a combined record erases no unseen text", async (context) => {
+    const { copy, notes, read, prefix, office, texts } = await combiningCopy(context);
+    await office.schemas.put(prefix, { properties: { text: { maxLength: 6 } } });
+    await update(notes, "1", { text: "too long" });
+    await untilSynced(copy);
+    await office.maps.patch(`${prefix}1`, { text: "office" });
+    assert.deepEqual([await texts(), (await read()).text], [["office"], "too long"]);
+    await later();
+    await update(notes, "1", { text: "ann" });
+    assert.deepEqual(await texts(), ["ann", "office"]);
   });
 
   for (const count of [4, 1_003])

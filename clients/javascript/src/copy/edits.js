@@ -175,7 +175,9 @@ function editedValue(value, edit) {
   // The edit may hide a newer value of somebody else, which the person then does not see.
   const seen = edit.patch &&
     value &&
-    version !== value.version && { versions: withVersion(value.versions, edit.patch, version) };
+    (value.versions || version !== value.version) && {
+      versions: withVersion(value.versions, edit.patch, version),
+    };
   switch (`${edit.collection} ${op}`) {
     case "contacts create":
     case "contacts put": {

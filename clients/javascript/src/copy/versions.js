@@ -17,8 +17,8 @@ import { hasMembers, memberOf } from "./merge_patch.js";
 export function withVersion(versions, patch, version = "") {
   const changes = Object.entries(patch).map(([name, change]) => {
     const first = memberOf(versions, name);
-    if (typeof first === "string") return [name, first];
-    return [name, hasMembers(change) ? withVersion(first, change, version) : version];
+    if (!hasMembers(change)) return [name, version];
+    return [name, typeof first === "string" ? first : withVersion(first, change, version)];
   });
   return { ...Object(versions), ...Object.fromEntries(changes) };
 }
