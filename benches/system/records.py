@@ -7,6 +7,7 @@
 """
 
 import json
+import os
 import random
 import sqlite3
 import subprocess
@@ -16,6 +17,7 @@ from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tests.system.support.nodes import ENVIRONMENT, cpu_s, new_secret, proc
 
@@ -141,9 +143,9 @@ def running_hub(program):
         hub.wait_until_ready()
         hub.token = hub.call("POST", "/v1/tokens/first").json()["token"]
 
-        def start_leaf():
+        def start_leaf(parent=directory):
             settings = {"join": hub.invite_leaves(), "cache_mib": LEAF_CACHE_MIB}
-            leaf = start_node(cleanup, program, Path(directory), "shop", **settings)
+            leaf = start_node(cleanup, program, Path(parent), "shop", **settings)
             leaf.token = hub.token
             converge(hub, 2)
             return leaf
@@ -208,7 +210,17 @@ def memory(options):
     print_row(f"{options.backlog:,}", LEAF_CACHE_MIB, f"{seconds:.1f}", peak_mib)
 
 
+def written_bytes(path):
+    """Returns the bytes that were written to the block device of `path`, with its journal."""
+    device = path.stat().st_dev
+    counts = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text()
+    return int(counts.split()[6]) * 512
+
+
 def wear(options):
+    if not options.card:
+        print("\nSKIPPED: wear, because it needs --card")
+        return
     rand = random.Random(7)
 
     def sale(receipt):
@@ -220,19 +232,20 @@ def wear(options):
         return [receipt | {"key": receipt["key"].replace(PREFIX, shop)}, *counts]
 
     sales = list(map(sale, puts(receipts(options.records + options.sales))))
-    with running_hub(options.program) as (hub, start_leaf):
+    with TemporaryDirectory(dir=options.card) as card, running_hub(options.program) as running:
+        hub, start_leaf = running
         merge(hub, list(chain.from_iterable(sales[: options.records])))
-        leaf = start_leaf()
+        leaf = start_leaf(card)
         # The flush of the first records must not count for the sales.
         compacted_bytes(leaf)
         converge(hub, 2)
-        before = proc(leaf.process, "io", "write_bytes")
+        before = written_bytes(options.card)
         for edits in sales[options.records :]:
             # The store flushes in a pause, so the sales must not come at equal intervals.
             time.sleep(rand.expovariate(SALES_PER_S))
             merge(hub, edits)
         converge(hub, 2)
-        written = proc(leaf.process, "io", "write_bytes") - before
+        written = written_bytes(options.card) - before
     print_header("sales", "sales/s", "written by the leaf for each, kB")
     print_row(f"{options.sales:,}", SALES_PER_S, f"{written / options.sales / 1000:.1f}")
 
@@ -243,6 +256,7 @@ def main():
     parser.add_argument("--records", type=int, default=20_000, help="default: 20000")
     parser.add_argument("--backlog", type=int, default=150_000, help="default: 150000")
     parser.add_argument("--sales", type=int, default=5_000, help="default: 5000, in 24 minutes")
+    parser.add_argument("--card", type=Path, help="a folder on a device that nothing else writes")
     options = parse_with_parts(parser, parts)
     for part in options.parts:
         parts[part](options)
