@@ -205,6 +205,7 @@ impl Pair {
                 announced,
             } => return Some((ticket, node.data.apply(op, announced))),
             EngineCommand::Push(..)
+            | EngineCommand::Poll
             | EngineCommand::Serve(..)
             | EngineCommand::Collect { .. }
             | EngineCommand::Compare(_)

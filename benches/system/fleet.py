@@ -9,6 +9,8 @@ idle   The same, and then the bytes of an idle hub, and the time until another h
 serf   The same for Serf (Debian: serf), with its default profile. Keep the machine idle meanwhile.
 leaf   The bytes of a leaf of two hubs, while the nodes in turn write 100 bytes every 5 s.
 burst  Two hubs and their leaves all write at once. The CPU time until they agree.
+chain  Shops with a scope write at once, until both hubs have all. Then each sells every 5 s.
+waves  Shops with a scope come in groups, write to one hub, and stop. The last group sells.
 
 Bytes are those of IP packets, sent and received. All traffic is encrypted. Each fleet has its own
 network namespace. The fleets of one part start in turn, the largest first, and then wait together.
@@ -37,6 +39,7 @@ from . import fleet_report
 from .common import argument_parser, disk_directory, integer_list, parse_with_parts, spawn
 
 SIZES = {"join": [100], "idle": [5, 10, 50, 100], "leaf": [5, 50, 200], "burst": [48, 200]}
+SIZES |= {"chain": [5, 200], "waves": [50, 1000]}
 SIZES["serf"] = SIZES["idle"]
 # An idle hub repeats its report every 10 minutes, and a leaf gets a report every minute.
 IDLE_S = 600
@@ -47,6 +50,8 @@ LIMIT_S = 300
 WRITE_PERIOD_S = 5
 DAY_S = 86_400
 TCP_IP_HEADER_BYTES = 52
+WAVE_SHOPS = 50
+SHOP_SCOPE = {"read": ["catalog/"], "write": ["shops/{name}/"]}
 # The network is private, so all ports are free.
 PEER_PORT = 10_000
 CLIENT_PORT = 20_000
@@ -83,7 +88,8 @@ def peak_mib(processes, choose=max):
 class Fleet:
     """Hubs and leaves that have joined. The seeds are the first two hubs."""
 
-    def __init__(self, cleanup, program, hubs, leaves=0):
+    def __init__(self, cleanup, program, hubs, leaves=0, **scope):
+        self.scope = scope
         directory = cleanup.enter_context(disk_directory())
         secret = new_secret(program, f"{directory}/secret")
         self.nodes = []
@@ -104,7 +110,8 @@ class Fleet:
         with CPU:
             self.join_s = timed(self.join)
             self.join_cpu_s = self.cpu_s()
-            self.check_roots()
+            if not scope:
+                self.check_roots()
 
     @property
     def processes(self):
@@ -114,7 +121,7 @@ class Fleet:
         for node in self.nodes[:2]:
             node.start(env=ENVIRONMENT)
         if leaves := self.nodes[len(self.hubs) :]:
-            invitation = self.hubs[0].invite_leaves(len(leaves))
+            invitation = self.hubs[0].invite_leaves(len(leaves), **self.scope)
             for node in leaves:
                 node.settings["join"] = invitation
         for node in self.nodes[2:]:
@@ -276,6 +283,115 @@ def burst(cleanup, options, size):
     return figures
 
 
+def chain(cleanup, options, size):
+    keys = options.keys or 20
+
+    def write(shop):
+        with closing(shop.connect()) as connection:
+            for number in range(keys):
+                put(connection, f"shops/{shop.name}/{number}")
+
+    def count(hub):
+        total, cursor = 0, ""
+        while cursor is not None:
+            page = hub.call("GET", f"/v1/kv?prefix=shops/&limit=1000{cursor}").json()
+            total += len(page["items"])
+            cursor = page["next"] and f"&cursor={page['next']}"
+        return total
+
+    def disk_kb(shop):
+        return sum(file.stat().st_blocks for file in shop.data.iterdir()) * 512 / 1000
+
+    cleanup.enter_context(CPU)
+    fleet = Fleet(cleanup, options.program, 2, size, **SHOP_SCOPE)
+    shops = fleet.nodes[2:]
+    time.sleep(SETTLE_S)
+    began = time.monotonic()
+    with ThreadPoolExecutor(size) as writers:
+        list(writers.map(write, shops))
+    for hub in fleet.hubs:
+        wait_until("the upload", lambda hub=hub: count(hub) == size * keys)
+    figures = {"keys of each shop": keys, "until the hubs have all, s": time.monotonic() - began}
+    fleet.converge()
+    time.sleep(SETTLE_S)
+
+    seconds = options.seconds or LEAF_S
+    before = fleet.connections()
+    hub_cpu_s = sum(cpu_s(hub.process) for hub in fleet.hubs)
+    began = time.monotonic()
+    sales = seconds // WRITE_PERIOD_S * size
+    for sale, shop in zip(range(sales), cycle(shops), strict=False):
+        put(shop, f"shops/{shop.name}/sale-{sale}")
+        time.sleep(max(0, began + (sale + 1) * seconds / sales - time.monotonic()))
+    after = fleet.connections()
+    hub_cpu_s = sum(cpu_s(hub.process) for hub in fleet.hubs) - hub_cpu_s
+    hubs = {hub.process.pid for hub in fleet.hubs}
+    links = [link for link in before.keys() & after.keys() if link[0] not in hubs]
+    assert 2 * len(links) > size, "most shops have lost their connection"
+    figures |= {
+        "line of a shop, MB a day": mb_a_day(
+            median(after[link] - before[link] for link in links), seconds
+        ),
+        "largest hub, MiB": peak_mib(hub.process for hub in fleet.hubs),
+        "CPU of both hubs for a sale, ms": hub_cpu_s * 1000 / sales,
+    }
+    for shop in shops:
+        shop.stop()
+    return figures | {"disk of a shop, kB": median(map(disk_kb, shops))}
+
+
+def waves(cleanup, options, size):
+    keys = options.keys or 20
+
+    def fill(shop):
+        write = {"collection": "kv", "op": "put", "text": "1"}
+        writes = [write | {"key": f"shops/{shop.name}/{number}"} for number in range(keys)]
+        request = "POST", "/v1/batch", {"writes": writes}, {"Grapevine-Write-Concern": "all"}
+        shop.start(env=ENVIRONMENT)
+        wait_until("the start", lambda: shop.call("GET", "/readyz"))
+        wait_until("the upload", lambda: shop.call(*request))
+
+    cleanup.enter_context(CPU)
+    directory = cleanup.enter_context(disk_directory())
+    secret = new_secret(options.program, f"{directory}/secret")
+    hub = Node(options.program, directory, "hub", cluster_secret_file=secret, new_cluster="true")
+    cleanup.callback(hub.kill)
+    hub.start(env=ENVIRONMENT).wait_until_ready()
+    invitation = hub.invite_leaves(size, **SHOP_SCOPE)
+    shops = []
+    for first in range(0, size, WAVE_SHOPS):
+        for shop in shops:
+            shop.kill()
+            shutil.rmtree(shop.data)
+        names = [f"shop-{number}" for number in range(first, min(size, first + WAVE_SHOPS))]
+        shops = [Node(options.program, directory, name, join=invitation) for name in names]
+        for shop in shops:
+            cleanup.callback(shop.kill)
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(fill, shops))
+    time.sleep(SETTLE_S)
+
+    def cpu_for(sales):
+        before_s = cpu_s(hub.process)
+        began = time.monotonic()
+        for sale, shop in zip(range(sales), cycle(shops), strict=False):
+            put(shop, f"shops/{shop.name}/sale-{sale}")
+            time.sleep(max(0, began + (sale + 1) * seconds / sales - time.monotonic()))
+        time.sleep(max(0, began + seconds - time.monotonic()))
+        return cpu_s(hub.process) - before_s
+
+    seconds = options.seconds or 60
+    sales = 20 * seconds
+    idle_s = cpu_for(0)
+    return {
+        "keys of each shop": keys,
+        "hub, MiB": proc(hub.process, "status", "VmRSS") / 1024,
+        "idle hub, % of a core": 100 * idle_s / seconds,
+        "CPU for a sale, ms": (cpu_for(sales) - idle_s) * 1000 / sales,
+        "position, bytes": len(hub.call("GET", "/v1/changes?prefix=catalog/").json()["token"]),
+    }
+
+
 def run(measure, options, size):
     with private_network(), ExitStack() as cleanup:
         figures = measure(cleanup, options, size)
@@ -303,6 +419,7 @@ def main():
     parser.add_argument("--save", action="store_true", help="update the tables and the chart")
     options = parse_with_parts(parser, SIZES)
     measures = {"join": join, "idle": idle, "serf": serf, "leaf": leaf, "burst": burst}
+    measures |= {"chain": chain, "waves": waves}
     for part in options.parts:
         if part == "join" and "idle" in options.parts:
             continue

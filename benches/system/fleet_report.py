@@ -14,6 +14,8 @@ TITLES = {
     "serf": "idle nodes of Serf",
     "leaf": "leaves, one write in 5 s",
     "burst": "leaves that all write",
+    "chain": "shops with a scope",
+    "waves": "shops that have written to one hub",
 }
 # The label and the color of each line.
 LINES = {

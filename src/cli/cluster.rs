@@ -45,12 +45,21 @@ pub(super) enum Action {
     /// The new machine runs `grapevine serve --join STRING`. To replace a leaf that has lost its
     /// disk or was locked out, invite its name again.
     #[command(after_help = "Examples:\n  grapevine cluster invite --leaf shop7\n  \
+            grapevine cluster invite --leaf shop8 --read catalog/ --write 'shops/{name}/'\n  \
             grapevine cluster invite --hub\n  \
             grapevine cluster invite --leaf --uses 50 --seed https://office.example/")]
     Invite(invitations::Invite),
     /// List the invitations and the machines that have used them, or revoke one
     #[command(after_help = "Example:\n  grapevine cluster invitations")]
     Invitations(invitations::Invitations),
+    /// Replace the prefixes that a leaf with a scope only reads
+    ///
+    /// At its next sync, the leaf drops the keys that leave its scope, and gets the new ones. Its
+    /// write prefixes cannot change.
+    #[command(
+        after_help = "Example:\n  grapevine cluster scope shop7 --read catalog/ --read prices/"
+    )]
+    Scope(invitations::Scope),
     /// Show the partitions of each member, the progress of a rebalance, and the nodes to back up
     #[command(after_help = "Example:\n  grapevine cluster layout")]
     Layout,
@@ -65,7 +74,8 @@ pub(super) enum Action {
     Rebalance(layout::Rebalance),
     /// Give the partitions of a lost member to a new node, and remove the lost member
     ///
-    /// Nothing else moves. A new node with the name and the address of the lost one needs no command.
+    /// Nothing else moves. A new node with the name and the address of the lost one needs no
+    /// command.
     #[command(after_help = "Example:\n  grapevine cluster replace n3 n6")]
     Replace(layout::Replace),
     /// Show the partition of a key, its owners and their state
@@ -206,6 +216,7 @@ impl Action {
                 output.emit(&client.cluster().locate(&key).await?, layout::location_text)?;
             }
             Self::Invite(invite) => invite.run(client, output).await?,
+            Self::Scope(scope) => scope.run(client, output).await?,
             Self::Invitations(invitations) => invitations.run(client, output).await?,
             Self::Forget {
                 members,

@@ -70,6 +70,12 @@ pub enum NodeError {
          cluster, start it once with `--new-cluster`"
     )]
     StandaloneTokens,
+    /// The store belongs to a leaf with a scope, but its credential is gone.
+    #[error(
+        "this store belongs to a leaf with a scope, and has only a part of the data, so it cannot \
+         become another node; start that leaf with a new invitation, or take an empty directory"
+    )]
+    ScopedStore,
     /// The node has partitions of a layout, and has lost these features, which other members have.
     #[error(
         "this node has partitions of a sharded cluster, but lacks features that it had before and \

@@ -544,6 +544,7 @@ fn invitation() -> Invitation {
         seeds: Vec::new(),
         hub_key: KeyPair::random().public(),
         secret: InvitationSecret::random(),
+        write_prefixes: None,
     }
 }
 

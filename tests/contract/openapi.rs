@@ -6,12 +6,14 @@ mod operation;
 use std::collections::{BTreeMap, BTreeSet};
 
 use grapevine_config::{LogConfig, logging};
+use grapevine_secret::{Invitation, KeyPair};
 use reqwest::{Client, Method, Response, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 
 use self::operation::{METHODS, check, check_response, operations};
 use crate::support::{
     client::http_client,
+    invitations::join,
     nodes::{TestCluster, TestNode, url, with_secret_file},
     wait::until,
 };
@@ -191,6 +193,17 @@ async fn invite(client: &Client, http: &str) -> String {
     created["id"].as_str().expect("an id").to_owned()
 }
 
+/// Lets a leaf with a scope use an invitation, and returns its name.
+async fn join_shop(client: &Client, http: &str) -> String {
+    let request = client.post(format!("{http}/v1/cluster/invitations"));
+    let draft = json!({"kind": "leaf", "write": ["shops/{name}/"]});
+    let response = request.json(&draft).send().await;
+    let created: Value = response.expect("a response").json().await.expect("JSON");
+    let invitation = Invitation::parse(created["invitation"].as_str().expect("a text"));
+    let grant = join(&invitation.expect("it is valid"), &KeyPair::random()).await;
+    grant.expect("the hub accepts it").name().to_owned()
+}
+
 /// Returns a client that sends `token`.
 fn bearing(token: &str) -> Client {
     let mut headers = reqwest::header::HeaderMap::new();
@@ -268,6 +281,7 @@ async fn every_example_in_the_api_description_works() {
                     "revokeInvitation" => {
                         known.insert("id".to_owned(), invite(&client, &http).await)
                     }
+                    "setScope" => known.insert("name".to_owned(), join_shop(&client, &http).await),
                     "undoImport" => known.insert("id".to_owned(), import(&client, &http).await),
                     "getMessage" | "deleteMessage" => known.insert("id".to_owned(), message),
                     // Each idempotency key is used for one request.

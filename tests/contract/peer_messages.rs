@@ -13,7 +13,7 @@ use grapevine_model::{
 };
 use grapevine_sync::{
     CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId, Message,
-    PROTOCOL_VERSION, PageId, PeerInfo, Report, ShardStatus,
+    PROTOCOL_VERSION, PageId, PeerInfo, Report, ScopeDigest, ShardStatus,
 };
 use grapevine_util::codec;
 use serde::{Serialize, de::DeserializeOwned};
@@ -240,6 +240,13 @@ fn messages() -> Vec<Message> {
         Message::Fitness(grapevine_sync::HubFitness::UNMET),
         Message::Notice(partition),
         Message::Reset(partition),
+        Message::DigestRequest(partition),
+        Message::Digest(ScopeDigest {
+            partition,
+            vector_hash: 1,
+            digest: 2,
+            unclaimed_hash: Some(3),
+        }),
     ]
 }
 

@@ -3,4 +3,4 @@
 pub(crate) mod client;
 pub(crate) mod offline_client;
 pub(crate) mod records;
-mod values;
+pub(crate) mod values;

@@ -18,5 +18,6 @@ mod model_check;
 mod random;
 mod reference;
 mod scenarios;
+mod scopes;
 mod sharding;
 mod world;

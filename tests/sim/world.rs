@@ -20,13 +20,14 @@ use std::{
 use grapevine_crdt::raw::{CausalContext, ReplicaId};
 use grapevine_model::{
     CellName, Claim, Collection, EntityCells, EntityId, Frontier, LeafId, ObsoleteRecords, Op,
-    PartitionSet, Rejoin,
+    PartitionSet, PartitionState, Rejoin,
 };
 use grapevine_store::{
-    compare_listing, read_delta_without, read_entities, read_listing, read_state,
+    compare_listing, read_delta_without, read_entities, read_listing, read_scoped_delta,
+    read_scoped_digest, read_state,
 };
 use grapevine_sync::{
-    Message,
+    Message, ScopeDigest,
     engine::{
         Backlog, Comparison, Engine, EngineCommand, EngineConfig, Event, Now, PullRequest, Request,
     },
@@ -113,6 +114,10 @@ pub(crate) struct World {
     pub(crate) repairs: u64,
     /// How many commits were shown.
     pub(crate) commits: u64,
+    /// How many pages of deltas were read.
+    pub(crate) pages_served: u64,
+    /// The number of the newest poll of any node.
+    last_poll: u64,
     /// How many bundles were imported.
     pub(crate) imports: u64,
     trace: bool,
@@ -147,6 +152,8 @@ impl World {
             serial: 0,
             repairs: 0,
             commits: 0,
+            pages_served: 0,
+            last_poll: 0,
             imports: 0,
             trace: std::env::var_os("TRACE").is_some(),
             watched: watched(),
@@ -174,6 +181,7 @@ impl World {
             store: store_id(store),
             metered: self.is_leaf(number),
             leaf: self.leaf_id(number),
+            is_scoped: self.settings.scoped_leaves.contains(&number),
             ..self.settings.engine.clone()
         })
     }
@@ -187,7 +195,8 @@ impl World {
     pub(crate) fn mint(&mut self, number: usize) -> ReplicaId {
         let mut bytes: [u8; 16] = self.rng.random();
         if let Some(leaf) = self.leaf_id(number) {
-            bytes = leaf.mint(Uuid::from_bytes(bytes)).into_bytes();
+            let is_scoped = self.settings.scoped_leaves.contains(&number);
+            bytes = leaf.mint(Uuid::from_bytes(bytes), is_scoped).into_bytes();
         } else if LeafId::is_leaf(ReplicaId::from_bytes(bytes)) {
             // This is the variant of the UUID.
             bytes[8] = 0;
@@ -447,7 +456,12 @@ impl World {
     /// Returns the number for a new poll.
     pub(crate) const fn new_poll(&mut self) -> u64 {
         self.serial += 1;
+        self.last_poll = self.serial;
         self.serial
+    }
+
+    pub(crate) const fn last_poll(&self) -> u64 {
+        self.last_poll
     }
 
     /// Every node asks all members for a new report.

@@ -38,6 +38,7 @@ pub async fn invite_with(hub: &TestNode, change: impl FnOnce(&mut InvitationTerm
         lifetime_ms: 3_600_000,
         role: None,
         creator: None,
+        scope: None,
     };
     change(&mut terms);
     let secret = InvitationSecret::random();
@@ -52,6 +53,7 @@ pub async fn invite_with(hub: &TestNode, change: impl FnOnce(&mut InvitationTerm
         seeds: vec![hub.peer_addr().to_string()],
         hub_key,
         secret,
+        write_prefixes: entry.terms.scope.map(|scope| scope.write),
     }
 }
 

@@ -51,7 +51,7 @@ impl RawPeer {
         raw_peer.receiver.trust();
         let leaf_id = keyring
             .leaf()
-            .map(|_| LeafId::new(name).mint(Uuid::from_bytes([number; 16])));
+            .map(|_| LeafId::new(name).mint(Uuid::from_bytes([number; 16]), false));
         raw_peer.say(&hello(PeerInfo {
             version: PROTOCOL_VERSION,
             name: name.to_owned(),

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from support.nodes import ENVIRONMENT, Cluster, Node, new_secret
+from support.postgres import create_database, run_postgres
 from support.sandbox import until
 from support.tools import TARGET, run, skip
 
@@ -95,3 +96,15 @@ def start_shop(start_node):
         return shop
 
     return start
+
+
+@pytest.fixture(scope="session")
+def postgres_server():
+    with run_postgres() as server:
+        yield server
+
+
+@pytest.fixture
+def postgres(postgres_server):
+    """The connection string of a new, empty PostgreSQL database."""
+    return create_database(postgres_server)

@@ -207,6 +207,7 @@ export interface Schemas {
   KeyLocation: KeyLocation;
   KeyReplica: KeyReplica;
   LayoutBlock: LayoutBlock;
+  LeafScope: LeafScope;
   Lease: Lease;
   LeaveResult: LeaveResult;
   ListedContact: ListedContact;
@@ -283,6 +284,7 @@ export interface Schemas {
   RuleReport: RuleReport;
   SchemaEntry: SchemaEntry;
   SchemaError: SchemaError;
+  ScopeBody: ScopeBody;
   SetChange: SetChange;
   SetEntry: SetEntry;
   SetPatch: SetPatch;
@@ -1870,6 +1872,11 @@ export interface InvitationDraft {
    */
   name?: string | null;
   /**
+   * The prefixes that a leaf receives, such as `catalog/`. With `read` or `write`, it has only
+   * these keys. A name that has had a scope keeps it without them.
+   */
+  read?: string[];
+  /**
    * The role of each node's own access token, or `none`. In a cluster with tokens, the default
    * is `write` for a leaf, and `admin` for a hub. A leaf cannot have `admin`.
    */
@@ -1882,6 +1889,11 @@ export interface InvitationDraft {
    * The number of machines that can join; 1 by default. With a name, it must be 1.
    */
   uses?: number | null;
+  /**
+   * The prefixes that a leaf receives and writes, such as `shops/{name}/`. They are fixed for
+   * its name.
+   */
+  write?: string[];
 }
 /**
  * An invitation, without its secret.
@@ -1919,6 +1931,7 @@ export interface InvitationInfo {
    * The role of each node's own access token; null for no token.
    */
   role: string | null;
+  scope: LeafScope | null;
   /**
    * `open`, `used`, `expired` or `revoked`.
    */
@@ -2033,6 +2046,19 @@ export interface KeyReplica {
    * Its zone; empty for the default zone.
    */
   zone: string;
+}
+/**
+ * The keys that a leaf has. A prefix can begin with a collection, as in `maps:catalog/`.
+ */
+export interface LeafScope {
+  /**
+   * The prefixes that it receives.
+   */
+  read: string[];
+  /**
+   * The prefixes that it receives and writes.
+   */
+  write: string[];
 }
 /**
  * A lease that somebody holds.
@@ -2339,6 +2365,7 @@ export interface Member {
    * How data gets to it.
    */
   route: Route;
+  scope: LeafScope | null;
   /**
    * The fingerprints of its cluster secrets, as it last reported them. It sends with the first.
    * `none` stands for no secret.
@@ -3542,6 +3569,15 @@ export interface SchemaError {
    * The broken rule, such as `must be a string`.
    */
   reason: string;
+}
+/**
+ * A change of the scope of a leaf.
+ */
+export interface ScopeBody {
+  /**
+   * All prefixes that the leaf receives from now on, besides its write prefixes.
+   */
+  read: string[];
 }
 /**
  * The result of a change of a set.

@@ -60,6 +60,13 @@ export class Cluster {
     return this.#client.request("DELETE", path("cluster", "invitations", id));
   }
   /**
+   * Replaces the prefixes that a leaf with a scope only reads.
+   * @param {string} name @param {string[]} read @returns {Promise<Schemas["LeafScope"]>}
+   */
+  setReadPrefixes(name, read) {
+    return this.#client.request("PUT", path("cluster", "scopes", name), { json: { read } });
+  }
+  /**
    * Removes a leaf, and revokes its key, its invitation and its access tokens.
    * @param {string} name @returns {Promise<Schemas["LockOutReport"]>}
    */

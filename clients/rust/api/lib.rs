@@ -41,7 +41,8 @@ pub use admin::cluster::{
 };
 pub use admin::hints::{Hint, Hinted, HintsSummary};
 pub use admin::invitations::{
-    InvitationDraft, InvitationInfo, InvitedNode, LockOutReport, NewInvitation,
+    InvitationDraft, InvitationInfo, InvitedNode, LeafScope, LockOutReport, NewInvitation,
+    ScopeBody,
 };
 pub use admin::layout::{
     ClusterLayout, KeyLocation, KeyReplica, LayoutBlock, MemberMoves, MemberPartitions,

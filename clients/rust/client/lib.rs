@@ -74,13 +74,13 @@ pub use grapevine_api::{
     Duplicates, EditBody, EditOptions, ExportFormat, FileInfo, Hint, Hinted, HintsSummary,
     ImportColumn, ImportCounts, ImportFile, ImportFileFormat, ImportInfo, ImportReport,
     ImportUndoReport, IndexStatus, InvalidRecord, InvitationDraft, InvitationInfo, InvitedNode,
-    KeptContact, KeyLocation, KeyReplica, LayoutBlock, LockOutReport, Member, MemberMoves,
-    MemberPartitions, MergeResult, NewInvitation, NewToken, NodeStatus, PartitionSize, PrefixInfo,
-    PruneFilesBody, PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody, RebalancePlan,
-    RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
+    KeptContact, KeyLocation, KeyReplica, LayoutBlock, LeafScope, LockOutReport, Member,
+    MemberMoves, MemberPartitions, MergeResult, NewInvitation, NewToken, NodeStatus, PartitionSize,
+    PrefixInfo, PruneFilesBody, PruneFilesReport, PurgeBody, PurgeReport, RebalanceBody,
+    RebalancePlan, RecoveryCounts, RecoveryKey, RecoveryOptions, RecoveryOutcome, RecoveryReport,
     RejectedProperty, Replacement, RestoreResult, Route, RuleReport, SchemaEntry, SchemaError,
-    ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody, UnbindReport,
-    UserInfo, UsersReport, WinningEdit, WriteBody, WriteConcern,
+    ScopeBody, ShardingStatus, TokenDraft, TokenInfo, TokenRights, TrashEntry, Ttl, UnbindBody,
+    UnbindReport, UserInfo, UsersReport, WinningEdit, WriteBody, WriteConcern,
 };
 pub use list::List;
 pub use options::{ClientOptions, MAX_NODES};

@@ -1,7 +1,7 @@
-//! `cluster invite` and `cluster invitations`: the strings with which machines join.
+//! `cluster invite`, `invitations` and `scope`: how machines join, and which keys they get.
 
 use clap::{ArgGroup, Args, Subcommand};
-use grapevine_client::{ApiDuration, Client, InvitationDraft, InvitationInfo};
+use grapevine_client::{ApiDuration, Client, InvitationDraft, InvitationInfo, LeafScope};
 use grapevine_secret::{Invitation, Secret};
 use serde_json::json;
 
@@ -32,6 +32,26 @@ pub(crate) struct Invite {
     /// Role of the node's own access token [default: write for a leaf, admin for a hub]
     #[arg(long, value_parser = ["none", "metrics", "read", "add", "write", "admin"])]
     role: Option<String>,
+    /// Prefix of keys that the leaf receives. With --read or --write, it has only these keys
+    #[arg(long, value_name = "PREFIX", conflicts_with = "hub")]
+    read: Vec<String>,
+    /// Prefix of keys that the leaf receives and writes. `{name}/` stands for its name
+    #[arg(long, value_name = "PREFIX", conflicts_with = "hub")]
+    write: Vec<String>,
+}
+
+/// The flags of `cluster scope`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("prefixes").required(true)))]
+pub(crate) struct Scope {
+    /// Name of the leaf
+    name: String,
+    /// Prefix of keys that the leaf receives from now on. Repeat it for each prefix
+    #[arg(long, value_name = "PREFIX", group = "prefixes")]
+    read: Vec<String>,
+    /// Leave the leaf only its write prefixes
+    #[arg(long, group = "prefixes")]
+    no_read: bool,
 }
 
 /// The flags of `cluster invitations`.
@@ -81,6 +101,8 @@ impl Invite {
             expires_in: self.expires.map(|lifetime| lifetime.0.as_secs()),
             seeds: self.seed,
             role: self.role,
+            read: self.read,
+            write: self.write,
         };
         let created = client.cluster().invite(&draft).await?;
         let summary = format!(
@@ -97,6 +119,24 @@ impl Invite {
         }
         output.emit(&created, |created| printable(&created.invitation))
     }
+}
+
+impl Scope {
+    pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
+        let read = if self.no_read { Vec::new() } else { self.read };
+        let scope = client.cluster().set_read_prefixes(&self.name, read).await?;
+        output.emit(&scope, |scope| printable(&scope_text(scope)))
+    }
+}
+
+/// Describes the keys that a leaf has.
+pub(super) fn scope_text(LeafScope { read, write }: &LeafScope) -> String {
+    let parts = [("read", read), ("write", write)].into_iter();
+    let parts = parts.filter(|(_, prefixes)| !prefixes.is_empty());
+    parts
+        .map(|(verb, prefixes)| format!("{verb} {}", prefixes.join(" ")))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 impl Invitations {

@@ -6,7 +6,7 @@ use grapevine_api::RefusedPeer;
 use grapevine_client::{ClusterStatus, Member, Route};
 use grapevine_util::network::is_url;
 
-use super::layout;
+use super::{invitations::scope_text, layout};
 use crate::terminal::{Column, counted, or_dash, printable, table, yes_no};
 
 /// Maximum number of members that are shown without `--all`.
@@ -171,6 +171,7 @@ fn overview(members: &[Member], all: bool) -> String {
         ("ROUTE", route),
         ("VERSION", |member| member.version.clone()),
     ];
+    let columns = &with_scopes(columns, members);
     if hidden.is_empty() {
         return table(sorted, columns);
     }
@@ -244,7 +245,18 @@ pub(super) fn members(members: &[Member]) -> String {
         ("VERSION", |member| member.version.clone()),
         ("SECRETS", |member| member.secret_fingerprints.join(",")),
     ];
-    table(members, columns)
+    table(members, &with_scopes(columns, members))
+}
+
+/// Adds the column of the scopes, if a member has one.
+fn with_scopes(columns: &[Column<Member>], members: &[Member]) -> Vec<Column<Member>> {
+    let mut columns = columns.to_vec();
+    if members.iter().any(|member| member.scope.is_some()) {
+        columns.push(("SCOPE", |member| {
+            or_dash(member.scope.as_ref().map(scope_text))
+        }));
+    }
+    columns
 }
 
 fn duration(ms: u64) -> String {

@@ -13,8 +13,8 @@ use std::{
 use grapevine_crdt::raw::FieldCell;
 use grapevine_model::{
     AccessTokenEpoch, Bearer, Collection, EntityId, FIRST_TOKEN_NAME, Grant, GrantDraft, GrantId,
-    InvalidGrant, LeafBinding, RecordSchema, RegistryEntry, UserRule, closed_id, closing,
-    is_closed,
+    InvalidGrant, LeafBinding, RecordSchema, RegistryEntry, ScopePrefixes, UserRule, closed_id,
+    closing, is_closed,
 };
 use grapevine_secret::Keyring;
 use grapevine_store::{
@@ -295,12 +295,12 @@ impl Grants {
 
     /// Returns the grant `id`, suspended or not; `None` if it does not exist or was revoked.
     pub fn find(&self, id: GrantId) -> Result<Option<Grant>, StoreError> {
-        stored(&self.store.snapshot(), id)
+        stored(&self.store, &self.store.snapshot(), id)
     }
 
     /// Returns true if the grant `id` exists, and is not suspended or blocked. It may have expired.
     pub fn is_active(&self, id: GrantId) -> Result<bool, StoreError> {
-        Ok(find(&self.store.snapshot(), id)?.is_some())
+        Ok(find(&self.store, &self.store.snapshot(), id)?.is_some())
     }
 
     /// Returns the current epoch.
@@ -342,24 +342,46 @@ fn revoke(writer: &mut BatchWriter<'_, '_>, id: GrantId) -> Result<bool, GrantEr
     })?)
 }
 
-/// Reads the grant `id` from a snapshot, unless it is suspended or blocked.
-pub(super) fn find(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
-    let Some(grant) = stored(snapshot, id)? else {
+/// Reads the grant `id` from a snapshot of `store`, unless it is suspended or blocked. The token of
+/// a scoped leaf gets no rights that the leaf lacks (invariant 44).
+pub(super) fn find(
+    store: &Store,
+    snapshot: &Snapshot,
+    id: GrantId,
+) -> Result<Option<Grant>, StoreError> {
+    let Some(grant) = stored(store, snapshot, id)? else {
         return Ok(None);
     };
     let is_refused = grant.is_suspended(epoch(snapshot)?) || is_blocked(snapshot, &grant)?;
-    Ok((!is_refused).then_some(grant))
+    if is_refused {
+        return Ok(None);
+    }
+    // On the leaf itself, the scope limits all clients, and this one is no user.
+    let leaf = grant.leaf().filter(|_| !store.identity().is_scoped());
+    let scope = leaf.and_then(|leaf| snapshot.state().scope(&leaf.name));
+    Ok(Some(match scope {
+        Some(scope) => grant.within(scope),
+        None => grant,
+    }))
 }
 
-fn stored(snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
+fn stored(store: &Store, snapshot: &Snapshot, id: GrantId) -> Result<Option<Grant>, StoreError> {
     let entity = snapshot.entity(&id.entity_id())?;
     let grant = entity.and_then(|entity| Grant::read(id, &entity));
-    // The hub that has locked the leaf out may not have known this token.
-    if let Some(key) = grant.as_ref().and_then(|grant| grant.leaf()?.key) {
+    // The hub that has locked the leaf out may not have known this token. A scoped leaf has no
+    // keys.
+    if let Some(leaf) = grant.as_ref().and_then(Grant::leaf)
+        && let Some(key) = leaf.key
+        && !store.identity().is_scoped()
+    {
         let entry = snapshot
             .entity(&RegistryEntry::key_id(&key))?
             .unwrap_or_default();
-        if !RegistryEntry::exists(&entry) || RegistryEntry::revocation(&entry).is_some() {
+        let lacks_scope = ScopePrefixes::from_registry_entry(&entry).is_some()
+            && snapshot.state().scope(&leaf.name).is_none();
+        let has_ended =
+            !RegistryEntry::exists(&entry) || RegistryEntry::revocation(&entry).is_some();
+        if has_ended || lacks_scope {
             return Ok(None);
         }
     }

@@ -15,7 +15,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use grapevine_model::{Bearer, Grant, GrantId, PartitionId, PartitionState, closed_id, is_closed};
+use grapevine_model::{
+    Bearer, Grant, GrantId, LeafScope, PartitionId, PartitionState, closed_id, is_closed,
+};
 use grapevine_secret::Keyring;
 use grapevine_store::{Snapshot, Store, StoreError};
 use grapevine_util::mutex::lock;
@@ -242,7 +244,7 @@ impl Guard {
         let (holder, expires_ms) = signed.ok_or_else(|| self.fail(client))?;
         let principal = if let Some(id) = GrantId::parse(holder) {
             let snapshot = self.store.snapshot();
-            let grant = find(&snapshot, id).map_err(Refusal::Store)?;
+            let grant = find(&self.store, &snapshot, id).map_err(Refusal::Store)?;
             let grant = grant.map(|grant| self.remember(grant, Stamp::new(&snapshot)));
             grant.or_else(|| self.provisional(id)).map(Principal::By)
         } else {
@@ -278,7 +280,7 @@ impl Guard {
                     let cached = known.get(&grant.id());
                     cached.is_some_and(|cached| cached.stamp == stamp && cached.grant == *grant)
                 };
-                let stored = || find(&snapshot, grant.id()).ok().flatten();
+                let stored = || find(&self.store, &snapshot, grant.id()).ok().flatten();
                 is_known
                     || stored().is_some_and(|stored| stored.has_same_rights(grant))
                     || self.provisional(grant.id()).is_some()
@@ -291,6 +293,18 @@ impl Guard {
     #[must_use]
     pub fn knows_tokens(&self) -> bool {
         self.store.snapshot().state().has_met_cluster()
+    }
+
+    /// Returns true if this node is a leaf with a scope.
+    #[must_use]
+    pub fn is_scoped(&self) -> bool {
+        self.store.identity().is_scoped()
+    }
+
+    /// Returns the scope of this node, if it is such a leaf and has received it.
+    #[must_use]
+    pub fn own_scope(&self) -> Option<Arc<LeafScope>> {
+        self.store.own_scope()
     }
 
     /// Refuses the JWT of a blocked user. A blocked access token is not found in the first place.
@@ -322,7 +336,7 @@ impl Guard {
                     .ok_or_else(|| self.fail(client));
             }
         }
-        let grant = find(&snapshot, bearer.id()).map_err(Refusal::Store)?;
+        let grant = find(&self.store, &snapshot, bearer.id()).map_err(Refusal::Store)?;
         let Some(grant) = grant.filter(|grant| grant.is_of(bearer)) else {
             let grant = self
                 .provisional(bearer.id())

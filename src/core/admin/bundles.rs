@@ -60,9 +60,16 @@ impl Bundles {
         caller.check_sees_cluster()?;
         let (since, token_key) = since.map(parse_token).transpose()?.unwrap_or_default();
         let recipient = self.bundle_recipient(recipient, token_key).await?;
-        let header = self.bundle_header(self.bundle_link()).await?;
+        let scope = recipient
+            .map(|key| self.recipient_scope(&key))
+            .transpose()?
+            .flatten();
+        let mut link = self.bundle_link();
+        // Reports and digests describe the data of other scopes.
+        link.driver.take_if(|_| scope.is_some());
+        let header = self.bundle_header(link).await?;
         let since = self.bundle_base(since).await;
-        let pieces = Export::new(self.local.store.clone(), header, since)?;
+        let pieces = Export::new(self.local.store.clone(), header, since)?.within(scope);
         Ok(self
             .seal(pieces.skip_damaged(caller.skips_damaged), recipient)?
             .map(|piece| Ok(piece?)))

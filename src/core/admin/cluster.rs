@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fmt::Debug, sync::Arc, time::Duration};
 
 use derive_more::Constructor;
 use grapevine_api::{
-    Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, Member, Namesakes, NodeStatus,
-    RefusedPeer, Route,
+    Alarms, Blocker, ClusterStatus, Divergence, GarbageCollection, LeafScope, Member, Namesakes,
+    NodeStatus, RefusedPeer, Route,
 };
 use grapevine_cluster as cluster;
 use grapevine_cluster::{ClusterControl, ForgetError, GcProgress, LeaveError, MemberStatus};
@@ -16,6 +16,8 @@ use grapevine_requests::{Confirmations, IdempotencyKeys, LocalNode};
 use grapevine_sharding::{Handoff, Router, count_partitions, missing_copies};
 use grapevine_util::future::BoxFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::invitation_terms::scope_info;
 
 /// How often a request that waits for convergence looks whether absent members are back.
 const ABSENCE_PERIOD: Duration = Duration::from_millis(100);
@@ -86,7 +88,7 @@ impl ClusterAdmin {
             namesakes: namesakes.collect(),
             collection: garbage_collection(&health.collection, &members),
             divergences: divergences.collect(),
-            members: members.into_iter().map(member).collect(),
+            members: self.to_members(members),
             alarms: Alarms {
                 damaged: health.alarms.damaged,
                 divergences: health.alarms.divergences,
@@ -185,13 +187,22 @@ impl ClusterAdmin {
             }
             absent.extend(self.absent_members().await);
             let disagreeing = converged.err().unwrap_or_default();
-            let mut uncompared: Vec<Member> = absent.into_values().map(member).collect();
+            let mut uncompared = self.to_members(absent.into_values());
             uncompared.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(Convergence {
-                disagreeing: disagreeing.into_iter().map(member).collect(),
+                disagreeing: self.to_members(disagreeing),
                 uncompared,
             })
         })
+    }
+
+    fn to_members(&self, members: impl IntoIterator<Item = MemberStatus>) -> Vec<Member> {
+        let snapshot = self.local.store.snapshot();
+        let with_scope = |status: MemberStatus| {
+            let scope = snapshot.state().scope(&status.name).filter(|_| status.leaf);
+            member(status, scope.map(|scope| scope_info(scope.prefixes())))
+        };
+        members.into_iter().map(with_scope).collect()
     }
 
     async fn absent_members(&self) -> BTreeMap<ReplicaId, MemberStatus> {
@@ -328,7 +339,7 @@ fn damage_warning(members: &[MemberStatus]) -> Option<String> {
     })
 }
 
-fn member(member: MemberStatus) -> Member {
+fn member(member: MemberStatus, scope: Option<LeafScope>) -> Member {
     let (route, via) = match member.route {
         cluster::Route::Local => (Route::Local, Vec::new()),
         cluster::Route::Direct => (Route::Direct, Vec::new()),
@@ -345,6 +356,7 @@ fn member(member: MemberStatus) -> Member {
         missing_features: member.features.missing().names(),
         secret_fingerprints: member.secret_fingerprints,
         leaf: member.leaf,
+        scope,
         ephemeral: member.ephemeral,
         alive: member.alive,
         condition: member

@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
-use grapevine_api::{InvitationDraft, InvitationInfo, InvitedNode};
+use grapevine_api::{InvitationDraft, InvitationInfo, InvitedNode, LeafScope};
 use grapevine_cluster::{
     MemberStatus, Route, name_list,
     registry::{InvitationEntry, InvitationId, InvitationState, InvitationTerms, RegistrySnapshot},
 };
 use grapevine_config::{parse_name, parse_seed};
 use grapevine_data::{ServiceError, to_api};
-use grapevine_model::{InvalidGrant, Role};
+use grapevine_model::{InvalidGrant, Role, ScopePrefixes};
 use grapevine_secret::NodeKind;
 
 use crate::token_rights::read_role;
@@ -69,6 +69,14 @@ pub(super) fn read_terms(
         let detail = "this cluster has no access tokens; run `grapevine token bootstrap` first";
         return Err(ServiceError::conflict(Some("role"), detail));
     }
+    let has_scope = !(draft.read.is_empty() && draft.write.is_empty());
+    if has_scope && kind == NodeKind::Hub {
+        return Err(invalid(
+            "kind",
+            "leaf with `read` or `write`; a hub has all data",
+        ));
+    }
+    let scope = read_prefixes(draft.read.clone(), draft.write.clone())?;
     Ok(InvitationTerms {
         kind,
         name,
@@ -76,7 +84,25 @@ pub(super) fn read_terms(
         lifetime_ms: lifetime_s * 1_000,
         role,
         creator: None,
+        scope: has_scope.then_some(scope),
     })
+}
+
+/// Checks the prefixes of a scope.
+pub(super) fn read_prefixes(
+    read: Vec<String>,
+    write: Vec<String>,
+) -> Result<ScopePrefixes, ServiceError> {
+    let field = match ScopePrefixes::new(read.clone(), Vec::new()) {
+        Ok(_) => "write",
+        Err(_) => "read",
+    };
+    ScopePrefixes::new(read, write).map_err(|error| ServiceError::invalid(field, error.to_string()))
+}
+
+pub(super) fn scope_info(prefixes: &ScopePrefixes) -> LeafScope {
+    let ScopePrefixes { read, write } = prefixes.clone();
+    LeafScope { read, write }
 }
 
 /// Checks the seeds that an admin has chosen.
@@ -162,6 +188,7 @@ pub(super) fn info(
         kind: terms.kind.to_string(),
         name: terms.name.clone(),
         role: terms.role.map(|role| role.name().to_owned()),
+        scope: terms.scope.as_ref().map(scope_info),
         state: state.to_owned(),
         uses: terms.uses,
         joined: joined.collect(),

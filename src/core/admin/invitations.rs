@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use derive_more::Constructor;
 use grapevine_access::{AccessEnded, Grants};
-use grapevine_api::{InvitationDraft, LockOutReport, NewInvitation};
+use grapevine_api::{InvitationDraft, LeafScope, LockOutReport, NewInvitation, ScopeBody};
 use grapevine_cluster::registry::{InvitationId, InvitationState, RegistryError};
+use grapevine_config::parse_name;
 use grapevine_data::{Caller, Page, PageBuilder, PageRequest, ServiceError, to_api};
 use grapevine_model::{Collection, EntityId, Role};
 use grapevine_requests::LocalNode;
@@ -14,7 +15,9 @@ use grapevine_sharding::Router;
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use tokio::time::{Instant, sleep};
 
-use crate::invitation_terms::{default_seeds, info, loopback_warning, read_seeds, read_terms};
+use crate::invitation_terms::{
+    default_seeds, info, loopback_warning, read_prefixes, read_seeds, read_terms, scope_info,
+};
 
 /// A lock-out waits this long for the links of the leaf to close.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -75,6 +78,11 @@ impl Invitations {
                  invitation"
             ));
         }
+        if entry.terms.scope.is_some() && !self.grants.has_tokens()? {
+            let warning = "this cluster has no access tokens, so a leaf can still use all data \
+                over the HTTP API of a hub; run `grapevine token bootstrap`";
+            warnings.push(warning.to_owned());
+        }
         let invitation = Invitation {
             kind: entry.terms.kind,
             cluster: node.cluster,
@@ -82,6 +90,7 @@ impl Invitations {
             seeds,
             hub_key,
             secret,
+            write_prefixes: entry.terms.scope.clone().map(|scope| scope.write),
         };
         Ok(NewInvitation {
             info: info(&registry.read().await?, id, &entry, entry.created_ms),
@@ -121,6 +130,26 @@ impl Invitations {
         let audited = audited.with_entity(&id.entity_id());
         let revoked = self.local.registry().revoke_invitation(id).await;
         audited.record(revoked.map_err(registry_error))
+    }
+
+    /// Replaces the read prefixes of the leaf `name`.
+    pub async fn set_scope(
+        &self,
+        caller: &Caller,
+        name: &str,
+        body: ScopeBody,
+    ) -> Result<LeafScope, ServiceError> {
+        self.local.require_hub_admin(caller)?;
+        let read = read_prefixes(body.read, Vec::new())?;
+        let _writing = self.local.begin_writing()?;
+        let id = EntityId::new(Collection::Members, name)?;
+        let unknown = |_| registry_error(RegistryError::UnknownScope(name.to_owned()));
+        let name = parse_name(name).map_err(unknown)?;
+        let audited = caller.begin(Role::Admin, "members scope").with_entity(&id);
+        let changed = self.local.registry().set_read_prefixes(name, read).await;
+        Ok(scope_info(
+            &audited.record(changed.map_err(registry_error))?,
+        ))
     }
 
     /// Removes a leaf, and revokes its key, its invitation and its access tokens. `leaf` is its
@@ -207,10 +236,11 @@ fn registry_error(error: RegistryError) -> ServiceError {
         RegistryError::NoSecret
         | RegistryError::NameOfHub(_)
         | RegistryError::LockOutOfHub(_)
+        | RegistryError::ScopeConflict(_)
         | RegistryError::Full => ServiceError::conflict(None, error.to_string()),
-        RegistryError::UnknownLeaf(_) | RegistryError::UnknownInvitation => {
-            ServiceError::NotFound(error.to_string())
-        }
+        RegistryError::UnknownLeaf(_)
+        | RegistryError::UnknownScope(_)
+        | RegistryError::UnknownInvitation => ServiceError::NotFound(error.to_string()),
         RegistryError::AccessEnded => AccessEnded.into(),
         RegistryError::Store(error) => error.into(),
     }

@@ -7,6 +7,7 @@ use std::{
     fs::{self, File},
     io::{self, BufReader},
     path::PathBuf,
+    sync::Arc,
 };
 
 use grapevine_access::Grants;
@@ -15,6 +16,7 @@ use grapevine_cluster::{
     registry::{BundleGrant, KeyState, Registry},
 };
 use grapevine_data::ServiceError;
+use grapevine_model::LeafScope;
 use grapevine_secret::{JoinRequest, Keyring, LeafCredential, PublicKey, write_private};
 use grapevine_store::{
     bundle::{BundleError, BundleFile, Export, FileSender, ImportStats, Importer},
@@ -70,6 +72,20 @@ impl Bundles {
             Err(ServiceError::conflict(Some("for"), detail))
         };
         run_blocking(lookup).await.map_err(ServiceError::internal)?
+    }
+
+    /// Returns the scope of the leaf with this key, if it has one.
+    pub(super) fn recipient_scope(
+        &self,
+        key: &PublicKey,
+    ) -> Result<Option<Arc<LeafScope>>, ServiceError> {
+        if self.local.keyring.leaf().is_some() {
+            return Err(only_for_hubs());
+        }
+        match self.local.registry().key_state(key)? {
+            KeyState::Leaf(name) => Ok(self.local.store.snapshot().state().scope(&name).cloned()),
+            state @ (KeyState::Revoked(_) | KeyState::Unknown) => Err(refuse_key("since", state)),
+        }
     }
 
     /// Seals a file for the leaf with the key `recipient`, or else for the hubs.

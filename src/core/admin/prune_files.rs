@@ -80,6 +80,8 @@ impl UnusedFiles {
         body: PruneFilesBody,
     ) -> Result<(PruneFilesReport, String), ServiceError> {
         caller.require(Role::Admin)?;
+        // A record under any prefix may name a file.
+        caller.require_all_data()?;
         let now_ms = self.jobs.local.store.confirmed_clock().unix_ms();
         // A damaged record may name a file.
         let caller = &caller.clone().skip_damaged(false);

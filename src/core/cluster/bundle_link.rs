@@ -67,7 +67,9 @@ impl BundleLink {
             }
             membership.reports = Handle::current().block_on(self.settled_reports(driver));
             membership.cut = self.store.snapshot().state().cut();
-            membership.digests = driver.export_digests();
+            // A hub has other data than a scoped leaf.
+            let has_all_data = !self.store.identity().is_scoped();
+            membership.digests = driver.export_digests().filter(|_| has_all_data);
         }
         membership.evictions = self.member_list().read()?.known_evictions();
         Ok(codec::encode(&membership)?)

@@ -446,6 +446,7 @@ impl From<StoreError> for ServiceError {
             StoreError::EntityTooLarge { .. } | StoreError::TooManyDeadlines(_) => {
                 Self::too_large(None, error.to_string())
             }
+            StoreError::OutOfScope(_) => Self::Forbidden(error.to_string()),
             StoreError::Overloaded => Self::Overloaded(error.to_string()),
             StoreError::Remote(error) => match error.downcast() {
                 Ok(error) => *error,
@@ -484,6 +485,7 @@ impl From<BundleError> for ServiceError {
             | BundleError::LeafFile
             | BundleError::OtherRecipient
             | BundleError::Forged
+            | BundleError::Scoped
             | BundleError::OtherSecret(_)
             | BundleError::Partial
             | BundleError::Clock { .. }

@@ -176,6 +176,7 @@ fn system_routes() -> Routes {
         .route(Policy::ADMIN, routes!(invitations::create))
         .route(Policy::ADMIN, routes!(invitations::list))
         .route(Policy::ADMIN, routes!(invitations::revoke))
+        .route(Policy::ADMIN, routes!(invitations::set_scope))
         .route(convergence, routes!(members::convergence))
         .route(leave, routes!(members::leave))
         .route(Policy::READ, routes!(layout::get))

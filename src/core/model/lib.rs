@@ -25,6 +25,9 @@ pub use access::grant::{
 };
 pub use access::grant_id::GrantId;
 pub use access::key_pattern::KeyPattern;
+pub use access::leaf_scope::{
+    InvalidScope, LeafScope, LeafScopes, MAX_SCOPE_PREFIXES, ScopePrefixes,
+};
 pub use access::record_schema::{InvalidSchema, RecordSchema, Stamp};
 pub use access::registry_entry::{LeafBinding, RegistryEntry};
 pub use access::right_template::RightTemplate;
@@ -89,7 +92,8 @@ pub use partitioning::placement::{
 };
 pub use partitioning::presence::{Inventory, Presence, ReleaseCondition, Transition};
 pub use positions::checkpoint::{
-    Checkpoint, CheckpointKey, CheckpointRetention, Horizon, StoredWrites, remove_checkpoint,
+    Checkpoint, CheckpointKey, CheckpointRetention, Horizon, ResetMark, StoredWrites,
+    remove_checkpoint,
 };
 pub use positions::cut::{Cut, MAX_CUT_BYTES};
 pub use positions::entity_version::EntityVersion;

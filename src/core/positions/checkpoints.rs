@@ -336,10 +336,13 @@ impl Checkpoints {
             let member_list = MemberList::new(self.store.clone()).read()?;
             let store_id = self.store.identity().store_id;
             let leaves = || member_list.members.values().filter(|member| member.metered);
-            last.spacing = Spacing {
-                leaves: leaves().count() as u64,
-                is_leaf: leaves().any(|leaf| leaf.store_id == store_id),
-            };
+            // The checkpoints of a scoped leaf go to no other node.
+            if !self.store.identity().is_scoped() {
+                last.spacing = Spacing {
+                    leaves: leaves().count() as u64,
+                    is_leaf: leaves().any(|leaf| leaf.store_id == store_id),
+                };
+            }
             let members = member_list.incarnations();
             let can_hash = last.knows_ended_incarnations(&self.store.snapshot(), view);
             let is_active = |replica| {

@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use grapevine_cluster::MemberList;
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{
-    Collection, Cut, Horizon, KeyRanges, Moment, Origin, PartitionId, PartitionSet, PartitionState,
-    Position, Since,
+    Collection, Cut, Horizon, KeyRanges, LeafId, Moment, Origin, PartitionId, PartitionSet,
+    PartitionState, Position, ResetMark, Since,
 };
 use grapevine_store::{
     DeltaBudget, RequiredWrites, Rows, Snapshot, State, Store, StoreError, visit_changed,
@@ -255,6 +255,32 @@ impl Positions {
             .ok_or(PositionError::Gone)
     }
 
+    /// Fails for a position that no write can make valid here: a scoped leaf shares its positions
+    /// with no other node, and each reset ends them.
+    pub fn check_usable(&self, snapshot: &Snapshot, since: &Since) -> Result<(), PositionError> {
+        let position = since.newest();
+        if self.is_foreign(snapshot.state(), position.moment.origin) {
+            return Err(PositionError::Gone);
+        }
+        if self.store.identity().is_scoped() {
+            let mark = snapshot.entity(&ResetMark::id())?.unwrap_or_default();
+            if ResetMark::read(&mark).is_some_and(|reset| reset.is_after(position)) {
+                return Err(PositionError::Gone);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if the checkpoints of `origin` never get here.
+    fn is_foreign(&self, state: &State, origin: Origin) -> bool {
+        let find = |partition| state.partition(partition).vector.find_origin(origin);
+        if self.store.identity().is_scoped() {
+            find(PartitionId::checkpoints()).is_none()
+        } else {
+            find(PartitionId::member_list()).is_some_and(LeafId::is_scoped)
+        }
+    }
+
     /// Returns true if `snapshot`, which has no layout, has all writes of a moment. Blocks while it
     /// reads.
     pub fn is_stored(&self, snapshot: &Snapshot, moment: Moment) -> Result<bool, StoreError> {
@@ -272,7 +298,11 @@ impl Positions {
         state: &State,
         moment: Moment,
     ) -> Result<bool, StoreError> {
-        if self.is_ours(moment) || self.reader.includes(snapshot, state, moment)? {
+        // A session would wait for ever for a foreign moment.
+        if self.is_ours(moment)
+            || self.is_foreign(state, moment.origin)
+            || self.reader.includes(snapshot, state, moment)?
+        {
             return Ok(true);
         }
         let cut = self.cut_of_expired(snapshot, moment)?;
@@ -367,6 +397,9 @@ impl Positions {
         budget: DeltaBudget,
         ranges: &KeyRanges,
     ) -> Result<ChangesRead, PositionError> {
+        if let Some(since) = &start {
+            self.check_usable(&view.snapshot, since)?;
+        }
         let cut = |moment| self.cut(view, moment);
         let here = (&view.state, position);
         read_since(

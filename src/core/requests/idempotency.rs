@@ -94,7 +94,7 @@ impl IdempotencyKeys {
         let lifetime = Duration::from_millis(self.lifetime_ms);
         let (aged, aging_pause) = aging.advance(snapshot.state(), lifetime);
         let started = Instant::now();
-        let (plan, corrections, deletions) = blocking(move || {
+        let (plan, mut corrections, deletions) = blocking(move || {
             let excess = keys.excess_bytes(&snapshot)?;
             let state = snapshot.state();
             let mut plan = RecordPlan::new((&*snapshot, state), &stable, &aged, now_ms, &excess)?;
@@ -104,6 +104,10 @@ impl IdempotencyKeys {
         })
         .await?;
         let elapsed = started.elapsed();
+        // A hub corrects the counters that a scoped leaf only reads.
+        if let Some(scope) = store.own_scope() {
+            corrections.retain(|(id, _)| scope.may_write(id));
+        }
         let corrected = corrections.len() as u64;
         let writes = corrections.into_iter().map(|(id, mut correction)| {
             store.write(WriteMode::Background, id, move |edit| {

@@ -34,6 +34,10 @@ pub struct LeafCredential {
     pub requires_token: bool,
     /// The proof for a join by bundle, until the first bundle of a hub has arrived.
     pub pending_invitation: Option<InvitationSecret>,
+    /// True if the leaf has a scope, and so only a part of the data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(deserialize_with = "encoding::last_field")]
+    pub is_scoped: bool,
 }
 
 impl LeafCredential {
@@ -50,6 +54,7 @@ impl LeafCredential {
             versions,
             requires_token: false,
             pending_invitation: None,
+            is_scoped: invitation.write_prefixes.is_some(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use grapevine_util::codec;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use zeroize::Zeroizing;
 
 use crate::file::{read_bounded, write_private};
@@ -29,6 +29,14 @@ pub(crate) fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Option<T>
         return None;
     }
     codec::decode(value).ok()
+}
+
+/// Reads an optional last field. A text without it ends there.
+#[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
+pub(crate) fn last_field<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(deserializer).unwrap_or_default())
 }
 
 /// Returns `None` if the file does not exist.

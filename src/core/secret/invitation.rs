@@ -38,6 +38,10 @@ pub struct Invitation {
     pub hub_key: PublicKey,
     /// The only part that must stay confidential.
     pub secret: InvitationSecret,
+    /// The write prefixes of a leaf with a scope; `None` for any other node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "encoding::last_field")]
+    pub write_prefixes: Option<Vec<String>>,
 }
 
 /// The reason why a text is not an invitation. The error does not repeat the text.
@@ -113,6 +117,7 @@ mod tests {
             seeds: vec!["https://hub.example".to_owned()],
             hub_key: KeyPair::from_private(Key::from_bytes([1; 32])).public(),
             secret: InvitationSecret(Key::from_bytes([2; 32])),
+            write_prefixes: None,
         }
     }
 

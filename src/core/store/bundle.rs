@@ -24,6 +24,7 @@ mod item_counter;
 mod leaf_rules;
 mod partition_import;
 mod restore;
+mod scope_rules;
 mod seal;
 mod selection;
 mod stats;

@@ -67,6 +67,9 @@ pub enum StoreError {
     /// The write adds a deadline to an entity with an index that has too many. No state changed.
     #[error("the values of {0} would expire at too many different times; set its lifetime again")]
     TooManyDeadlines(Box<grapevine_model::EntityId>),
+    /// This node is a leaf whose scope does not let it write the entity. No state changed.
+    #[error("{0} is outside the prefixes that this leaf may write")]
+    OutOfScope(Box<grapevine_model::EntityId>),
     /// The replica has written 2^64 - 1 times to one partition, or the clock is exhausted.
     #[error("this incarnation of the node cannot make more writes")]
     Exhausted,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use grapevine_crdt::raw::{FieldCell, ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, Condition, EntityId, Op, StoreHooks};
+use grapevine_model::{CommitRecord, Condition, EntityId, LeafId, LeafScope, Op, StoreHooks};
 use grapevine_platform::{allocated_bytes, disk_space};
 use grapevine_telemetry::{
     metrics::{Exposition, to_f64},
@@ -89,6 +89,16 @@ struct Inner {
 }
 
 impl Store {
+    /// Returns the scope of this node, if it is a scoped leaf and has received it.
+    #[must_use]
+    pub fn own_scope(&self) -> Option<Arc<LeafScope>> {
+        if !self.identity().is_scoped() {
+            return None;
+        }
+        // A scoped leaf stores no other scope.
+        self.snapshot().state().scopes()?.iter().next().cloned()
+    }
+
     /// Opens the store in `options.directory`, or creates one there. This reads and writes files,
     /// so do not call it on a thread of the async executor.
     pub fn open(options: StoreOptions, clock: Arc<dyn WallClock>) -> Result<Self, StoreError> {
@@ -133,7 +143,9 @@ impl Store {
         let leaf = opener.options.leaf;
         let stored_id = data.current_id()?;
         if opener.options.renew_id || leaf.is_some_and(|leaf| !leaf.owns_store(stored_id)) {
-            data.renew_id(leaf)?;
+            // A part of the data never passes for the whole.
+            let is_scoped = opener.options.is_scoped || LeafId::is_scoped_store(stored_id);
+            data.renew_id(leaf, is_scoped)?;
         }
         let identity = Identity {
             store_id: data.current_id()?,

@@ -65,14 +65,18 @@ pub use options::{Identity, StoreOptions};
 pub use prefetch::PrefetchedEntity;
 pub use reading::census::{CensusPage, EntityCounts, count_entities};
 pub use reading::changes::{ChangesCursor, ChangesPage, PositionError, read_changes};
-pub use reading::delta::{DeltaBudget, read_delta, read_delta_without, visit_changed};
+pub use reading::delta::{
+    DeltaBudget, read_delta, read_delta_without, read_scoped_delta, visit_changed,
+};
 pub use reading::families::{
     EntityRow, Range, family_size, list_families, list_range, list_range_reversed,
 };
 pub use reading::history::read_history;
 pub use reading::index::indexed;
 pub use reading::listing::{Listing, list_entities};
-pub use reading::partition_pages::{compare_listing, read_entities, read_listing, read_state};
+pub use reading::partition_pages::{
+    compare_listing, read_entities, read_listing, read_scoped_digest, read_state,
+};
 pub use reading::required_writes::{CompactWrites, RequiredWrites};
 pub use replica_id::has_store_mark;
 pub use row_value::RowValue;

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{LeafId, StoreHooks};
+use grapevine_model::{LeafId, PartitionId, PartitionSet, StoreHooks};
 use uuid::Uuid;
 
 /// The options of a store. All of them have a default, except the directory and the hooks.
@@ -41,6 +41,8 @@ pub struct StoreOptions {
     pub renew_id: bool,
     /// Set on a leaf with a key. Its store id and its replica ids then prove its name.
     pub leaf: Option<LeafId>,
+    /// True if that leaf has a scope. Its ids then show that too.
+    pub is_scoped: bool,
     /// The limits of the history of contacts. Default 20 versions of each contact, 30 days.
     pub history: HistoryLimits,
 }
@@ -62,6 +64,7 @@ impl StoreOptions {
             reopen_period_ms: 1_000,
             renew_id: false,
             leaf: None,
+            is_scoped: false,
             history: HistoryLimits::default(),
         }
     }
@@ -123,6 +126,20 @@ pub struct Identity {
     pub boots: u64,
     /// See [`StoreOptions::leaf`].
     pub leaf: Option<LeafId>,
+}
+
+impl Identity {
+    /// Returns true if the store is that of a leaf with a scope.
+    #[must_use]
+    pub fn is_scoped(&self) -> bool {
+        LeafId::is_scoped_store(self.store_id)
+    }
+
+    /// Returns the id of this leaf, if hubs take only its own writes to `partition`.
+    pub(crate) fn resetting_leaf(&self, partition: PartitionId) -> Option<LeafId> {
+        self.leaf
+            .filter(|_| self.is_scoped() || PartitionSet::SYSTEM.contains(partition))
+    }
 }
 
 /// The limits of the history of entities.

@@ -13,7 +13,10 @@ use uuid::{Builder, Uuid, Variant, Version};
 pub(crate) fn new_replica_id(store_id: Uuid, leaf: Option<LeafId>) -> ReplicaId {
     let id = Uuid::now_v7();
     match leaf {
-        Some(leaf) => ReplicaId::from_bytes(leaf.mint(id).into_bytes()),
+        Some(leaf) => {
+            let id = leaf.mint(id, LeafId::is_scoped_store(store_id));
+            ReplicaId::from_bytes(id.into_bytes())
+        }
         None => marked(id.into_bytes(), store_id),
     }
 }

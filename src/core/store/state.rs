@@ -8,13 +8,15 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use grapevine_crdt::raw::Timestamp;
+use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    ClusterMark, Collection, Cut, EntityId, Inventory, KEY_COLLECTIONS, PARTITIONS, PartitionId,
-    PartitionSet, PartitionState, Root, StoredLayout, root_term,
+    ClusterMark, Collection, Cut, EntityId, Inventory, KEY_COLLECTIONS, LeafId, LeafScope,
+    LeafScopes, PARTITIONS, PartitionId, PartitionSet, PartitionState, Root, StoredLayout,
+    root_term,
 };
+use uuid::Uuid;
 
-use crate::IndexCatalog;
+use crate::{IndexCatalog, StoreError};
 
 /// The number of partitions in a block. A change of one partition copies only its block and the
 /// list of blocks.
@@ -164,6 +166,47 @@ impl State {
     #[must_use]
     pub fn layout(&self) -> Option<&Arc<StoredLayout>> {
         self.partition(PartitionId::member_list()).layout.as_ref()
+    }
+
+    /// Returns the scopes of the leaves, if there are any.
+    #[must_use]
+    pub fn scopes(&self) -> Option<&Arc<LeafScopes>> {
+        self.partition(PartitionId::tokens()).scopes.as_ref()
+    }
+
+    /// Returns the scope of the leaf with this name.
+    #[must_use]
+    pub fn scope(&self, name: &str) -> Option<&Arc<LeafScope>> {
+        self.scopes()?.get(name)
+    }
+
+    /// Returns true if the ids of a store and its incarnation are those of the leaf `name`. They
+    /// must show whether it has a scope.
+    #[must_use]
+    pub fn is_leaf(&self, name: &str, store: Uuid, replica: ReplicaId) -> bool {
+        let leaf = LeafId::new(name);
+        let is_scoped = self.scope(name).is_some();
+        leaf.owns(replica)
+            && leaf.owns_store(store)
+            && LeafId::is_scoped(replica) == is_scoped
+            && LeafId::is_scoped_store(store) == is_scoped
+    }
+
+    /// Returns the scope of the leaf with this incarnation.
+    #[must_use]
+    pub fn scope_of(&self, replica: ReplicaId) -> Option<&Arc<LeafScope>> {
+        self.scopes()?.find(replica)
+    }
+
+    /// Refuses a write of a scoped leaf that no hub would take (invariant 44).
+    pub fn require_writable(&self, replica: ReplicaId, id: &EntityId) -> Result<(), StoreError> {
+        if !LeafId::is_scoped(replica) || !id.collection().is_of_users() {
+            return Ok(());
+        }
+        match self.scope_of(replica) {
+            Some(scope) if scope.may_write(id) => Ok(()),
+            Some(_) | None => Err(StoreError::OutOfScope(Box::new(id.clone()))),
+        }
     }
 
     /// Returns the version vectors of all partitions.

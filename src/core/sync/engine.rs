@@ -11,6 +11,7 @@
 //! 5. `gc` decides when deleted data can go for good.
 //! 6. `membership` handles members that stay away, and `repair` damaged data.
 //! 7. `shards` moves partitions. Only a cluster with a layout needs it.
+//! 8. `scopes` gives a leaf only a part of the data.
 //!
 //! Each part owns its state, and none knows the `Engine`. The parameters of a function show what
 //! else it reads or changes. Most take these two:
@@ -40,6 +41,7 @@ mod receive;
 mod repair;
 mod reports;
 mod rules;
+mod scopes;
 mod shards;
 mod status;
 mod step;
@@ -72,6 +74,7 @@ pub use reports::newest::POLL_ENDS_AFTER_MS;
 pub use reports::peer_status::STALLED_AFTER_MS;
 pub(crate) use reports::snapshot::Snapshot;
 pub use rules::Rules;
+pub use scopes::link_view::ScopeFilter;
 pub use status::{BlockCause, BlockedBy, BundleLiveness, Divergence, GcProgress, PeerStatus};
 #[cfg(test)]
 pub(crate) use transfer::probes::RECHECK_PERIOD_MS;

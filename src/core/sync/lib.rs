@@ -16,6 +16,7 @@ pub use fitness::HubFitness;
 pub use messages::{
     CompactDelta, CompactFrontier, CompactState, DeltaRequest, EncodingHints, EndpointId,
     LARGE_FRAME_BYTES, MAX_FRAME_BYTES, MAX_LARGE_FRAMES_BYTES, Message, PageId, PeerInfo,
+    ScopeDigest,
 };
 pub use report::{CompactCut, MAX_REPORTED, Report, ReportKind, StableCut};
 pub use shard_report::{ShardReport, ShardStatus};

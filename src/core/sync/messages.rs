@@ -11,7 +11,7 @@ use bytes::Bytes;
 use grapevine_crdt::raw::{Rank, ReplicaId, Timestamp};
 use grapevine_model::{
     CommitRecord, CompactVector, Condition, Cursor, EntityCells, EntityId, EntityState, LayoutId,
-    ListingPage, PartitionId, PartitionSummary, Root, Table,
+    ListingPage, PartitionId, PartitionState, PartitionSummary, Root, Table,
 };
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -172,6 +172,32 @@ pub struct DeltaRequest {
     pub cursor: Option<Cursor>,
     /// Hints at the state that the sender has, so that the response can be short.
     pub hints: EncodingHints,
+}
+
+/// The state of the part of a partition that is in the scope of a leaf.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScopeDigest {
+    /// A partition of user data.
+    pub partition: PartitionId,
+    /// The hash of the vector that the leaf sees.
+    pub vector_hash: u128,
+    /// The sum of the hashes of the visible entities in the scope.
+    pub digest: u128,
+    /// The hash of all unclaimed dots of the hub, if it has any.
+    pub unclaimed_hash: Option<u128>,
+}
+
+impl ScopeDigest {
+    /// Describes a partition whose vector the leaf sees as in `state`.
+    #[must_use]
+    pub fn new(partition: PartitionId, state: &PartitionState, digest: u128) -> Self {
+        Self {
+            partition,
+            vector_hash: state.vector_hash,
+            digest,
+            unclaimed_hash: (state.unclaimed > 0).then_some(state.unclaimed_hash),
+        }
+    }
 }
 
 /// A message between peers.
@@ -347,9 +373,13 @@ pub enum Message {
     /// The sender has new cells in this partition, and does not push them, because they are bulk
     /// data or have overtaken it.
     Notice(PartitionId),
-    /// A hub refuses what a leaf has in this partition of the system. The leaf must take the state
-    /// of the hub.
+    /// A hub cannot take what a leaf has in this partition. The leaf must take the state of the
+    /// hub. A scoped leaf sends this to ask for that permission.
     Reset(PartitionId),
+    /// A scoped leaf asks for the digest of its part of a partition. Answered by [`Self::Digest`].
+    DigestRequest(PartitionId),
+    /// The response of its hub.
+    Digest(ScopeDigest),
 }
 
 /// The endpoint that serves the calls on a connection.

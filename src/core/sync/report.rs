@@ -9,7 +9,7 @@ mod difference;
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Seq};
-use grapevine_model::{Cut, PARTITIONS, PartitionId, PartitionSet, Root, short_hash};
+use grapevine_model::{Cut, LeafId, PARTITIONS, PartitionId, PartitionSet, Root, short_hash};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -35,16 +35,15 @@ pub enum ReportKind {
     Full,
     /// The same, made for a bundle.
     Exported,
-    /// A short report of a leaf.
+    /// A report of a leaf.
     FromLeaf,
-    /// A short report of a hub, for one of its leaves. It is never relayed.
+    /// A report of a hub, for one of its leaves. It is never relayed.
     ForLeaf,
 }
 
 impl ReportKind {
-    /// Returns true if the report has at most one link. It names all entries of both ends of that
-    /// link, and of other replicas only the entries that have just changed.
-    pub(crate) const fn is_short(self) -> bool {
+    /// Returns true if the report is made for the link between a leaf and its hub.
+    pub(crate) const fn is_of_leaf_link(self) -> bool {
         matches!(self, Self::FromLeaf | Self::ForLeaf)
     }
 }
@@ -159,6 +158,22 @@ impl Report {
         }
     }
 
+    /// Returns the scoped leaf that has made the report, or for which its hub has made it. Such a
+    /// report shows the view of that leaf, and names all entries of the members in it.
+    pub(crate) fn scoped_leaf(&self) -> Option<ReplicaId> {
+        let leaf = match self.kind {
+            ReportKind::ForLeaf => *self.links.first()?,
+            ReportKind::FromLeaf | ReportKind::Full | ReportKind::Exported => self.origin,
+        };
+        LeafId::is_scoped(leaf).then_some(leaf)
+    }
+
+    /// Returns true if the report names all entries of both ends of its link, and of other replicas
+    /// only the entries that have just changed.
+    pub(crate) fn is_short(&self) -> bool {
+        self.kind.is_of_leaf_link() && self.scoped_leaf().is_none()
+    }
+
     /// Gives a short report its link. `vectors` are those of its origin.
     pub(crate) fn with_link(mut self, peer: ReplicaId, vectors: &[KnownVector]) -> Self {
         self.links = vec![peer];
@@ -183,15 +198,14 @@ impl Report {
         }
         // Besides the changed entries, a short report names both ends of its link. That adds up to
         // 2 replicas, each with an entry for every partition.
-        let has_valid_size = if self.kind.is_short() {
-            self.links.len() <= 1
-                && self.shards.is_none()
-                && self.cut.named.len() <= MAX_CHANGED_ENTRIES + 2
+        let has_valid_size = if self.is_short() {
+            self.cut.named.len() <= MAX_CHANGED_ENTRIES + 2
                 && self.cut.named_entries() <= MAX_CHANGED_ENTRIES + 2 * PARTITIONS
         } else {
             self.cut.named.len() <= MAX_REPORTED
         };
         is_list(&self.links, |peer| *peer)
+            && (!self.kind.is_of_leaf_link() || (self.links.len() <= 1 && self.shards.is_none()))
             && is_list(&self.polls_seen, |poll| poll.0)
             && is_list(&self.unclaimed, |entry| entry.0)
             && has_valid_size
@@ -210,7 +224,11 @@ impl Report {
     /// Returns true if the vectors alone cannot show how the local store differs.
     pub(crate) fn differs_in_cells(&self, view: &dyn View) -> bool {
         let Some(shards) = &self.shards else {
-            return !self.cut.open().is_empty() || self.cut.equals(view);
+            // On the link of a scoped leaf, only the member list is compared by its cells.
+            let is_compared = |id: &PartitionId| {
+                self.scoped_leaf().is_none() || *id == PartitionId::member_list()
+            };
+            return self.cut.open().iter().any(is_compared) || self.cut.equals(view);
         };
         shards.shared(view).any(|(_, theirs)| theirs.open)
             || (shards.shared(view))

@@ -221,6 +221,7 @@ impl Leases {
         render: impl Fn(&Lease) -> Result<Vec<u8>, ServiceError>,
     ) -> Result<Page, ServiceError> {
         caller.check_sees_cluster()?;
+        caller.require_all_data()?;
         let after = request.after.unwrap_or_default();
         let max = u32::try_from(request.limit).unwrap_or(u32::MAX);
         let leases = self
@@ -261,6 +262,7 @@ impl Leases {
     /// Returns the voters that keep the leases.
     pub async fn voters(&self, caller: &Caller) -> Result<Voters, ServiceError> {
         caller.check_sees_cluster()?;
+        caller.require_all_data()?;
         self.service.local.require_cluster()?;
         let status = self.leasing.status().await;
         let voters = status.voters.into_iter().map(|voter| Voter {

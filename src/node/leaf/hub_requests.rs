@@ -111,9 +111,9 @@ impl HubView {
         }
     }
 
-    /// Completes the `members` of a leaf with this root digest. A backlog is the sum of those on
-    /// both sides of the hub, which is an upper bound.
-    pub(crate) fn apply(mut self, root: Root, members: &mut [MemberStatus]) {
+    /// Completes the `members` of a leaf with this root digest; `None` if it has a scope, and so
+    /// other data. A backlog is the sum of those on both sides of the hub, which is an upper bound.
+    pub(crate) fn apply(mut self, root: Option<Root>, members: &mut [MemberStatus]) {
         let is_hub = |member: &MemberStatus| {
             let state = self.members.get(&member.replica);
             state.is_some_and(|state| state.route == Route::Local)
@@ -121,7 +121,7 @@ impl HubView {
         let Some(hub) = members.iter_mut().find(|member| is_hub(member)) else {
             return;
         };
-        hub.agrees = self.root == root;
+        hub.agrees = root.map_or(hub.agrees, |root| self.root == root);
         if hub.agrees {
             hub.lag = Some(0);
             hub.transfer.missing = Some(0);

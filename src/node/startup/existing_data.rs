@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use grapevine_cluster::MemberList;
 use grapevine_config::NodeConfig;
+use grapevine_model::{LeafScope, PartitionId, ScopePrefixes};
 use grapevine_secret::{Invitation, NodeKind};
 use grapevine_service::access::Grants;
 use grapevine_store::{Store, StoreError};
@@ -14,6 +15,7 @@ use crate::{NodeError, workers::worker::blocking};
 
 /// The facts about a data directory that matter for a join.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "these facts are independent")]
 pub(super) struct ExistingData {
     /// The name under which a cluster knows this node.
     pub(super) name: Option<String>,
@@ -21,6 +23,10 @@ pub(super) struct ExistingData {
     hubs: Vec<String>,
     has_tokens: bool,
     is_standalone: bool,
+    has_user_data: bool,
+    is_scoped: bool,
+    /// `None` also if the scope has not arrived yet.
+    scope: Option<Arc<LeafScope>>,
 }
 
 impl ExistingData {
@@ -37,6 +43,7 @@ impl ExistingData {
         if let Some(leaf) = &config.leaf {
             existing.name = Some(leaf.name.clone());
             existing.hubs.extend_from_slice(&leaf.seeds);
+            existing.is_scoped = leaf.is_scoped;
         }
         Ok(existing)
     }
@@ -47,6 +54,7 @@ impl ExistingData {
             .into_values()
             .partition(|member| member.store_id == store.identity().store_id);
         hubs.retain(|member| !member.metered);
+        let snapshot = store.snapshot();
         Ok(Self {
             name: own
                 .pop()
@@ -54,7 +62,11 @@ impl ExistingData {
                 .map(|member| member.name),
             hubs: hubs.into_iter().map(|member| member.peer).collect(),
             has_tokens: Grants::new(store.clone()).has_tokens()?,
-            is_standalone: store.snapshot().state().is_standalone(),
+            is_standalone: snapshot.state().is_standalone(),
+            has_user_data: PartitionId::user_partitions()
+                .any(|id| !snapshot.state().partition(id).vector.is_empty()),
+            is_scoped: store.identity().is_scoped(),
+            scope: store.own_scope(),
         })
     }
 
@@ -73,6 +85,12 @@ impl ExistingData {
                 config.data.display()
             )));
         }
+        self.check_scope(invitation).map_err(|reason| {
+            let data = config.data.display();
+            NodeError::Join(format!(
+                "{data} {reason}; join with an empty data directory"
+            ))
+        })?;
         let leaf = config.leaf.as_ref();
         if let Some(leaf) = leaf.filter(|leaf| leaf.cluster != invitation.cluster) {
             return Err(NodeError::Join(format!(
@@ -93,5 +111,29 @@ impl ExistingData {
              that cluster, add --seed {}",
             invitation.seeds.join(",")
         )))
+    }
+
+    /// Fails if the hubs would not take all writes of this node, or would take its part of the data
+    /// for the whole.
+    fn check_scope(&self, invitation: &Invitation) -> Result<(), &'static str> {
+        let Some(write) = invitation.write_prefixes.clone() else {
+            let reason = "belongs to a leaf with a scope, but the invitation has none";
+            return if self.is_scoped { Err(reason) } else { Ok(()) };
+        };
+        if !self.is_scoped && (self.has_user_data || self.name.is_some()) {
+            return Err("belongs to a node without a scope, but the invitation has one");
+        }
+        let Some(scope) = &self.scope else {
+            return Ok(());
+        };
+        let name = invitation.name.as_deref().unwrap_or(scope.name());
+        let invited = ScopePrefixes {
+            read: Vec::new(),
+            write,
+        };
+        if name != scope.name() || invited.for_name(name).write != scope.prefixes().write {
+            return Err("belongs to a leaf with another name or other write prefixes");
+        }
+        Ok(())
     }
 }

@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use grapevine_config::NodeConfig;
 use grapevine_model::LeafId;
-use grapevine_store::{HistoryLimits, Store, StoreError, StoreOptions};
+use grapevine_store::{HistoryLimits, Store, StoreOptions};
 use grapevine_util::clock::WallClock;
 
-use crate::{features, membership::identity::prepare_new_store_id, workers::worker::blocking};
+use crate::{
+    NodeError, features, membership::identity::prepare_new_store_id, workers::worker::blocking,
+};
 
 /// Opens the store. A copy of another store gets an id of its own.
 pub(super) async fn open_store(
     config: &NodeConfig,
     clock: Arc<dyn WallClock>,
-) -> Result<Store, StoreError> {
+) -> Result<Store, NodeError> {
     let open = |renew_id| {
         let options = StoreOptions {
             renew_id,
@@ -24,6 +26,10 @@ pub(super) async fn open_store(
         blocking(move || Store::open(options, clock))
     };
     let store = open(false).await?;
+    if store.identity().is_scoped() && config.leaf.is_none() {
+        store.close().await;
+        return Err(NodeError::ScopedStore);
+    }
     let renews = prepare_new_store_id(config, &store).await;
     if matches!(renews, Ok(false)) {
         return Ok(store);
@@ -32,12 +38,13 @@ pub(super) async fn open_store(
     drop(store);
     renews?;
     tracing::info!("the data directory may be a copy, so this node takes a new store id");
-    open(true).await
+    Ok(open(true).await?)
 }
 
 pub(super) fn store_options(config: &NodeConfig) -> StoreOptions {
     StoreOptions {
         leaf: config.leaf.as_ref().map(|leaf| LeafId::new(&leaf.name)),
+        is_scoped: config.leaf.as_ref().is_some_and(|leaf| leaf.is_scoped),
         history: HistoryLimits {
             versions: config.contact_history_versions,
             age_ms: config.contact_history_age_s.saturating_mul(1_000),

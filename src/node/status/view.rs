@@ -226,7 +226,8 @@ impl NodeView {
         let Some(view) = fetch_hub_view(&self.node.driver).await else {
             return false;
         };
-        view.apply(self.node().root, members);
+        let has_all_data = !self.node.store.identity().is_scoped();
+        view.apply(has_all_data.then(|| self.node().root), members);
         true
     }
 

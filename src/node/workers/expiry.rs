@@ -137,10 +137,6 @@ impl Worker for Expiry {
     }
 }
 
-fn is_ours(share: &WorkShare, row: &ExpiryRow) -> bool {
-    share.includes(row.id.partition(), row.id.key())
-}
-
 impl Expiry {
     pub(crate) fn new(
         node: &NodeContext,
@@ -239,7 +235,7 @@ impl Expiry {
         let ready = Arc::new(ready);
         let mut scan = self.scan(latest_ms);
         while let Some(mut rows) = scan.next(&self.store).await? {
-            rows.retain(|row| ready.contains_key(&row.id.partition()) && is_ours(share, row));
+            rows.retain(|row| ready.contains_key(&row.id.partition()) && share.includes(&row.id));
             let mut rows = self.without_delayed(state, rows).await?;
             // A set has many rows, and is cleaned up as a whole.
             let sets: BTreeSet<_> = rows
@@ -296,7 +292,7 @@ impl Expiry {
         while let Some(mut rows) = scan.next(&self.store).await? {
             retained += rows.iter().map(|row| row.bytes).sum::<u64>();
             rows.retain(|row| {
-                !state.sentinels.contains_key(&row.id.partition()) && is_ours(share, row)
+                !state.sentinels.contains_key(&row.id.partition()) && share.includes(&row.id)
             });
             let rows = self.without_delayed(state, rows).await?;
             let mut partitions = BTreeSet::new();
@@ -343,7 +339,7 @@ impl Expiry {
             rows.retain(|row| {
                 let is_excess = excess > 0 && row.bytes > 0;
                 excess = excess.saturating_sub(row.bytes);
-                is_excess && is_ours(share, row)
+                is_excess && share.includes(&row.id)
             });
             let removed = self.write(rows, |row, edit| {
                 OrMapView::new(edit.entity).remove_expired(row.due_ms, edit.dot, edit.time)

@@ -123,7 +123,7 @@ impl Worker for TopicRetention {
             let snapshot = self.store.snapshot();
             let partition = topic.settings_id().partition();
             if !snapshot.state().present().contains(partition)
-                || !share.includes(partition, topic.name())
+                || !share.includes(&topic.settings_id())
             {
                 continue;
             }
@@ -151,9 +151,7 @@ impl TopicRetention {
         )]);
         while let Some(rows) = scan.next(&self.store).await? {
             let ids = rows.into_iter().map(|row| row.id);
-            let ours: Vec<_> = ids
-                .filter(|id| share.includes(id.partition(), id.key()))
-                .collect();
+            let ours: Vec<_> = ids.filter(|id| share.includes(id)).collect();
             remove(&self.store, &ours).await?;
         }
         Ok(())

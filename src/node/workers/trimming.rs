@@ -153,9 +153,7 @@ impl TrimWorker {
             snapshot.list_conflicting(&listing, &mut |id, entity| {
                 let key = id.key().to_owned();
                 let any_dot = Dot::new(share.ours, Seq::new(u64::MAX));
-                if !rules.trim(&entity, any_dot, now, now).is_empty()
-                    && share.includes(id.partition(), &key)
-                {
+                if !rules.trim(&entity, any_dot, now, now).is_empty() && share.includes(&id) {
                     found.to_trim.push(id);
                 }
                 found.due_ms = next_due_ms(rules, &entity, now)

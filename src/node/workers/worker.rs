@@ -4,7 +4,7 @@ use std::{convert::Infallible, sync::Arc};
 
 use grapevine_cluster::{MemberStatus, MemberView, ShardMap};
 use grapevine_crdt::raw::{FieldCell, ReplicaId};
-use grapevine_model::{EntityId, FeatureName, PartitionId, short_hash};
+use grapevine_model::{EntityId, FeatureName, LeafScope, PartitionId, short_hash};
 use grapevine_store::{Edit, Store, StoreError, WriteError, WriteMode};
 use uuid::Uuid;
 
@@ -46,6 +46,8 @@ pub(crate) struct WorkShare {
     pub(crate) ours: ReplicaId,
     alive: Vec<ReplicaId>,
     shards: Option<Arc<ShardMap>>,
+    /// The scope of this node, if it has one.
+    scope: Option<Arc<LeafScope>>,
 }
 
 impl WorkShare {
@@ -58,6 +60,7 @@ impl WorkShare {
             ours: store.replica()?,
             alive: alive(cluster).await,
             shards,
+            scope: store.own_scope(),
         })
     }
 
@@ -81,8 +84,13 @@ impl WorkShare {
         (self.ours, &self.alive, shards(self)) == (other.ours, &other.alive, shards(other))
     }
 
-    /// Returns true if this node is responsible for `key`, which is in `partition`.
-    pub(crate) fn includes(&self, partition: PartitionId, key: &str) -> bool {
+    /// Returns true if this node is responsible for an entity.
+    pub(crate) fn includes(&self, id: &EntityId) -> bool {
+        self.scope.as_ref().is_none_or(|scope| scope.may_write(id))
+            && self.is_chosen(id.partition(), id.key())
+    }
+
+    fn is_chosen(&self, partition: PartitionId, key: &str) -> bool {
         let Some(map) = &self.shards else {
             return is_chosen(self.ours, &self.alive, key);
         };
@@ -185,8 +193,9 @@ pub(crate) mod tests {
                 ours,
                 alive,
                 shards,
+                scope: None,
             }
-            .includes(PartitionId::new(0), key)
+            .is_chosen(PartitionId::new(0), key)
         };
         up.iter().copied().filter(is_chosen).collect()
     }

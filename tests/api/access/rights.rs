@@ -18,10 +18,11 @@ const OPEN: [&str; 5] = [
     "getReadiness",
 ];
 /// The operations that need the role `admin`.
-const ADMIN: [&str; 35] = [
+const ADMIN: [&str; 36] = [
     "createInvitation",
     "listInvitations",
     "revokeInvitation",
+    "setScope",
     "putSchema",
     "deleteSchema",
     "checkSchema",

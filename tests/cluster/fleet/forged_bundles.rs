@@ -34,7 +34,7 @@ async fn the_key_of_a_leaf_brings_only_user_data_and_only_to_a_hub() {
     let token = client.bytes(reqwest::Method::POST, "/v1/tokens/first", None);
     token.await.expect("the first token");
     let hub_store = hub.store().identity().store_id;
-    let store_of = |name: &str| LeafId::new(name).mint(Uuid::now_v7());
+    let store_of = |name: &str| LeafId::new(name).mint(Uuid::now_v7(), false);
     let own_store = store_of("stolen");
     let eviction = EvictionId {
         by: own_store,

@@ -213,7 +213,7 @@ async fn a_leaf_gets_neither_another_role_nor_many_places_in_the_member_list() {
         assert!(members().is_empty(), "{member:?}");
     }
     for _ in 0..20 {
-        let id = LeafId::new("shop").mint(Uuid::now_v7());
+        let id = LeafId::new("shop").mint(Uuid::now_v7(), false);
         let id = ReplicaId::from_bytes(id.into_bytes());
         list.restore(id, &honest).await.expect("it is durable");
     }
@@ -227,7 +227,11 @@ async fn a_leaf_gets_neither_another_role_nor_many_places_in_the_member_list() {
 
 /// Stores the first page of a transfer that the leaf `thief` never completes.
 async fn store_unclaimed_removal(store: &Store) {
-    let thief = ReplicaId::from_bytes(LeafId::new("thief").mint(Uuid::now_v7()).into_bytes());
+    let thief = ReplicaId::from_bytes(
+        LeafId::new("thief")
+            .mint(Uuid::now_v7(), false)
+            .into_bytes(),
+    );
     let id = EntityId::new(Collection::Members, thief.to_string()).expect("a short key");
     let time = store.clock();
     let field = FieldKey::Register("member".to_owned());

@@ -103,6 +103,7 @@ fn image(uses: usize) -> InvitationTerms {
         lifetime_ms: 7 * DAY_MS,
         role: Some(Role::Write),
         creator: None,
+        scope: None,
     }
 }
 

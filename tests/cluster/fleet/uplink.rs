@@ -44,6 +44,7 @@ fn leaf(site: &TestCluster, seeds: Vec<String>) -> NodeConfig {
         seeds: Vec::new(),
         hub_key: key.public(),
         secret: InvitationSecret::random(),
+        write_prefixes: None,
     };
     let credential = LeafCredential::new(&invitation, key, config.name.clone(), Key::random());
     NodeConfig {

@@ -203,8 +203,8 @@ impl Node {
         let theirs = state.partition(partition);
         let page = read_state(
             &peer.batch,
-            partition,
-            theirs,
+            (partition, theirs),
+            None,
             self.vector(),
             None,
             ONE_PAGE,

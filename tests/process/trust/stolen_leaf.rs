@@ -1,6 +1,7 @@
 //! Invariant 42: a thief has all files of the leaf `shop7`, while the leaf `away` is off.
 
 mod attacks;
+mod scoped;
 mod thief;
 
 use std::{fs, path::Path, process::Output};
@@ -75,9 +76,9 @@ impl Office {
         ));
     }
 
-    fn join(&self, name: &str) -> NodeProcess {
+    fn join(&self, name: &str, flags: &str) -> NodeProcess {
         self.succeed(&format!(
-            "grapevine cluster invite --leaf {name} > {name}.invitation"
+            "grapevine cluster invite --leaf {name} {flags} > {name}.invitation"
         ));
         let mut start = self.operator.node(name, &[], &[]);
         start.cluster = cluster_of(&self.hub);
@@ -180,7 +181,7 @@ fn read_all(path: &Path) -> String {
 async fn a_stolen_leaf_is_no_admin_and_one_command_locks_it_out() {
     let office = Office::start().await;
     let Office { operator, hub } = &office;
-    let [shop, away] = ["shop7", "away"].map(|name| office.join(name));
+    let [shop, away] = ["shop7", "away"].map(|name| office.join(name, ""));
     office.succeed("grapevine cluster wait --members 3");
 
     // The limits leave an honest leaf all that it needs.

@@ -8,8 +8,8 @@ use grapevine_crdt::raw::{
     Rank, Seq, Timestamp, Value,
 };
 use grapevine_model::{
-    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, MAX_CONFLICT_AGE_MS,
-    remove_checkpoint, trim,
+    Checkpoint, Collection, Direction, EntityId, Horizon, Layout, LeafScope, MAX_CONFLICT_AGE_MS,
+    ScopePrefixes, remove_checkpoint, trim,
 };
 use grapevine_store::Edit;
 use rand::{Rng, RngExt};
@@ -40,6 +40,8 @@ pub(crate) enum Change {
     Unset(&'static str),
     Remove,
     Put(u32),
+    /// The same without a clearing, as a leaf with a key writes its entry in the member list.
+    PlainPut(u32),
     Delete,
     /// Removes the entity, also if the writes that deleted it have not completely arrived.
     RemoveMember,
@@ -60,6 +62,7 @@ pub(crate) enum Change {
     Checkpoint(Arc<Checkpoint>),
     Horizon(Arc<Horizon>),
     Layout(Arc<Layout>),
+    Scope(Arc<ScopePrefixes>),
     /// Removes a checkpoint or a horizon.
     Forget,
     Value(ValueChange),
@@ -206,6 +209,8 @@ impl Change {
             | Self::Checkpoint(_)
             | Self::Horizon(_)
             | Self::Layout(_)
+            | Self::Scope(_)
+            | Self::PlainPut(_)
             | Self::Forget
             | Self::Value(_)
             | Self::Under(..) => Vec::new(),
@@ -218,7 +223,9 @@ impl Change {
             Self::Unset(_) if !edit.entity.is_visible() => Vec::new(),
             Self::Unset(name) => map.unset(name, edit.dot, edit.time),
             Self::Remove if edit.entity.is_visible() => map.remove(edit.dot),
-            Self::Put(value) => vec![register(edit, Value::Bytes(value.to_be_bytes().to_vec()))],
+            Self::Put(value) | Self::PlainPut(value) => {
+                vec![register(edit, Value::Bytes(value.to_be_bytes().to_vec()))]
+            }
             Self::Delete if edit.entity.is_visible() => vec![register(edit, Value::Tombstone)],
             Self::RemoveMember if !edit.entity.is_empty() => vec![register(edit, Value::Tombstone)],
             Self::Remove | Self::Delete | Self::RemoveMember | Self::Correct => Vec::new(),
@@ -242,6 +249,7 @@ impl Change {
             Self::Checkpoint(retained) => vec![retained.put(edit.dot, edit.time)],
             Self::Horizon(raised) => vec![raised.put(edit.dot, edit.time)],
             Self::Layout(layout) => vec![layout.to_cell(edit.dot, edit.time)],
+            Self::Scope(prefixes) => LeafScope::put(edit.entity, prefixes, edit.dot, edit.time),
             Self::Forget => remove_checkpoint(edit.entity, edit.dot, edit.time),
             Self::Value(change) => change.decide(edit),
             Self::Under(token, change) => change.decide_under(*token, edit),
@@ -285,6 +293,8 @@ impl Change {
             | Self::Checkpoint(_)
             | Self::Horizon(_)
             | Self::Layout(_)
+            | Self::Scope(_)
+            | Self::PlainPut(_)
             | Self::Forget
             | Self::Value(_)
             | Self::Under(..) => None,

@@ -29,7 +29,8 @@ pub(crate) fn world(nodes: usize, fault: Option<Fault>) -> World {
     let mut world = World::new(42, Some(Settings::directed(nodes)), fault);
     // These schedules depend on the order of the log, which is the order of the incarnations.
     for number in 0..nodes {
-        let mut bytes = [0; 16];
+        // The lowest ids are reserved for marks.
+        let mut bytes = [1; 16];
         bytes[15] = u8::try_from(number + 1).expect("few nodes");
         let incarnation = ReplicaId::from_bytes(bytes);
         world.nodes[number].incarnation = incarnation;

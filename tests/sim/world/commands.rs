@@ -10,7 +10,12 @@ impl World {
                 self.check(&Observation::Pushed { records: &records });
                 let clock = self.nodes[number].state.clock();
                 for peer in peers {
-                    let records = records.to_vec();
+                    let mut records = records.to_vec();
+                    if self.fault == Some(Fault::EmptiesPushesToShops) && LeafId::is_scoped(peer) {
+                        for record in &mut records {
+                            record.entities.clear();
+                        }
+                    }
                     self.send(number, peer, Message::Push { clock, records });
                 }
             }
@@ -82,6 +87,10 @@ impl World {
                 let run = self.nodes[number].run;
                 self.after(1, SimEvent::Compares(number, run, comparison));
             }
+            EngineCommand::Poll => {
+                let poll = self.new_poll();
+                self.feed(number, Event::Poll(poll));
+            }
             // A reset is logged on both sides.
             EngineCommand::Warn(_) if !self.settings.keyed_leaves.is_empty() => {}
             EngineCommand::Warn(warning) => self.errors.push(warning),
@@ -99,6 +108,21 @@ impl World {
     /// Applies the current fault to an operation on its way to the writer.
     fn spoil(&mut self, number: usize, mut op: Op) -> Op {
         self.spoil_rejoin(number, &mut op);
+        if let (Some(Fault::DropsLostValues), Claim::Rejoin(rejoin)) = (self.fault, &mut op.claim)
+            && let Some(leaf) = rejoin
+                .reset
+                .filter(|_| PartitionSet::USER.contains(op.partition))
+            && self.settings.scoped_leaves.first() == Some(&number)
+        {
+            // A reset drops what the vector of the hub covers. The next one restores the vector.
+            let ours = &self.nodes[number].state.partition(op.partition).vector;
+            let foreign: Vec<_> = ours
+                .iter()
+                .filter(|(writer, _)| !leaf.owns(*writer))
+                .collect();
+            rejoin.vector.extend(foreign);
+            self.fault = None;
+        }
         if self.fault == Some(Fault::MergesEarlyCopies) && op.claim == Claim::Restore {
             op.claim = Claim::Repair;
         }
@@ -175,14 +199,24 @@ impl World {
         let clock = node.state.clock();
         let budget = self.settings.budget;
         let readable = "rows in memory can be read";
+        let filter = request.filter().cloned();
+        let scope = filter.as_ref().map(|filter| &*filter.scope);
+        let whole = node.state.partition(request.partition());
+        let stored = (request.partition(), &**whole);
+        let state = filter
+            .as_ref()
+            .map_or_else(|| Arc::clone(whole), |filter| filter.project(whole));
         let message = match request {
-            Request::Page(request) => self.page(number, peer, &request),
+            Request::Page(request) => self.page(number, peer, &request, &state),
             Request::State(requested) => {
-                let state = node.state.partition(requested.id.partition);
                 let vector = requested.vector();
                 let cursor = requested.cursor.as_ref();
-                let page = read_state(rows, requested.id.partition, state, vector, cursor, budget);
-                requested.response(clock, state, page.expect(readable))
+                let page = read_state(rows, stored, scope, vector, cursor, budget);
+                requested.response(clock, &state, page.expect(readable))
+            }
+            Request::Digest(partition, filter) => {
+                let digest = read_scoped_digest(rows, partition, &filter.scope);
+                Message::Digest(ScopeDigest::new(partition, &state, digest.expect(readable)))
             }
             Request::List(id, cursor) => {
                 let listing = read_listing(rows, id.partition, cursor.as_ref(), budget);
@@ -191,8 +225,8 @@ impl World {
                     listing: listing.expect(readable),
                 }
             }
-            Request::Cells(id, ids) => {
-                let cells = read_entities(rows, id.partition, &ids, budget);
+            Request::Cells(id, ids, _) => {
+                let cells = read_entities(rows, id.partition, scope, &ids, budget);
                 let (handled, entities) = cells.expect(readable);
                 Message::Cells {
                     id,
@@ -205,7 +239,15 @@ impl World {
         self.send(number, peer, message);
     }
 
-    fn page(&mut self, number: usize, peer: ReplicaId, request: &PullRequest) -> Message {
+    /// `visible` is the partition as the peer may see it.
+    fn page(
+        &mut self,
+        number: usize,
+        peer: ReplicaId,
+        request: &PullRequest,
+        visible: &PartitionState,
+    ) -> Message {
+        self.pages_served += 1;
         let node = &self.nodes[number];
         let state = node.state.partition(request.id.partition);
         let clock = node.state.clock();
@@ -217,15 +259,24 @@ impl World {
                 until_ms: self.wall_ms(number),
             });
         }
-        let mut page = read_delta_without(
-            &node.rows,
-            (request.id.partition, state),
-            &request.base,
-            request.cursor,
-            self.settings.budget,
-            obsolete.as_ref(),
-        )
-        .expect("rows in memory can be read");
+        let rows = &node.rows;
+        let stored = (request.id.partition, &**state);
+        let base = &request.base;
+        let budget = self.settings.budget;
+        let page = match &request.filter {
+            Some(filter) if self.fault != Some(Fault::SendsAllToShops) => {
+                read_scoped_delta(rows, stored, base, request.cursor, budget, &filter.scope)
+            }
+            _ => read_delta_without(
+                rows,
+                stored,
+                base,
+                request.cursor,
+                budget,
+                obsolete.as_ref(),
+            ),
+        };
+        let mut page = page.expect("rows in memory can be read");
         if self.fault == Some(Fault::OmitsUnclaimed) {
             for entity in &mut page.entities {
                 entity
@@ -251,8 +302,7 @@ impl World {
         if self.fault == Some(Fault::HidesStamps) {
             page.stamp = 0;
         }
-        let state = self.nodes[number].state.partition(request.id.partition);
-        request.response(clock, state, page)
+        request.response(clock, visible, page)
     }
 
     pub(super) fn run_comparison(&mut self, number: usize, comparison: &Comparison) {

@@ -151,6 +151,20 @@ pub(crate) enum Fault {
     IgnoresPolls,
     /// A hub takes all system data from a leaf with a key.
     TrustsLeaves,
+    /// A hub puts all cells into the pages for a scoped leaf.
+    SendsAllToShops,
+    /// A hub pushes ranges without their cells to a scoped leaf.
+    EmptiesPushesToShops,
+    /// A hub takes all user data from a scoped leaf.
+    TrustsShops,
+    /// A hub claims the writes of a scoped leaf in a partition that is not clean.
+    ClaimsUnclean,
+    /// Garbage collection does not wait for scoped leaves.
+    CollectsWithoutShops,
+    /// A hub resets a scoped leaf without asking the other hubs.
+    ResetsAtOnce,
+    /// The next reset of a scoped leaf does not write lost values again.
+    DropsLostValues,
 }
 
 /// The number of random runs in which a check must find a fault.
@@ -229,6 +243,10 @@ impl Fault {
             withholds_counters: fault != Some(Self::StoresCountersAtOnce),
             refetches_counters: fault != Some(Self::ForgetsDroppedCounters),
             restricts_leaves: fault != Some(Self::TrustsLeaves),
+            restricts_uploads: fault != Some(Self::TrustsShops),
+            claims_when_clean: fault != Some(Self::ClaimsUnclean),
+            waits_for_scoped_leaves: fault != Some(Self::CollectsWithoutShops),
+            waits_for_lost_writes: fault != Some(Self::ResetsAtOnce),
         }
     }
 }

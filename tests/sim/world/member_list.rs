@@ -205,7 +205,13 @@ impl World {
             }),
         );
         if !entered && !self.nodes[number].entering() {
-            self.write(number, entry_id(incarnation), Change::Put(store));
+            let has_key = self.leaf_id(number).is_some();
+            let change = if has_key {
+                Change::PlainPut(store)
+            } else {
+                Change::Put(store)
+            };
+            self.write(number, entry_id(incarnation), change);
         }
         for (other, of) in members {
             let alive = self.nodes[number]
@@ -227,7 +233,11 @@ impl World {
         }
         for (id, who, by) in evictions {
             if who == store && self.nodes[number].returned.contains(&by) {
-                self.write(number, id, Change::Delete);
+                // These entries have another form than real ones, so no hub would take their
+                // deletion from a leaf with a key.
+                let hub = self.nodes[number].sees.values().next().copied();
+                let writer = hub.filter(|_| self.leaf_id(number).is_some());
+                self.write(writer.unwrap_or(number), id, Change::Delete);
             }
         }
     }

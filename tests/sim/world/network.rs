@@ -157,8 +157,17 @@ impl World {
     /// Returns false if `one` is a leaf, and has another hub or `other` is no hub.
     fn accepts(&self, one: usize, other: usize) -> bool {
         let mut peers = self.nodes[one].sees.keys();
+        // A hub refuses the key of a scoped leaf until it has the scope.
+        let is_known = || {
+            let scope = self.nodes[other]
+                .state
+                .scope_of(self.nodes[one].incarnation);
+            scope.is_some() || !self.settings.scoped_leaves.contains(&one)
+        };
         !self.is_leaf(one)
-            || (!self.is_leaf(other) && peers.all(|peer| *peer == self.nodes[other].incarnation))
+            || (!self.is_leaf(other)
+                && is_known()
+                && peers.all(|peer| *peer == self.nodes[other].incarnation))
     }
 
     pub(crate) fn arrives(&mut self, packet: Packet) {

@@ -264,8 +264,12 @@ impl Node {
                     let mut seen = WriterContext::default();
                     let fence = change.fence();
                     let state = write_batch.state().clone();
-                    let written = write_batch
-                        .write_under(fence.as_ref(), &id, self.incarnation, wall_ms, |edit| {
+                    let written = write_batch.write_under(
+                        fence.as_ref(),
+                        &id,
+                        self.incarnation,
+                        wall_ms,
+                        |edit| {
                             seen = WriterContext::new(vector, edit.entity);
                             if matches!(change, Change::Correct) {
                                 return Ok(records::correction(
@@ -276,8 +280,12 @@ impl Node {
                                 ));
                             }
                             change.decide(&edit, fault)
-                        })
-                        .expect("rows in memory can be read");
+                        },
+                    );
+                    if matches!(written, Err(StoreError::OutOfScope(_))) {
+                        continue;
+                    }
+                    let written = written.expect("rows in memory can be read");
                     if let Ok(Some(dot)) = written {
                         completions.push(Completion::Written(id.clone(), dot));
                         edits.push(LocalEdit {

@@ -37,6 +37,8 @@ pub(crate) struct Settings {
     pub(crate) leaves: BTreeSet<usize>,
     /// The leaves that have a key, as in a cluster with a secret.
     pub(crate) keyed_leaves: BTreeSet<usize>,
+    /// Those of them that have a scope.
+    pub(crate) scoped_leaves: BTreeSet<usize>,
     /// The nodes that are ephemeral.
     pub(crate) ephemeral: BTreeSet<usize>,
     /// The partitions of user data. With only some of them, the operator applies layouts.
@@ -79,6 +81,7 @@ impl Settings {
             bandwidth: (rng.random_bool(0.3)).then(|| rng.random_range(16_000..=250_000)),
             leaves: choose_leaves(nodes, &missing_links),
             keyed_leaves: BTreeSet::new(),
+            scoped_leaves: BTreeSet::new(),
             ephemeral: BTreeSet::new(),
             missing_links,
             partitions: PartitionSet::USER,
@@ -97,6 +100,7 @@ impl Settings {
                 last_report_serial: 0,
                 metered: false,
                 leaf: None,
+                is_scoped: false,
                 report_period_ms: rng.random_range(200..=1_000),
                 metered_period_ms: 3_000,
                 // In half of the runs, no periodic message hides a mistake.
@@ -131,6 +135,7 @@ impl Settings {
             missing_links: BTreeSet::new(),
             leaves: BTreeSet::new(),
             keyed_leaves: BTreeSet::new(),
+            scoped_leaves: BTreeSet::new(),
             ephemeral: BTreeSet::new(),
             partitions: PartitionSet::USER,
             offline_clients: 0,

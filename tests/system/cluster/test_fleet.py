@@ -133,23 +133,45 @@ def follow_guide(hosts):
     blocks = re.findall(r"(?s)```sh\n# On (.*?)\n(.*?)```", GUIDE)
     assert len(blocks) == GUIDE.count("```sh")
     outputs = {}
-    invitation = ""
+    invitation = token = ""
     for name, script in blocks:
-        script = script.replace("INVITATION", invitation)
+        script = script.replace("INVITATION", invitation).replace("=TOKEN", f"={token}")
+        is_sale = "receipts/" in script and name == "shop1"
+        if is_sale:
+            hosts[name].run("ip link set eth0 down")
         # This stands for the second terminal.
         script = re.sub(r"(?m)^grapevine serve.*", rf"\g<0> 2> node.log &\n{READY}", script)
         outputs[name] = hosts[name].run(script)
         invitation = "".join(re.findall(r"gvinvite1_\S+", outputs[name]))
+        token = "".join(re.findall(r"(?m)^gv\w*\.\S+", outputs[name]))
+        if is_sale:
+            hosts[name].run("ip link set eth0 up; grapevine cluster wait --for 120")
     assert not any("gvinvite1_" in host.read("node.log") for host in hosts.values())
-    assert "shop1" in outputs["hub2"]
-    assert outputs["hub2"].split()[-1] == "open"
+    assert outputs["shop1"].split()[0] == "250"
+    assert "read catalog/; write shops/shop1/" in outputs["hub2"]
+    assert '"tea"' in outputs["hub2"]
+    assert outputs["hub2"].split()[-1] == "-1"
+
+
+def check_scopes(hosts):
+    shop = hosts["shop2"]
+    assert shop.run("grapevine map get catalog/tea cents").strip() == "250"
+    for command in ["map get shops/shop1/receipts/till1-0001", "map put catalog/tea {}"]:
+        assert "outside the scope" in shop.run(f"! grapevine {command} 2>&1")
 
 
 def check_calls_reach_each_hub(hosts):
-    """Only the voter can grant a lease, whichever hub nginx tries first."""
+    """Only the voter can grant a lease, whichever hub nginx tries first. That needs all data."""
+    invitation = hosts["hub1"].run("grapevine cluster invite --leaf --seed https://office.example/")
+    leaf = "export HOME=$PWD/full GRAPEVINE_NODE=http://127.0.0.1:7802; mkdir -p full; cd full"
+    hosts["shop2"].run(f"""{leaf}
+        export SSL_CERT_FILE=../ca.pem HTTPS_PROXY=http://shop:password@proxy.example:3128
+        grapevine serve --join {invitation.strip()} \
+            --http 127.0.0.1:7802 --peer 127.0.0.1:7902 2> node.log &
+        {READY.replace("7801", "7802")}""")
     for voter in GROUPS["hubs"]:
         hosts["hub1"].run(f"grapevine cluster voters set {voter}")
-        hosts["shop2"].run(f"grapevine lock at-{voter} -- true")
+        hosts["shop2"].run(f"{leaf}; grapevine lock at-{voter} -- true")
 
 
 def check_failover(hosts):
@@ -157,8 +179,8 @@ def check_failover(hosts):
     current = re.findall(r"a peer is connected.*(hub\d)", shop.read("node.log"))[-1]
     hosts[current].kill()
     other = hosts["hub1" if current == "hub2" else "hub2"]
-    shop.run("grapevine kv put shop2/state closed")
-    read = "grapevine kv get shop2/state 2>&1 || true"
+    shop.run("grapevine kv put shops/shop2/state closed")
+    read = "grapevine kv get shops/shop2/state 2>&1 || true"
     until("the write at the other hub", lambda: other.run(read).strip() == "closed")
 
 
@@ -173,12 +195,13 @@ def expect_log(shop, variables, text):
 
 
 def test_two_hubs_and_a_shop_take_six_commands():
-    blocks = re.findall(r"(?s)```sh\n# On .*?\n(.*?)```", GUIDE.split("## 3. Check it")[0])
+    blocks = re.findall(r"(?s)```sh\n# On .*?\n(.*?)```", GUIDE.split("## 3. Sell something")[0])
     assert len("".join(blocks).splitlines()) == 6
 
 
 def test_the_guide_gives_a_fleet_that_works_through_nginx_and_a_proxy(hosts):
     follow_guide(hosts)
+    check_scopes(hosts)
     check_calls_reach_each_hub(hosts)
     check_failover(hosts)
     wrong_proxy = "SSL_CERT_FILE=ca.pem HTTPS_PROXY=http://shop:hunter2@proxy.example:3128"

@@ -192,9 +192,9 @@ class Node:
     def status(self):
         return self.call("GET", "/v1/cluster").json()
 
-    def invite_leaves(self, uses=1):
+    def invite_leaves(self, uses=1, **scope):
         """Returns the value of the setting `join` for leaves, which choose their own names."""
-        draft = {"kind": "leaf", "uses": uses}
+        draft = {"kind": "leaf", "uses": uses} | scope
         return self.call("POST", "/v1/cluster/invitations", draft).json()["invitation"]
 
     def user(self, name, prefix):

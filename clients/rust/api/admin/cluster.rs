@@ -89,6 +89,9 @@ pub struct Member {
     pub secret_fingerprints: Vec<String>,
     /// True for a leaf (`--link metered`), false for a hub.
     pub leaf: bool,
+    /// The keys that a leaf has; null for all data. A leaf with a scope knows only its own.
+    #[schema(required)]
+    pub scope: Option<crate::LeafScope>,
     /// True if it leaves when it is stopped, and counts in no majority.
     pub ephemeral: bool,
     /// True if connections lead to the member, directly or through other members.

@@ -32,6 +32,31 @@ pub struct InvitationDraft {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(pattern = "^(none|metrics|read|add|write|admin)$")]
     pub role: Option<String>,
+    /// The prefixes that a leaf receives, such as `catalog/`. With `read` or `write`, it has only
+    /// these keys. A name that has had a scope keeps it without them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub read: Vec<String>,
+    /// The prefixes that a leaf receives and writes, such as `shops/{name}/`. They are fixed for
+    /// its name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub write: Vec<String>,
+}
+
+/// The keys that a leaf has. A prefix can begin with a collection, as in `maps:catalog/`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LeafScope {
+    /// The prefixes that it receives.
+    pub read: Vec<String>,
+    /// The prefixes that it receives and writes.
+    pub write: Vec<String>,
+}
+
+/// A change of the scope of a leaf.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ScopeBody {
+    /// All prefixes that the leaf receives from now on, besides its write prefixes.
+    pub read: Vec<String>,
 }
 
 impl InvitationDraft {
@@ -68,6 +93,9 @@ pub struct InvitationInfo {
     /// The role of each node's own access token; null for no token.
     #[schema(required)]
     pub role: Option<String>,
+    /// The scope of each new leaf; null if it gets all data.
+    #[schema(required)]
+    pub scope: Option<LeafScope>,
     /// `open`, `used`, `expired` or `revoked`.
     pub state: String,
     /// The number of machines that it allows.

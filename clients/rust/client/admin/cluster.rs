@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use grapevine_api::{
-    ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation,
+    ClusterLayout, ClusterStatus, Hint, InvitationDraft, InvitationInfo, KeyLocation, LeafScope,
     LockOutReport, NewInvitation, RebalanceBody, RebalancePlan, RotationBody, RotationProgress,
+    ScopeBody,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -226,6 +227,19 @@ impl Cluster<'_> {
     pub async fn revoke_invitation(&self, id: &str) -> Result<()> {
         let path = format!("/v1/cluster/invitations/{}", escaped(id));
         self.0.send(Call::delete(path)).await.map(drop)
+    }
+
+    /// Replaces the prefixes that a leaf with a scope only reads, and returns its new scope.
+    ///
+    /// If cancelled, the change may still happen.
+    ///
+    /// # Errors
+    /// [`NotFound`](crate::ProblemKind::NotFound) if no leaf with a scope has this name.
+    /// Also the [common errors](crate::ClientError#common-errors).
+    pub async fn set_read_prefixes(&self, leaf: &str, read: Vec<String>) -> Result<LeafScope> {
+        let path = format!("/v1/cluster/scopes/{}", escaped(leaf));
+        let call = Call::put(path).json(&ScopeBody { read })?;
+        self.0.send(call).await?.json()
     }
 
     /// Removes a leaf, alive or not, and revokes its key, its invitation and its access tokens.

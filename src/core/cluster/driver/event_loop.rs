@@ -91,6 +91,8 @@ pub(super) struct EventLoop {
     commands: Vec<EngineCommand>,
     /// True if the log says that our clock is wrong.
     pub(super) clock_is_off: bool,
+    /// True if the engine has asked for a poll since the last tick.
+    pub(super) has_new_poll: bool,
     pub(super) shard_map: ShardMapSource,
     pub(super) disk: DiskMonitor,
     /// The condition of this node, as its peers know it.
@@ -108,6 +110,7 @@ impl EventLoop {
             engine: Engine::new(EngineConfig {
                 store: shared.store.identity().store_id,
                 leaf: shared.store.identity().leaf,
+                is_scoped: shared.store.identity().is_scoped(),
                 ..shared.config.engine.clone()
             }),
             rng: StdRng::from_rng(&mut rand::rng()),
@@ -124,6 +127,7 @@ impl EventLoop {
             results,
             commands: Vec::new(),
             clock_is_off: false,
+            has_new_poll: false,
             shard_map: ShardMapSource::new(shared),
             disk: DiskMonitor::default(),
             condition: Condition::CatchingUp,
@@ -322,6 +326,10 @@ impl EventLoop {
                 self.submit(Task::Collect { partition, stable });
             }
             EngineCommand::Compare(comparison) => self.submit(Task::Compare(comparison)),
+            EngineCommand::Poll => {
+                self.shared.last_poll.fetch_add(1, Ordering::SeqCst);
+                self.has_new_poll = true;
+            }
             EngineCommand::Warn(warning) => self.shared.warn(&warning),
         }
     }

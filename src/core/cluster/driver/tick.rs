@@ -40,7 +40,7 @@ impl EventLoop {
                 events.push(Event::PushesDropped(link.id.peer));
             }
         }
-        if self.shared.polls.any() {
+        if std::mem::take(&mut self.has_new_poll) || self.shared.polls.any() {
             events.push(Event::Poll(self.shared.last_poll.load(Ordering::SeqCst)));
         }
         self.step_all(events.into_iter().chain([Event::Tick]), None);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_model::Grant;
+use grapevine_model::{Grant, ScopePrefixes};
 use grapevine_secret::{InvitationSecret, NodeKind, PublicKey, SecretKeys};
 use grapevine_store::{BatchWriter, StoreError, WriteMode};
 
@@ -10,7 +10,9 @@ use super::{
     entry::{InvitationEntry, InvitationId, InvitationTerms, KeyEntry},
     handle::Registry,
     snapshot::RegistrySnapshot,
-    writes::{MAX_ENTRIES, put, reserve_entry, revoke_invitation, revoke_keys},
+    writes::{
+        MAX_ENTRIES, put, put_scope, read_scope, reserve_entry, revoke_invitation, revoke_keys,
+    },
 };
 
 /// The reason why the registry refuses a change. No state changed, unless the store says otherwise.
@@ -38,6 +40,12 @@ pub enum RegistryError {
     /// No key, invitation or member has this name.
     #[error("this hub knows no leaf with the name {0:?}; see `grapevine cluster invitations`")]
     UnknownLeaf(String),
+    /// The name is recorded with another scope, or without one.
+    #[error("{0}")]
+    ScopeConflict(String),
+    /// No scope is recorded for this name.
+    #[error("no leaf with a scope has the name {0:?}; see `grapevine cluster members`")]
+    UnknownScope(String),
     /// No invitation has this id.
     #[error("there is no invitation with this id; see `grapevine cluster invitations`")]
     UnknownInvitation,
@@ -74,7 +82,7 @@ impl Registry {
     pub async fn invite(
         &self,
         secret: &InvitationSecret,
-        terms: InvitationTerms,
+        mut terms: InvitationTerms,
         now_ms: u64,
     ) -> Result<(InvitationEntry, PublicKey), RegistryError> {
         let id = InvitationId::new(secret).entity_id();
@@ -93,6 +101,7 @@ impl Registry {
                     return Err(RegistryError::NameOfHub(name.clone()));
                 }
                 replaces.extend(registry.owners(name).map(|(key, _)| *key));
+                terms.scope = scope_for_name(writer, registry, name, &terms)?;
             }
             if !reserve_entry(writer, registry, created_ms)? {
                 return Err(RegistryError::Full);
@@ -106,8 +115,28 @@ impl Registry {
                 revocation: None,
                 cutoff_ms: None,
             };
-            put(writer, keys, &id, entry.clone())?;
+            put(writer, keys, &id, entry.clone(), entry.terms.scope.as_ref())?;
             Ok((entry, keys.hub.public()))
+        })
+        .await
+    }
+
+    /// Replaces the read prefixes of the leaf `name`, and returns all its prefixes.
+    pub async fn set_read_prefixes(
+        &self,
+        name: String,
+        read: ScopePrefixes,
+    ) -> Result<ScopePrefixes, RegistryError> {
+        self.change(move |writer, _, _| {
+            let Some(scope) = read_scope(writer.rows(), &name)? else {
+                return Err(RegistryError::UnknownScope(name));
+            };
+            let prefixes = ScopePrefixes {
+                read: read.for_name(&name).read,
+                write: scope.prefixes().write.clone(),
+            };
+            put_scope(writer, &name, &prefixes)?;
+            Ok(prefixes)
         })
         .await
     }
@@ -150,6 +179,37 @@ impl Registry {
         };
         self.store.write_batch(WriteMode::Queued, write).await?
     }
+}
+
+/// Returns the scope of an invitation for `name`. A name keeps its write prefixes, because its leaf
+/// may have unsent writes. New read prefixes are stored at once.
+fn scope_for_name(
+    writer: &mut BatchWriter<'_, '_>,
+    registry: &RegistrySnapshot,
+    name: &str,
+    terms: &InvitationTerms,
+) -> Result<Option<ScopePrefixes>, RegistryError> {
+    let conflict = |reason: String| {
+        let detail = format!("{reason}; choose another name");
+        Err(RegistryError::ScopeConflict(detail))
+    };
+    let requested = terms.scope.as_ref().map(|scope| scope.for_name(name));
+    let Some(recorded) = read_scope(writer.rows(), name)? else {
+        if requested.is_some() && registry.knows_name(name) {
+            return conflict(format!("{name} has joined without a scope"));
+        }
+        return Ok(requested);
+    };
+    let recorded = recorded.prefixes();
+    let prefixes = requested.unwrap_or_else(|| recorded.clone());
+    if terms.kind == NodeKind::Hub || prefixes.write != recorded.write {
+        let write = &recorded.write;
+        return conflict(format!(
+            "{name} is a leaf with the write prefixes {write:?}"
+        ));
+    }
+    put_scope(writer, name, &prefixes)?;
+    Ok(Some(prefixes))
 }
 
 fn lock_out(

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use grapevine_crdt::raw::{Entity, FieldKey};
-use grapevine_model::{AccessTokenEpoch, EntityId, GrantId, RegistryEntry, Role, shorten};
+use grapevine_model::{
+    AccessTokenEpoch, EntityId, GrantId, RegistryEntry, Role, ScopePrefixes, shorten,
+};
 use grapevine_secret::{InvitationSecret, NodeKind, PublicKey, SecretKeys};
 use grapevine_util::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -33,6 +35,9 @@ pub struct InvitationTerms {
     pub role: Option<Role>,
     /// The access token of the admin; `None` if the request needed none.
     pub creator: Option<GrantId>,
+    /// The scope of each new leaf. It has its own register.
+    #[serde(skip)]
+    pub scope: Option<ScopePrefixes>,
 }
 
 /// An invitation, without its secret.
@@ -110,6 +115,7 @@ impl InvitationEntry {
         let mut entry: Self = Authenticated::read(keys, id, entity)?;
         entry.revocation = RegistryEntry::revocation(entity);
         entry.cutoff_ms = cutoffs(entity).min();
+        entry.terms.scope = ScopePrefixes::from_registry_entry(entity);
         Some(entry)
     }
 

@@ -1,7 +1,7 @@
 //! The registry in the store of a node.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{LeafId, RegistryEntry};
+use grapevine_model::{LeafId, RegistryEntry, ScopePrefixes};
 use grapevine_secret::{Keyring, PublicKey, SecretKeys};
 use grapevine_store::{Store, StoreError, run_blocking};
 
@@ -71,9 +71,16 @@ impl Registry {
     /// Looks up a key. It reads only one entity.
     pub fn key_state(&self, key: &PublicKey) -> Result<KeyState, StoreError> {
         let id = RegistryEntry::key_id(key.bytes());
-        let entity = self.store.snapshot().entity(&id)?.unwrap_or_default();
+        let snapshot = self.store.snapshot();
+        let entity = snapshot.entity(&id)?.unwrap_or_default();
+        // The key can arrive before its scope. The leaf must not get all data then.
+        let lacks_scope = |name| {
+            snapshot.state().scope(name).is_none()
+                && ScopePrefixes::from_registry_entry(&entity).is_some()
+        };
         Ok(match KeyEntry::read(&self.secret_keys(), &id, &entity) {
             Some(entry) if entry.is_revoked => KeyState::Revoked(entry.name),
+            Some(entry) if lacks_scope(&entry.name) => KeyState::Unknown,
             Some(entry) if entry.is_valid_leaf() => KeyState::Leaf(entry.name),
             Some(_) | None => KeyState::Unknown,
         })

@@ -3,13 +3,13 @@
 //! The decision and its writes are one step of the store's writer, so one hub counts uses exactly.
 //! The response follows from the stored entries alone, so every hub can repeat it.
 
-use std::slice;
+use std::{ops::ControlFlow, slice};
 
 use grapevine_model::{Bearer, Grant, LeafBinding, LeafId, RegistryEntry, closed_id, is_closed};
 use grapevine_secret::{
     JoinGrant, JoinRefusal, JoinRequest, JoinResponse, NodeKind, PublicKey, SecretKeys, Secrets,
 };
-use grapevine_store::{BatchWriter, StoreError, WriteMode};
+use grapevine_store::{BatchWriter, Listing, Rows, StoreError, WriteMode, list_entities};
 
 use super::{
     admin::RegistryError,
@@ -17,7 +17,7 @@ use super::{
     handle::Registry,
     node_token::TokenSeed,
     snapshot::{InvitationState, RegistrySnapshot},
-    writes::{put, reserve_entry, revoke_keys, write},
+    writes::{put, put_scope, read_scope, reserve_entry, revoke_keys, write},
 };
 
 /// A new hub can repeat its request for this long, unless it has become a member.
@@ -78,7 +78,8 @@ impl Registry {
             self.secrets_for_hub()?;
         }
         // Refusals and retries do not occupy the writer.
-        let mut decision = join.decide(&self.read().await.map_err(unavailable)?)?;
+        let registry = self.read().await.map_err(unavailable)?;
+        let mut decision = join.decide(&*self.store.snapshot(), &registry)?;
         if !decision.is_retry {
             decision = self.commit(join.clone()).await?;
         }
@@ -166,7 +167,7 @@ impl Registry {
         let build = move |writer: &mut BatchWriter<'_, '_>| {
             let registry =
                 RegistrySnapshot::read(writer.rows(), &members, &keys).map_err(unavailable)?;
-            let decision = join.decide(&registry)?;
+            let decision = join.decide(writer.rows(), &registry)?;
             if decision.is_retry {
                 return Ok(decision);
             }
@@ -192,7 +193,11 @@ impl Registry {
 }
 
 impl Join {
-    fn decide(&self, registry: &RegistrySnapshot) -> Result<Decision, JoinRefusal> {
+    fn decide(
+        &self,
+        rows: &dyn Rows,
+        registry: &RegistrySnapshot,
+    ) -> Result<Decision, JoinRefusal> {
         let state = registry.state(self.id, self.now_ms);
         let own = registry.keys.get(&self.key);
         if let Some(own) = own.filter(|own| self.is_retry(registry, own, state)) {
@@ -213,7 +218,7 @@ impl Join {
             }
             Some(own) if own.invitations.contains(&self.id) => Err(JoinRefusal::Used),
             Some(_) | None => Ok(Decision {
-                name: self.choose_name(registry, own)?,
+                name: self.choose_name(rows, registry, own)?,
                 is_retry: false,
             }),
         }
@@ -239,6 +244,7 @@ impl Join {
 
     fn choose_name(
         &self,
+        rows: &dyn Rows,
         registry: &RegistrySnapshot,
         own: Option<&KeyEntry>,
     ) -> Result<String, JoinRefusal> {
@@ -250,6 +256,13 @@ impl Join {
         // A node cannot rename itself, because an admin locks it out by its name.
         let fixed = self.invitation.terms.name.as_ref();
         if let Some(name) = fixed.or(own.map(|own| &own.name)) {
+            if !self
+                .keeps_scope(rows, registry, name)
+                .map_err(unavailable)?
+            {
+                let reason = format!("the name {name} has another scope than this invitation");
+                return Err(JoinRefusal::Invalid(reason));
+            }
             let refusal = || JoinRefusal::NameTaken(name.clone());
             return is_free(name).then(|| name.clone()).ok_or_else(refusal);
         }
@@ -266,10 +279,54 @@ impl Join {
         }
         let stem = &name[..name.len().min(MAX_NAME_CHARS - SUFFIX_DIGITS - 1)];
         let distinct = format!("{stem}-{}", &self.key.to_string()[..SUFFIX_DIGITS]);
-        std::iter::once(name.clone())
-            .chain(self.may_rename.then_some(distinct))
-            .find(|name| is_free(name) && !registry.is_invited(name, self.now_ms))
-            .ok_or_else(|| JoinRefusal::NameTaken(name.clone()))
+        for name in std::iter::once(name.clone()).chain(self.may_rename.then_some(distinct)) {
+            if is_free(&name)
+                && !registry.is_invited(&name, self.now_ms)
+                && self.is_unused(rows, registry, &name).map_err(unavailable)?
+            {
+                return Ok(name);
+            }
+        }
+        Err(JoinRefusal::NameTaken(name.clone()))
+    }
+
+    /// Returns true if the invitation gives `name` the write prefixes that it has had so far.
+    fn keeps_scope(
+        &self,
+        rows: &dyn Rows,
+        registry: &RegistrySnapshot,
+        name: &str,
+    ) -> Result<bool, StoreError> {
+        Ok(
+            match (read_scope(rows, name)?, &self.invitation.terms.scope) {
+                (Some(recorded), Some(new)) => {
+                    new.for_name(name).write == recorded.prefixes().write
+                }
+                (Some(_), None) => false,
+                (None, Some(_)) => !registry.knows_name(name),
+                (None, None) => true,
+            },
+        )
+    }
+
+    /// Returns true if a node that proposes `name` gets no data of another leaf with it.
+    fn is_unused(
+        &self,
+        rows: &dyn Rows,
+        registry: &RegistrySnapshot,
+        name: &str,
+    ) -> Result<bool, StoreError> {
+        let mut is_unused =
+            read_scope(rows, name)?.is_none() && self.keeps_scope(rows, registry, name)?;
+        let scope = self.invitation.terms.scope.iter();
+        for limit in scope.flat_map(|scope| scope.private_limits(name)) {
+            let listing = Listing::new(limit.collection, &limit.prefix, None);
+            list_entities(rows, &listing, &mut |_, _| {
+                is_unused = false;
+                ControlFlow::Break(())
+            })?;
+        }
+        Ok(is_unused)
     }
 
     fn replaced_keys(&self) -> impl Iterator<Item = PublicKey> {
@@ -288,6 +345,14 @@ impl Join {
         if !replaced.is_empty() {
             revoke_keys(writer, &replaced, None)?;
         }
+        let scope = self.invitation.terms.scope.as_ref();
+        let scope = scope.map(|scope| scope.for_name(name));
+        // An admin may have changed the read prefixes since the invitation.
+        if let Some(scope) = &scope
+            && read_scope(writer.rows(), name)?.is_none()
+        {
+            put_scope(writer, name, scope)?;
+        }
         let own = registry.keys.get(&self.key);
         let mut invitations = own.map(|own| own.invitations.clone()).unwrap_or_default();
         invitations.push(self.id);
@@ -303,6 +368,7 @@ impl Join {
             &self.secret_keys,
             &RegistryEntry::key_id(self.key.bytes()),
             entry,
+            scope.as_ref(),
         )?;
         let Some((grant, _)) = self.token(name) else {
             return Ok(());

@@ -107,6 +107,11 @@ impl RegistrySnapshot {
         keys.filter(move |(_, entry)| entry.name == name && !entry.is_revoked)
     }
 
+    /// Returns true if a node has or had this name, as far as the registry remembers.
+    pub(super) fn knows_name(&self, name: &str) -> bool {
+        self.leaves.contains(name) || self.keys.values().any(|entry| entry.name == name)
+    }
+
     /// Returns true if `key` has used its invitation after a hub had revoked it.
     pub(super) fn is_late(&self, key: &KeyEntry) -> bool {
         let invitation = key.invitations.last();

@@ -3,9 +3,13 @@
 use std::{convert::Infallible, ops::ControlFlow};
 
 use grapevine_crdt::raw::{FieldCell, Value};
-use grapevine_model::{Collection, EntityId, Grant, GrantId, RegistryEntry, register_cell};
+use grapevine_model::{
+    Collection, EntityId, Grant, GrantId, LeafScope, RegistryEntry, ScopePrefixes, register_cell,
+};
 use grapevine_secret::{PublicKey, SecretKeys};
-use grapevine_store::{BatchWriter, Edit, Listing, StoreError, WriteError, list_entities};
+use grapevine_store::{
+    BatchWriter, Edit, Listing, Rows, StoreError, WriteError, list_entities, read_entity,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -27,15 +31,35 @@ pub(super) fn write(
     written.map_err(|WriteError::Store(error)| error)
 }
 
+/// Stores an entry and its `scope` in one write, so that no node has the entry alone.
 pub(super) fn put<T: Serialize + DeserializeOwned>(
     writer: &mut BatchWriter<'_, '_>,
     keys: &SecretKeys,
     id: &EntityId,
     value: T,
+    scope: Option<&ScopePrefixes>,
 ) -> Result<(), StoreError> {
     let entry = Authenticated::new(keys, id, value);
     write(writer, id, |edit| {
-        vec![RegistryEntry::put(&entry, edit.dot, edit.time)]
+        let mut cells = vec![RegistryEntry::put(&entry, edit.dot, edit.time)];
+        cells.extend(scope.map(|scope| scope.put(edit.dot, edit.time)));
+        cells
+    })
+}
+
+/// Reads the scope that is recorded for the leaf `name`.
+pub(super) fn read_scope(rows: &dyn Rows, name: &str) -> Result<Option<LeafScope>, StoreError> {
+    let entity = read_entity(rows, &LeafScope::entity_id(name))?;
+    Ok(entity.and_then(|entity| LeafScope::read(name, &entity)))
+}
+
+pub(super) fn put_scope(
+    writer: &mut BatchWriter<'_, '_>,
+    name: &str,
+    prefixes: &ScopePrefixes,
+) -> Result<(), StoreError> {
+    write(writer, &LeafScope::entity_id(name), |edit| {
+        LeafScope::put(edit.entity, prefixes, edit.dot, edit.time)
     })
 }
 

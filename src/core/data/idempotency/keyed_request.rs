@@ -62,7 +62,8 @@ impl KeyedCount {
         };
         let id = IdempotencyRecord::id(counter, entity.epoch(), token, key);
         let record = new_record(scope, Some(counter), writer.context);
-        let first = find_record(&id, &record, writer)?.and_then(|first| first.count);
+        let first = find_record(&id, Some(counter.key()), &record, writer)?;
+        let first = first.and_then(|first| first.count);
         match first {
             None => Ok(Lookup::New(Self {
                 counter: counter.key().to_owned(),
@@ -115,7 +116,7 @@ pub(crate) fn reserve_key(
     writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Reply, ServiceError> {
     let record = new_record(KeyScope::Token(key), None, writer.context);
-    writer.is_replay = find_record(id, &record, writer)?.is_some();
+    writer.is_replay = find_record(id, None, &record, writer)?.is_some();
     if !writer.is_replay {
         writer.write(id, |edit| Ok((vec![record.put(edit.dot, edit.time)], ())))?;
         // The batch may delete data, so it must run. This record only detects a reused key: each
@@ -180,11 +181,13 @@ fn new_record(
 /// Fails if the key belongs to another request.
 fn find_record(
     id: &EntityId,
+    counter: Option<&str>,
     new: &IdempotencyRecord,
     writer: &mut CommandWriter<'_, '_>,
 ) -> Result<Option<IdempotencyRecord>, ServiceError> {
     Ok(writer.batch.write(id, |edit| {
-        let latest = IdempotencyRecord::requests(edit.entity).pop();
+        let mut requests = IdempotencyRecord::requests(edit.entity).into_iter();
+        let latest = requests.rfind(|records| records[0].counter() == counter);
         let latest = latest.filter(|records| records[0].is_repeated_by(new));
         // The count of a record that the vector does not cover may never arrive, and no write
         // concern could confirm it. So the retry counts, and is corrected if both counts are here.

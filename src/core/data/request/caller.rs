@@ -1,13 +1,13 @@
 //! The client of a request: its rights, and where the request comes from.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use grapevine_access::{
     AccessEnded, Account, Guard, LimitExceeded, LimitKind, Principal, RequestSource, SharePermit,
 };
 use grapevine_api::Ticket;
 use grapevine_config::AuditLog;
-use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope};
+use grapevine_model::{Collection, EntityId, Grant, GrantId, Limit, Role, Scope, ScopePrefixes};
 use grapevine_store::WriteMode;
 use grapevine_util::{clock::WallClock, future::BoxFuture};
 
@@ -79,6 +79,15 @@ impl Caller {
     pub fn user_id(&self) -> Option<GrantId> {
         let grant = self.grant()?;
         grant.is_user().then(|| grant.id())
+    }
+
+    /// Returns the id of the token, if it is limited to a part of the data. All nodes give the same
+    /// result, although a scoped leaf does not treat its own token as a user.
+    #[must_use]
+    pub fn limited_token(&self) -> Option<GrantId> {
+        let grant = self.grant()?;
+        let is_of_scoped_leaf = grant.leaf().is_some() && self.guard.is_scoped();
+        (grant.scope().is_limited() || is_of_scoped_leaf).then(|| grant.id())
     }
 
     /// Returns the rate, the shares and the turns of the client, if it is a user.
@@ -205,7 +214,18 @@ impl Caller {
 
     /// Refuses a client whose token is limited to a part of the data.
     pub fn require_everything(&self) -> Result<(), ServiceError> {
-        self.ensure(!self.scope().is_limited(), Role::Read, None)
+        self.ensure_token(!self.scope().is_limited(), Role::Read, None)
+    }
+
+    /// Refuses a request that concerns the whole cluster, unless token and node have all data.
+    pub fn require_all_data(&self) -> Result<(), ServiceError> {
+        self.require_everything()?;
+        if self.guard.is_scoped() {
+            let detail =
+                "a leaf with a scope cannot serve this request; send it to a hub".to_owned();
+            return Err(self.refuse(None, detail));
+        }
+        Ok(())
     }
 
     /// Refuses to read an entity that the token does not allow.
@@ -216,13 +236,14 @@ impl Caller {
     /// Refuses a client whose token does not have `role` for an entity.
     pub fn check_for(&self, role: Role, id: &EntityId) -> Result<(), ServiceError> {
         self.require(role)?;
-        self.ensure(self.scope().allows(role, id), role, Some(id))
+        self.ensure(role, Some(id), |scope, role| scope.allows(role, id))
     }
 
-    /// Returns true if the token may read an entity.
+    /// Returns true if the client may read an entity.
     #[must_use]
     pub fn may_see(&self, id: &EntityId) -> bool {
         self.scope().allows(Role::Read, id)
+            && self.guard.own_scope().is_none_or(|leaf| leaf.may_read(id))
     }
 
     /// Refuses to read the keys of `collection` that begin with `prefix`, unless the token allows
@@ -239,20 +260,19 @@ impl Caller {
         prefix: &str,
     ) -> Result<(), ServiceError> {
         self.require(role)?;
-        self.ensure(
-            self.scope().allows_prefix(role, collection, prefix),
-            role,
-            None,
-        )
+        self.ensure(role, None, |scope, role| {
+            scope.allows_prefix(role, collection, prefix)
+        })
     }
 
     /// Refuses access to `collection` if the token allows nothing in it.
     pub fn check_collection(&self, collection: Collection) -> Result<(), ServiceError> {
-        self.ensure(
-            self.scope().overlaps(Role::Read, collection),
-            Role::Read,
-            None,
-        )
+        if !collection.is_of_users() {
+            return self.require_everything();
+        }
+        self.ensure(Role::Read, None, |scope, role| {
+            scope.overlaps(role, collection)
+        })
     }
 
     /// Returns true if the token is one for public web pages, which everybody may know.
@@ -281,7 +301,12 @@ impl Caller {
     pub fn narrow(&self, collection: Collection, prefix: &str) -> Result<Vec<Limit>, ServiceError> {
         self.check_collection(collection)?;
         let requested = Limit::prefix(collection, prefix.to_owned());
-        let Some(limits) = self.scope().limits(Role::Read) else {
+        let rights = self.rights();
+        // A scope has no prefixes of the system. A leaf stores only its part of that data.
+        let Some(limits) = rights
+            .limits(Role::Read)
+            .filter(|_| collection.is_of_users())
+        else {
             return Ok(vec![requested]);
         };
         let ranges = limits.filter_map(|limit| limit.intersection(&requested));
@@ -295,7 +320,7 @@ impl Caller {
         prefix: &str,
     ) -> Result<Vec<Limit>, ServiceError> {
         let is_one_key = matches!(self.scope(), Scope::One(limit) if limit.is_exact);
-        self.ensure(!is_one_key, Role::Read, None)?;
+        self.ensure_token(!is_one_key, Role::Read, None)?;
         self.narrow(collection, prefix)
     }
 
@@ -303,11 +328,21 @@ impl Caller {
     #[must_use]
     pub fn limits(&self) -> Option<Vec<Limit>> {
         Some(Limit::disjoint(
-            self.scope().limits(Role::Read)?.cloned().collect(),
+            self.rights().limits(Role::Read)?.cloned().collect(),
         ))
     }
 
-    /// Returns the data that the client may use.
+    /// Returns the data that the client may use here: what its token allows, and this node has.
+    #[must_use]
+    pub fn rights(&self) -> Cow<'_, Scope> {
+        match self.guard.own_scope() {
+            Some(leaf) => Cow::Owned(leaf.narrow(self.scope())),
+            None if self.guard.is_scoped() => Cow::Owned(Scope::Many(Vec::new())),
+            None => Cow::Borrowed(self.scope()),
+        }
+    }
+
+    /// Returns the data that the token of the client allows.
     #[must_use]
     pub fn scope(&self) -> &Scope {
         self.grant().map_or(&Scope::All, |grant| grant.scope())
@@ -341,8 +376,33 @@ impl Caller {
         AuditEntry::new(self.is_audited(role).then(client), operation)
     }
 
-    /// Refuses the request unless `is_allowed`, and says where the token has `role`.
+    /// Refuses the request unless both the token and the scope of this node allow it.
     fn ensure(
+        &self,
+        role: Role,
+        id: Option<&EntityId>,
+        allows: impl Fn(&Scope, Role) -> bool,
+    ) -> Result<(), ServiceError> {
+        self.ensure_token(allows(self.scope(), role), role, id)?;
+        if !self.guard.is_scoped() {
+            return Ok(());
+        }
+        let Some(leaf) = self.guard.own_scope() else {
+            let detail = "this leaf has not received its scope from a hub yet";
+            return Err(ServiceError::Unavailable(detail.to_owned()));
+        };
+        if allows(leaf.rights(), role.min(Role::Write)) {
+            return Ok(());
+        }
+        let ScopePrefixes { read, write } = leaf.prefixes();
+        let detail = format!(
+            "this is outside the scope of this leaf, which reads {read:?} and writes {write:?}"
+        );
+        Err(self.refuse(id, detail))
+    }
+
+    /// Refuses the request unless `is_allowed`, and says where the token has `role`.
+    fn ensure_token(
         &self,
         is_allowed: bool,
         role: Role,

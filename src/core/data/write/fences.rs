@@ -89,7 +89,7 @@ pub fn check_lease(caller: &Caller, role: Role, name: &str) -> Result<(), Servic
     caller.require(role)?;
     caller.check_sees_cluster()?;
     check_lease_text("lease", name).map_err(|detail| ServiceError::malformed("lease", detail))?;
-    caller.require_everything()
+    caller.require_all_data()
 }
 
 /// Checks the name of a lease or of a holder. The error says what `field` must be.

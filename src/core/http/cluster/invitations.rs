@@ -1,7 +1,7 @@
-//! `/v1/cluster/invitations`: the strings with which machines join.
+//! `/v1/cluster/invitations` and `/v1/cluster/scopes`: how machines join, and which keys they get.
 
 use axum::http::StatusCode;
-use grapevine_api::{InvitationDraft, InvitationInfo, NewInvitation, Page};
+use grapevine_api::{InvitationDraft, InvitationInfo, LeafScope, NewInvitation, Page, ScopeBody};
 use grapevine_model::Collection;
 
 use crate::request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, json, page};
@@ -21,7 +21,8 @@ use crate::request::{ApiRequest, ApiResult, ListKind, PageQuery, Path, empty, js
         ),
         (
             status = 409,
-            description = "A hub or a live leaf has the name, or this node has no cluster secret"
+            description = "A hub or a live leaf has the name, the name has another scope, or this \
+                node has no cluster secret"
         )
     )
 )]
@@ -82,4 +83,27 @@ pub(crate) async fn revoke(Path(id): Path<String>, request: ApiRequest) -> ApiRe
         .revoke(&request.caller, &id)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// Change what a leaf reads
+///
+/// The leaf drops the keys that leave its scope, and gets the new ones, at its next sync. It keeps
+/// its unsent writes. Its write prefixes cannot change.
+#[utoipa::path(
+    put, path = "/v1/cluster/scopes/{name}", tag = "admin: cluster", operation_id = "setScope",
+    params((
+        "name" = String, Path, description = "The name of the leaf", example = "shop7"
+    )),
+    request_body(content = ScopeBody, example = json!({"read": ["catalog/", "prices/north/"]})),
+    responses(
+        (status = 200, body = LeafScope, description = "The new scope"),
+        (status = 404, description = "No leaf with a scope has this name"),
+        (status = 409, description = "This node is a leaf, or has no cluster secret")
+    )
+)]
+pub(crate) async fn set_scope(Path(name): Path<String>, mut request: ApiRequest) -> ApiResult {
+    let body: ScopeBody = request.json().await?;
+    let invitations = &request.state.invitations;
+    let scope = invitations.set_scope(&request.caller, &name, body).await?;
+    json(StatusCode::OK, &scope)
 }

@@ -90,9 +90,9 @@ impl<Q> ApiRequest<Q> {
     pub fn idempotency_key(&self) -> Result<Option<String>, Problem> {
         let key = idempotency::key(&self.parts.headers)?;
         // Otherwise one user could take the key of another's next message.
-        Ok(key.map(|key| match self.caller.principal().grant() {
-            Some(grant) if grant.scope().is_limited() => format!("{}\r{key}", grant.id()),
-            Some(_) | None => key,
+        Ok(key.map(|key| match self.caller.limited_token() {
+            Some(token) => format!("{token}\r{key}"),
+            None => key,
         }))
     }
 

@@ -17,7 +17,7 @@ use grapevine_util::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, LeafBinding, MAX_KEY_BYTES,
+    AccessTokenEpoch, Bearer, Collection, EntityId, GrantId, LeafBinding, LeafScope, MAX_KEY_BYTES,
     MAX_RIGHTS, Role, SECRET_BYTES, Scope, data::register::Register,
 };
 
@@ -189,6 +189,14 @@ impl Grant {
             return Err(InvalidGrant::AdminOnLeaf);
         }
         Ok(Self { leaf, ..self })
+    }
+
+    /// Returns the grant without its rights outside the scope of its leaf. The result is not
+    /// stored.
+    #[must_use]
+    pub fn within(self, leaf: &LeafScope) -> Self {
+        let scope = leaf.narrow(&self.scope);
+        Self { scope, ..self }
     }
 
     /// Returns the leaf with which the grant ends.

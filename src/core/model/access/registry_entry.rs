@@ -6,7 +6,7 @@
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{Collection, EntityId, data::register::Register};
+use crate::{Collection, EntityId, ScopePrefixes, data::register::Register};
 
 const VALUE: Register = Register::new("entry");
 const REVOCATION: Register = Register::new("revoked");
@@ -99,6 +99,7 @@ impl RegistryEntry {
     pub fn remove(entity: &Entity, dot: Dot, time: Timestamp) -> Vec<FieldCell> {
         let mut cells = VALUE.remove(entity, dot, time);
         cells.extend(REVOCATION.remove(entity, dot, time));
+        cells.extend(ScopePrefixes::remove(entity, dot, time));
         cells
     }
 }

@@ -164,7 +164,8 @@ impl IdempotencyRecord {
     /// Returns the records of each request that has used the key of `entity`, the oldest first.
     ///
     /// Only the times in the records separate two requests. So all nodes agree on them, whenever
-    /// each one deletes its old records.
+    /// each one deletes its old records. Records that name different counters are never of one
+    /// request, because a stolen leaf can write a record for its own counter into any entity.
     #[must_use]
     pub fn requests(entity: &Entity) -> Vec<Vec<Self>> {
         let values = entity.cells().filter_map(|(_, cell)| cell.bytes());
@@ -172,7 +173,8 @@ impl IdempotencyRecord {
         records.sort_by_key(|record| record.requested_ms);
         let mut requests: Vec<Vec<Self>> = Vec::new();
         for record in records {
-            match requests.last_mut() {
+            let mut earlier = requests.iter_mut();
+            match earlier.rfind(|request| request[0].counter() == record.counter()) {
                 Some(request) if request[0].is_repeated_by(&record) => {
                     request.push(record);
                 }
@@ -207,6 +209,12 @@ impl IdempotencyRecord {
         let is_age_unknown = self.timeline.is_some() && self.timeline != timeline;
         // The id of an offline edit is never used for another one.
         now_ms < self.expires_ms || is_age_unknown || self.pool.is_offline()
+    }
+
+    /// Returns the name of the counter; `None` for a batch.
+    #[must_use]
+    pub fn counter(&self) -> Option<&str> {
+        self.count.as_ref().map(|count| count.counter.as_str())
     }
 
     /// Returns the write of the count, if there is one.
@@ -248,8 +256,12 @@ impl IdempotencyRecord {
     /// Returns the cell of the write `dot` at `time` that stores the record.
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
-        let field = FieldKey::Register(format!("{}{}", Origin::from(dot.replica), dot.seq.get()));
-        register_cell(field, Value::Bytes(self.encode()), dot, time)
+        register_cell(Self::field(dot), Value::Bytes(self.encode()), dot, time)
+    }
+
+    /// Returns the field in which the write `dot` stores its record.
+    pub(crate) fn field(dot: Dot) -> FieldKey {
+        FieldKey::Register(format!("{}{}", Origin::from(dot.replica), dot.seq.get()))
     }
 }
 
@@ -407,8 +419,7 @@ fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     let Some(last) = records().max_by_key(|record| record.expires_ms) else {
         return rows;
     };
-    let counter = last.count.as_ref().map_or("", |count| &count.counter);
-    let bytes = records().count() * (RECORD_BYTES + counter.len());
+    let bytes = records().count() * (RECORD_BYTES + last.counter().map_or(0, str::len));
     let bytes = u16::try_from(bytes).unwrap_or(u16::MAX).to_be_bytes();
     if let Some(prefix) = &last.prefix {
         let parts: [&[u8]; 5] = [
@@ -425,10 +436,10 @@ fn index_rows(key: &str, entity: &Entity) -> BTreeSet<Bytes> {
     row.extend(bytes);
     row.push(records().any(|record| record.timeline.is_some()).into());
     rows.insert([&row, key.as_bytes()].concat().into());
-    for request in requests
-        .iter()
-        .filter(|request| request.len() > 1 && last.count.is_some())
-    {
+    for request in requests.iter().filter(|request| request.len() > 1) {
+        let Some(counter) = request[0].counter() else {
+            continue;
+        };
         let duplicate = DuplicateRow {
             counter: counter.to_owned(),
             acceptances: request

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use grapevine_crdt::raw::{CausalContext, Dot, ReplicaId, Seq, VersionVector};
 
 use crate::{
-    EntityId, Frontier, PartitionId, PartitionSummary, Presence, StoredLayout,
+    EntityId, Frontier, LeafScopes, PartitionId, PartitionSummary, Presence, StoredLayout,
     replication::hash::short_hash,
 };
 
@@ -54,6 +54,8 @@ pub struct PartitionState {
     pub damaged: Arc<DamagedEntities>,
     /// The layout that the partition stores. Only that of the member list can have one.
     pub layout: Option<Arc<StoredLayout>>,
+    /// The scopes of leaves that the partition stores. Only that of the access tokens has any.
+    pub scopes: Option<Arc<LeafScopes>>,
 }
 
 impl PartitionState {

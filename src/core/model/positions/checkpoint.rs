@@ -19,7 +19,8 @@ use grapevine_crdt::raw::{Dot, Entity, FieldCell, ReplicaId, Seq, Timestamp, Ver
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Collection, Cut, EntityId, Moment, Origin, PartitionId, data::register::Register, short_hash,
+    Collection, Cut, EntityId, Moment, Origin, PartitionId, Position, data::register::Register,
+    short_hash,
 };
 
 const REGISTER: Register = Register::new("held");
@@ -222,6 +223,41 @@ impl Checkpoint {
     #[must_use]
     pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
         REGISTER.put(self, dot, time)
+    }
+}
+
+/// The last reset of user data on a scoped leaf. A reset leaves no tombstones, so it ends all
+/// earlier positions.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ResetMark {
+    /// The vector of the partition of the checkpoints before the reset.
+    pub checkpoints: VersionVector,
+}
+
+impl ResetMark {
+    /// Returns the entity that stores the mark.
+    #[must_use]
+    pub fn id() -> EntityId {
+        id("!reset")
+    }
+
+    /// Reads a stored mark.
+    #[must_use]
+    pub fn read(entity: &Entity) -> Option<Self> {
+        REGISTER.read(entity)
+    }
+
+    /// Returns the cell of the write `dot` at `time` that stores the mark.
+    #[must_use]
+    pub fn put(&self, dot: Dot, time: Timestamp) -> FieldCell {
+        REGISTER.put(self, dot, time)
+    }
+
+    /// Returns true if the leaf gave `position` before the reset.
+    #[must_use]
+    pub fn is_after(&self, position: &Position) -> bool {
+        let replica = self.checkpoints.find_origin(position.moment.origin);
+        replica.is_some_and(|id| position.own_checkpoints <= self.checkpoints.get(id).get())
     }
 }
 

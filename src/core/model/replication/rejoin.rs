@@ -28,8 +28,8 @@ pub struct Rejoin {
     /// True if this member was evicted and comes back. It may have collected cells that the peer
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,
-    /// Set for a *reset*: this leaf rejoins a partition of the system. Of the cells that the peer
-    /// has never seen, only its own entries stay.
+    /// Set for a *reset*: this leaf rejoins a partition of which the hub takes only its own writes.
+    /// Of the cells that the hub has never seen, only these stay.
     pub reset: Option<LeafId>,
     /// The dots and times for rewritten cells. The writer thread sets this before the operation
     /// goes to the write-ahead log, so that a replay writes the same cells.

@@ -9,7 +9,7 @@ use grapevine_crdt::raw::{ReplicaId, VersionVector};
 
 use crate::{
     CellName, Claim, Deletions, EntityCells, EntityId, EntityState, Frontier, LeafId, Op,
-    PartitionId, PartitionSet, Rejoin,
+    PartitionId, Rejoin,
 };
 
 /// Maximum number of bytes of keys and dots that the builder buffers for one partition. A partition
@@ -62,14 +62,14 @@ impl RejoinBuilder {
         }
     }
 
-    /// Makes it a [reset](Rejoin::reset) if this node is a `leaf` with a key, and the partition
-    /// belongs to the system.
-    pub fn set_leaf(&mut self, leaf: Option<LeafId>, partition: PartitionId) {
-        self.reset = leaf.filter(|_| PartitionSet::SYSTEM.contains(partition));
+    /// Makes it a [reset](Rejoin::reset) of this `leaf`.
+    pub const fn set_reset(&mut self, leaf: Option<LeafId>) {
+        self.reset = leaf;
     }
 
-    /// In a reset, returns the writes whose cells the other side need not send. Members and access
-    /// tokens come whole, so they change in one commit. The checkpoints of a fleet are too large.
+    /// In a reset, returns the writes whose cells the other side need not send. Members, access
+    /// tokens and a scope come whole, so they change in one commit. The checkpoints of a fleet are
+    /// too large.
     #[must_use]
     pub fn reset_base(
         &self,

@@ -7,7 +7,7 @@ use std::{
 
 use grapevine_cluster::MemberList;
 use grapevine_model::{
-    Checkpoint, CheckpointRetention, EntityId, Horizon, Origin, remove_checkpoint,
+    Checkpoint, CheckpointRetention, EntityId, Horizon, LeafId, Origin, remove_checkpoint,
 };
 use grapevine_store::{Edit, Snapshot, State, StoreError, WriteMode, run_blocking};
 
@@ -33,7 +33,13 @@ impl Checkpoints {
         {
             return Ok(());
         }
-        let members = MemberList::new(self.store.clone()).read()?.incarnations();
+        // A scoped leaf shares its checkpoints with no other node.
+        let is_scoped = self.store.identity().is_scoped();
+        let is_chosen = |key: &str| is_scoped || is_chosen(key);
+        let mut members = MemberList::new(self.store.clone()).read()?.incarnations();
+        members.retain(|id| {
+            Some(*id) == self.store.replica() || !(is_scoped || LeafId::is_scoped(*id))
+        });
         let members: BTreeSet<_> = members.into_iter().map(Origin::from).collect();
         if retention != self.tombstone_retention.checkpoints {
             tracing::warn!(

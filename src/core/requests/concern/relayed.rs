@@ -11,7 +11,7 @@ use std::{fmt::Debug, time::Duration};
 use grapevine_api::WriteConcern;
 use grapevine_cluster::calls::{Call, Handler, PeerInfo};
 use grapevine_data::{ServiceError, TrackedWrites};
-use grapevine_model::PartitionSet;
+use grapevine_model::{LeafScope, PartitionId, PartitionSet};
 use grapevine_store::RequiredWrites;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -109,8 +109,19 @@ impl Confirmations {
     ) -> Option<HubConfirmations> {
         let hub = self.local.connected_hub()?;
         let time_left = deadline.saturating_duration_since(Instant::now());
+        let mut needs = needs.clone();
+        // No hub stores the checkpoints or the scope mark of a scoped leaf.
+        if self.local.store.identity().is_scoped() {
+            needs.0.remove(&PartitionId::checkpoints());
+            for vector in needs.0.values_mut() {
+                *vector = vector
+                    .iter()
+                    .filter(|(id, _)| *id != LeafScope::MARK)
+                    .collect();
+            }
+        }
         let call = ConfirmOnHubsCall {
-            needs: needs.clone(),
+            needs,
             required_hubs,
             // The hub stops waiting early, so that its response arrives before the deadline.
             within: time_left / 4 * 3,

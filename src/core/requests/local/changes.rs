@@ -99,9 +99,11 @@ impl LocalReplicas {
         caller: &Caller,
         since: &Since,
     ) -> Result<(), ServiceError> {
+        let positions = self.local.checkpoints.positions();
+        positions.check_usable(&self.local.store.snapshot(), since)?;
         let is_from_layout = loss_count_of(since.newest()).is_some();
         let ours = self.local.store.replica().map(Origin::from);
-        let reader = self.local.checkpoints.positions().reader();
+        let reader = positions.reader();
         let lacking = |snapshot: &Snapshot| {
             // The first layout may arrive during the wait.
             if self.shard_maps.borrow().is_some() {

@@ -13,7 +13,7 @@ use grapevine_access::pause_for;
 use grapevine_crdt::raw::Entity;
 use grapevine_data::{ChangeRenderer, listed_message};
 use grapevine_model::{
-    Collection, EntityId, KeyRanges, MessageDraft, Position, Topic, TopicEntity, file,
+    Collection, EntityId, KeyRanges, MessageDraft, Position, ResetMark, Topic, TopicEntity, file,
     read_topic_key,
 };
 use grapevine_positions::{CutView, Positions};
@@ -158,6 +158,8 @@ impl FeedTask {
                 Ok(()) = shard_maps.changed() => {}
                 count = commits.recv_many(&mut received, MAX_WAITING_COMMITS) => match count {
                     0 => return,
+                    // A reset leaves no tombstones, so the listeners must read everything again.
+                    _ if received.iter().any(has_reset) => return,
                     // The next cut of this node may not include a commit after the layout.
                     _ if shard_maps.borrow().is_some() => {}
                     _ => self.take_all(std::mem::take(&mut received)).await,
@@ -313,6 +315,15 @@ impl FeedTask {
                 .send_position(snapshot.commit_number(), position);
         }
     }
+}
+
+fn has_reset(commit: &Commit) -> bool {
+    let is_checkpoint = |id: &&EntityId| id.collection() == Collection::Checkpoints;
+    commit
+        .ids
+        .iter()
+        .filter(is_checkpoint)
+        .any(|id| *id == ResetMark::id())
 }
 
 /// Returns the position of a client that has received everything in `snapshot`.

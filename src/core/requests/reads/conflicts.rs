@@ -126,7 +126,7 @@ impl Conflicts {
     /// Returns true if `collection` keeps conflicts, and the client may read a part of it.
     fn shows_conflicts(&self, caller: &Caller, collection: Collection) -> bool {
         (collection == Collection::Maps || self.local.features.collection(collection).is_some())
-            && caller.scope().overlaps(Role::Read, collection)
+            && caller.rights().overlaps(Role::Read, collection)
     }
 
     /// Lists the conflicts of one item, which must exist or have some.

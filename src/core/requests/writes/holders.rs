@@ -12,7 +12,7 @@ use grapevine_crdt::raw::Fence;
 use grapevine_data::{
     Caller, Command, ServiceError, Write, check_lease_text, read_holder, record_holder,
 };
-use grapevine_model::{FeatureName, PartitionSet};
+use grapevine_model::{FeatureName, LeafId, PartitionSet};
 use grapevine_store::WriteMode;
 use grapevine_telemetry::metrics::Exposition;
 use grapevine_util::future::BoxFuture;
@@ -37,8 +37,13 @@ impl Call for VerifyHolderCall {
 impl ServiceCall for VerifyHolderCall {}
 
 impl Handler<VerifyHolderCall> for Holders {
-    async fn admit_leaf(&self, _: &PeerInfo, call: VerifyHolderCall) -> Option<VerifyHolderCall> {
-        check_lease_text("lease", &call.0.lease).ok().map(|()| call)
+    async fn admit_leaf(
+        &self,
+        leaf: &PeerInfo,
+        call: VerifyHolderCall,
+    ) -> Option<VerifyHolderCall> {
+        let is_valid = check_lease_text("lease", &call.0.lease).is_ok();
+        (is_valid && !LeafId::is_scoped(leaf.replica)).then_some(call)
     }
 
     async fn handle(&self, call: VerifyHolderCall) -> Result<bool, ServiceError> {

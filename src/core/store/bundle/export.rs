@@ -7,14 +7,17 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::VersionVector;
-use grapevine_model::{Cursor, Cut, PartitionId, PartitionSet};
+use grapevine_model::{
+    Cursor, Cut, EntityId, LeafScope, PartitionId, PartitionSet, PartitionState,
+};
 use grapevine_secret::{KeyPair, PublicKey, SecretKeys};
 
 use super::{
     format::{BundleError, BundleHeader, BundleWriter, PartitionHead, Section},
+    scope_rules,
     seal::{Sealer, Summary},
 };
-use crate::{DeltaBudget, Snapshot, Store, StoreError, require_intact};
+use crate::{DeltaBudget, Snapshot, State, Store, StoreError, read_scoped_delta, require_intact};
 
 /// The limits of one page.
 const PAGE: DeltaBudget = DeltaBudget {
@@ -40,6 +43,10 @@ pub struct Export {
     ended: bool,
     /// True if damaged entities are left out. Otherwise they make the export fail.
     skips_damaged: bool,
+    /// The scope of the leaf that the bundle is for.
+    scope: Option<Arc<LeafScope>>,
+    /// The partitions that the reader resets, if it has writes that this node lacks.
+    may_reset: PartitionSet,
 }
 
 /// The data for a bundle.
@@ -62,6 +69,8 @@ impl ExportSource {
 struct OpenPartition {
     id: PartitionId,
     snapshot: Arc<Snapshot>,
+    /// The state that the reader sees.
+    state: Arc<PartitionState>,
     base: VersionVector,
     cursor: Option<Cursor>,
 }
@@ -69,7 +78,63 @@ struct OpenPartition {
 impl Export {
     /// Exports the writes of `store` that `since` does not cover.
     pub fn new(store: Store, header: BundleHeader, since: Cut) -> Result<Self, BundleError> {
-        Self::from_source(ExportSource::Live(store), header, since)
+        let Some(scope) = store.own_scope() else {
+            return Self::from_source(ExportSource::Live(store), header, since);
+        };
+        // No hub stores the scope mark, or takes other partitions from a scoped leaf.
+        let mut since = since;
+        for id in PartitionId::user_partitions() {
+            let known = since.vector(id).with([(LeafScope::MARK, scope.version())]);
+            since.set(id, known);
+        }
+        let partitions = PartitionSet::USER.union(PartitionId::member_list().into());
+        Ok(Self {
+            remaining: Box::new(partitions.iter()),
+            ..Self::from_source(ExportSource::Live(store), header, since)?
+        })
+    }
+
+    /// Exports only the `scope` of a leaf, if it has one. Call it before the first piece.
+    #[must_use]
+    pub fn within(mut self, scope: Option<Arc<LeafScope>>) -> Self {
+        if scope.is_some() {
+            self.may_reset = PartitionSet::ALL;
+            self.remaining = Box::new(scope_rules::shared_partitions().iter());
+        }
+        Self { scope, ..self }
+    }
+
+    /// Returns a partition as the reader sees it, and its head unless the reader has all of it.
+    fn head(&self, state: &State, id: PartitionId) -> (Arc<PartitionState>, Option<PartitionHead>) {
+        let known = self.since.vector(id);
+        let ours = match self.scope_in(id) {
+            Some(scope) => Arc::new(scope_rules::project(state, id, scope)),
+            None => Arc::clone(state.partition(id)),
+        };
+        // A leaf with writes that it cannot give to this hub needs the whole partition, to reset
+        // its own.
+        let with_base = |base| PartitionHead::with_base(id, &ours, base, state.clock());
+        let head = if self.may_reset.contains(id) && !ours.vector.includes(known) {
+            Some(with_base(VersionVector::default()))
+        } else {
+            // A scoped leaf learns only from the GC frontier what it may collect.
+            let has_frontier = self.scope.is_some() && !ours.frontier.is_empty();
+            PartitionHead::from_partition(id, &ours, known, state.clock())
+                .or_else(|| has_frontier.then(|| with_base(ours.vector.clone())))
+        };
+        (ours, head)
+    }
+
+    fn is_in_scope(&self, id: &EntityId) -> bool {
+        self.scope
+            .as_ref()
+            .is_none_or(|scope| scope.may_receive(id))
+    }
+
+    fn scope_in(&self, id: PartitionId) -> Option<&LeafScope> {
+        self.scope
+            .as_deref()
+            .filter(|_| id != PartitionId::member_list())
     }
 
     /// Exports everything in `snapshot`. A store can be made from this bundle
@@ -92,16 +157,10 @@ impl Export {
         recipient: &PublicKey,
         attachment: &[u8],
     ) -> Result<Self, BundleError> {
-        // A leaf with system data that this hub lacks needs the whole partition, to reset its own.
         if let ExportSource::Live(store) = &self.source
             && store.identity().leaf.is_none()
         {
-            let snapshot = store.snapshot();
-            for id in PartitionSet::SYSTEM.iter() {
-                if !(snapshot.state().partition(id).vector).includes(self.since.vector(id)) {
-                    self.since.set(id, VersionVector::default());
-                }
-            }
+            self.may_reset = self.may_reset.union(PartitionSet::SYSTEM);
         }
         self.sealer = Some(Box::new(Sealer::signed(sender, recipient, attachment)?));
         Ok(self)
@@ -119,7 +178,7 @@ impl Export {
     fn require_intact(&self, snapshot: &Snapshot) -> Result<(), StoreError> {
         let state = snapshot.state();
         require_intact(snapshot, |id| {
-            PartitionHead::new(state, id.partition(), self.since.vector(id.partition())).is_some()
+            self.is_in_scope(id) && self.head(state, id.partition()).1.is_some()
         })
     }
 
@@ -165,6 +224,8 @@ impl Export {
             },
             ended: false,
             skips_damaged: false,
+            scope: None,
+            may_reset: PartitionSet::EMPTY,
         })
     }
 
@@ -190,17 +251,22 @@ impl Export {
         // If the node has released the partition meanwhile, the export fails. The header lists the
         // partition, so a reader would take it for empty.
         snapshot.require_present(id)?;
-        let head = PartitionHead::new(snapshot.state(), id, self.since.vector(id));
+        let (state, head) = self.head(snapshot.state(), id);
         if let Some(head) = head {
             self.open = Some(OpenPartition {
                 id,
                 snapshot,
+                state,
                 base: head.base.clone(),
                 cursor: None,
             });
             self.summary.partitions += 1;
             self.writer.section(&Section::Partition(head))?;
-            for id in damaged.keys() {
+            for id in damaged
+                .keys()
+                .filter(|id| self.is_in_scope(id))
+                .collect::<Vec<_>>()
+            {
                 self.writer.section(&Section::Omitted(id.clone()))?;
             }
         }
@@ -208,9 +274,13 @@ impl Export {
     }
 
     fn page(&mut self, mut open: OpenPartition) -> Result<(), BundleError> {
-        let page = open
-            .snapshot
-            .delta(open.id, &open.base, open.cursor, PAGE)?;
+        let (rows, partition) = (&*open.snapshot, (open.id, &*open.state));
+        let page = match self.scope_in(open.id) {
+            Some(scope) => {
+                read_scoped_delta(rows, partition, &open.base, open.cursor, PAGE, scope)?
+            }
+            None => rows.delta(open.id, &open.base, open.cursor, PAGE)?,
+        };
         if !page.entities.is_empty() {
             self.summary.entities += page.entities.len() as u64;
             self.writer.section(&Section::Page(page.entities))?;

@@ -112,6 +112,12 @@ pub enum BundleError {
     /// The sender of the file is no hub of this leaf, or poses as another node.
     #[error("the file is forged: its key does not belong to the node that it claims to come from")]
     Forged,
+    /// The file or this node has only the scope of a leaf.
+    #[error(
+        "a leaf with a scope has only a part of the data, so it exchanges files only with hubs \
+         that know its scope"
+    )]
+    Scoped,
     /// This node would have to rejoin from a file that no current secret has sealed.
     #[error(
         "the file would replace data of this node, but no current cluster secret has sealed it; \

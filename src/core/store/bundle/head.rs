@@ -1,6 +1,6 @@
 //! Decides from the head of a partition in a bundle how the partition's pages are imported.
 
-use grapevine_crdt::raw::VersionVector;
+use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{PartitionId, PartitionState, RejoinCause};
 
 use super::{BundleError, format::PartitionHead};
@@ -28,8 +28,12 @@ pub enum Admission {
 pub enum Plan {
     /// It merges the pages like a delta.
     Merge,
-    /// It merges a leaf's own entries, and takes neither its cluster mark nor its GC frontier.
+    /// It merges a leaf's own entries, and takes neither its cluster mark nor its GC frontier. Of a
+    /// scoped leaf, it takes only the cells that the leaf may write.
     OwnEntries,
+    /// It stores the cells that a scoped leaf may write, and claims none of them: this node lacks
+    /// writes that the leaf has.
+    Unclaimed,
     /// It merges the pages, and repairs the entities that differ nevertheless. The bundle has the
     /// whole partition, and each node has all deletions that the other has collected.
     Repair,
@@ -52,7 +56,15 @@ impl PartitionHead {
     /// everything in `state`.
     #[must_use]
     pub fn new(state: &State, partition: PartitionId, known: &VersionVector) -> Option<Self> {
-        let ours = state.partition(partition);
+        Self::from_partition(partition, state.partition(partition), known, state.clock())
+    }
+
+    pub(super) fn from_partition(
+        partition: PartitionId,
+        ours: &PartitionState,
+        known: &VersionVector,
+        clock: Timestamp,
+    ) -> Option<Self> {
         // The importing node needs only the writes that both vectors cover.
         let mut base = known.meet(&ours.vector);
         if base == ours.vector && ours.unclaimed == 0 {
@@ -62,13 +74,22 @@ impl PartitionHead {
         if partition == PartitionId::member_list() || !known.includes(&ours.frontier.vector) {
             base = VersionVector::default();
         }
-        Some(Self {
+        Some(Self::with_base(partition, ours, base, clock))
+    }
+
+    pub(super) fn with_base(
+        partition: PartitionId,
+        ours: &PartitionState,
+        base: VersionVector,
+        clock: Timestamp,
+    ) -> Self {
+        Self {
             partition,
             base,
             vector: ours.vector.clone(),
             frontier: ours.frontier.as_ref().clone(),
-            clock: state.clock(),
-        })
+            clock,
+        }
     }
 
     /// Decides how the partition is imported into `ours`, the same partition of this node.

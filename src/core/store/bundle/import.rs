@@ -3,11 +3,13 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     io::{Read, Seek},
+    sync::Arc,
 };
 
 use grapevine_crdt::raw::{Timestamp, VersionVector};
 use grapevine_model::{
-    EntityCells, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId, PartitionSet,
+    EntityCells, LeafScope, MAX_REJOIN_BYTES, MAX_VECTOR_ENTRIES, Op, Outcome, PartitionId,
+    PartitionSet,
 };
 use grapevine_util::codec;
 use tokio::{runtime::Handle, sync::oneshot};
@@ -130,7 +132,7 @@ impl Importer {
         let header = BundleReader::begin(&mut input)?.1;
         input.rewind()?;
         let mut index = BundleIndex {
-            leaf_check: LeafCheck::new(&header, &self.store),
+            leaf_check: LeafCheck::new(&header, &self.store)?,
             ..BundleIndex::default()
         };
         let (header, mut imported) = walk(&mut input, &mut |piece| index.add(piece))?;
@@ -141,6 +143,9 @@ impl Importer {
             });
         }
         let admission = admit(&header)?;
+        if admission == Admission::DataOnly && self.store.identity().is_scoped() {
+            return Err(BundleError::Scoped);
+        }
         let is_returning = admission == Admission::Rejoin;
         let present = self.store.snapshot().state().present();
         // An evicted store must rejoin all its partitions before it is a member again.
@@ -165,11 +170,12 @@ impl Importer {
                     return Err(BundleError::ReaderEvicted);
                 }
                 let plan = self.plan(&head, admission, &index)?;
-                imported.deferred += u64::from(plan == Plan::Defer);
+                imported.deferred += u64::from(matches!(plan, Plan::Defer | Plan::Unclaimed));
                 imported
                     .skipped
                     .extend((plan == Plan::Absent).then_some(head.partition));
-                ops.begin(head, plan);
+                let check = index.leaf_check.as_ref();
+                ops.begin(head, plan, check.and_then(|check| check.scope.clone()));
                 Ok(())
             }
             Piece::Page(entities) => ops.page(entities),
@@ -222,17 +228,19 @@ impl Importer {
         if !snapshot.state().present().contains(partition) {
             return Ok(Plan::Absent);
         }
-        if is_system && let Some(check) = &index.leaf_check {
-            return Ok(check.plan(head));
+        if let Some(check) = &index.leaf_check
+            && let Some(plan) = check.plan(head)?
+        {
+            return Ok(plan);
         }
         let ours = snapshot.state().partition(partition);
         let missing = ours.vector.lag_behind(&head.base);
         if missing > 0 {
             return Err(BundleError::Base { missing });
         }
-        let plan = match self.store.identity().leaf {
-            Some(leaf) if is_system => plan_at_leaf(leaf, &snapshot, head, admission)?,
-            Some(_) | None => head.plan(ours, admission)?,
+        let plan = match self.store.identity().resetting_leaf(partition) {
+            Some(leaf) => plan_at_leaf(leaf, &snapshot, head, admission)?,
+            None => head.plan(ours, admission)?,
         };
         match plan {
             Plan::Rejoin(_) if is_untrusted => Err(BundleError::Untrusted),
@@ -369,12 +377,14 @@ impl<'a> PendingOps<'a> {
         }
     }
 
-    fn begin(&mut self, head: PartitionHead, plan: Plan) {
+    /// `scope` is that of the leaf which has written the bundle.
+    fn begin(&mut self, head: PartitionHead, plan: Plan, scope: Option<Arc<LeafScope>>) {
         let snapshot = self.store.snapshot();
         let ours = snapshot.state().partition(head.partition);
+        let leaf = self.store.identity().resetting_leaf(head.partition);
         self.current = PartitionImport::begin(head, plan, ours)
-            .map(|import| import.at_leaf(self.store.identity().leaf));
-        self.is_incomplete = false;
+            .map(|import| import.at_leaf(leaf).within(scope));
+        self.is_incomplete = plan == Plan::Unclaimed;
     }
 
     fn page(&mut self, entities: Vec<EntityCells>) -> Result<(), BundleError> {

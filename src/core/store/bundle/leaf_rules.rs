@@ -3,12 +3,15 @@
 //! The rule is that of links, [`LeafId::may_send`]. A hub leaves out a partition that breaks it.
 //! Its next bundle has that partition whole, and the leaf resets its own from there.
 
+use std::sync::Arc;
+
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{EntityCells, LeafId, PartitionSet, RejoinCause};
+use grapevine_model::{EntityCells, LeafId, LeafScope, PartitionSet, RejoinCause};
 
 use super::{
     format::{BundleError, BundleHeader, PartitionHead},
     head::{Admission, Plan},
+    scope_rules,
 };
 use crate::{DeltaBudget, Snapshot, State, Store, StoreError};
 
@@ -20,6 +23,7 @@ const PAGE: DeltaBudget = DeltaBudget {
 /// The check of a leaf's bundle, during its first reading.
 pub(super) struct LeafCheck {
     leaf: LeafId,
+    pub(super) scope: Option<Arc<LeafScope>>,
     store: Store,
     ours: State,
     refused: PartitionSet,
@@ -28,13 +32,22 @@ pub(super) struct LeafCheck {
 impl LeafCheck {
     /// Returns `None` unless a leaf with a key has written the bundle. The caller of the import
     /// compares the header with the signature.
-    pub(super) fn new(header: &BundleHeader, store: &Store) -> Option<Self> {
-        LeafId::is_leaf_store(header.store).then(|| Self {
+    pub(super) fn new(header: &BundleHeader, store: &Store) -> Result<Option<Self>, BundleError> {
+        if !LeafId::is_leaf_store(header.store) {
+            return Ok(None);
+        }
+        let ours = store.snapshot().state().clone();
+        let scope = ours.scope(&header.node).cloned();
+        if scope.is_some() != LeafId::is_scoped_store(header.store) {
+            return Err(BundleError::Scoped);
+        }
+        Ok(Some(Self {
             leaf: LeafId::new(&header.node),
+            scope,
             store: store.clone(),
-            ours: store.snapshot().state().clone(),
+            ours,
             refused: PartitionSet::EMPTY,
-        })
+        }))
     }
 
     pub(super) fn check_page(&mut self, head: &PartitionHead, entities: &[EntityCells]) {
@@ -59,25 +72,45 @@ impl LeafCheck {
         entities
     }
 
-    /// Returns the plan for a partition of the system. It is never a rejoin or a repair.
-    pub(super) fn plan(&self, head: &PartitionHead) -> Plan {
+    /// Returns the plan for a partition in which this node takes only the leaf's own writes. It is
+    /// never a rejoin or a repair.
+    pub(super) fn plan(&self, head: &PartitionHead) -> Result<Option<Plan>, BundleError> {
         let ours = &self.ours.partition(head.partition).vector;
-        let is_complete = ours.includes(&head.base) && ours.includes(&head.frontier.vector);
-        if is_complete && self.allows(head, &[]) && !self.refused.contains(head.partition) {
-            Plan::OwnEntries
-        } else {
-            Plan::Defer
+        let is_allowed = self.allows(head, &[]) && !self.refused.contains(head.partition);
+        if PartitionSet::SYSTEM.contains(head.partition) {
+            let is_complete = ours.includes(&head.base) && ours.includes(&head.frontier.vector);
+            let is_taken = is_complete && is_allowed;
+            return Ok(Some(if is_taken {
+                Plan::OwnEntries
+            } else {
+                Plan::Defer
+            }));
+        }
+        if self.scope.is_none() {
+            return Ok(None);
+        }
+        match ours.lag_behind(&scope_rules::without_mark(&head.base)) {
+            0 if is_allowed => Ok(Some(Plan::OwnEntries)),
+            0 => Ok(Some(Plan::Unclaimed)),
+            missing => Err(BundleError::Base { missing }),
         }
     }
 
     fn allows(&self, head: &PartitionHead, entities: &[EntityCells]) -> bool {
         let ours = &self.ours.partition(head.partition).vector;
-        self.leaf
-            .may_send(head.partition, ours, &head.vector, entities)
+        match &self.scope {
+            Some(scope) if PartitionSet::USER.contains(head.partition) => {
+                scope_rules::is_clean(scope, ours, head, entities)
+            }
+            Some(_) | None => self
+                .leaf
+                .may_send(head.partition, ours, &head.vector, entities),
+        }
     }
 }
 
-/// Returns the plan of a leaf for a partition of the system. Each rejoin of it is a reset.
+/// Returns the plan of a leaf for a partition of the system, or for any with a scope. Each rejoin
+/// of it is a reset.
 pub(super) fn plan_at_leaf(
     leaf: LeafId,
     snapshot: &Snapshot,
@@ -106,15 +139,25 @@ fn newest_refused_write(
     let partition = head.partition;
     let hub = &head.vector;
     let ours = snapshot.state().partition(partition);
-    let is_accepted =
-        hub.includes(&ours.frontier.vector) && leaf.may_send(partition, hub, &ours.vector, &[]);
+    let is_accepted = hub.includes(&ours.frontier.vector)
+        && (PartitionSet::USER.contains(partition)
+            || leaf.may_send(partition, hub, &ours.vector, &[]));
     let mut newest = (!is_accepted).then(|| ours.frontier.rank.time());
+    if ours.vector.get(LeafScope::MARK) > hub.get(LeafScope::MARK) {
+        newest = newest.max(Some(scope_rules::scope_time(snapshot)?));
+    }
     let mut cursor = None;
     loop {
         let page = snapshot.delta(partition, hub, cursor, PAGE)?;
         for entity in &page.entities {
             for change in &entity.cells {
-                if !leaf.may_write(&entity.id, &change.field, &change.cell, [&ours.vector, hub]) {
+                let dot = change.cell.dot;
+                let is_taken = if PartitionSet::USER.contains(partition) {
+                    leaf.owns(dot.replica) || !ours.vector.covers(dot)
+                } else {
+                    leaf.may_write(&entity.id, &change.field, &change.cell, [&ours.vector, hub])
+                };
+                if !is_taken {
                     newest = newest.max(Some(change.cell.rank.time()));
                 }
             }

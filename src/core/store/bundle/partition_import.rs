@@ -1,9 +1,11 @@
 //! Turns the pages of one partition of a bundle into operations for the store.
 
+use std::sync::Arc;
+
 use grapevine_crdt::raw::{Entity, Seq, VersionVector};
 use grapevine_model::{
-    CellName, Claim, ClusterMark, EntityCells, EntityState, Frontier, LeafId, Op, PartitionState,
-    RejoinBuilder,
+    CellName, Claim, ClusterMark, EntityCells, EntityState, Frontier, LeafId, LeafScope, Op,
+    PartitionSet, PartitionState, RejoinBuilder,
 };
 
 use super::{BundleError, PartitionHead, Plan};
@@ -16,6 +18,8 @@ pub struct PartitionImport {
     plan: Plan,
     /// In a rejoin, also our vector at its beginning.
     rejoin: Option<(RejoinBuilder, VersionVector)>,
+    /// The scope of the leaf that has written this user data.
+    scope: Option<Arc<LeafScope>>,
 }
 
 impl PartitionImport {
@@ -23,7 +27,7 @@ impl PartitionImport {
     #[must_use]
     pub fn begin(mut head: PartitionHead, plan: Plan, ours: &PartitionState) -> Option<Self> {
         let rejoin = match plan {
-            Plan::Merge | Plan::Repair => None,
+            Plan::Merge | Plan::Repair | Plan::Unclaimed => None,
             Plan::OwnEntries => {
                 head.vector = head.vector.with([(ClusterMark::REPLICA, Seq::ZERO)]);
                 head.frontier = Frontier::default();
@@ -32,13 +36,27 @@ impl PartitionImport {
             Plan::Rejoin(cause) => Some((RejoinBuilder::new(cause), ours.vector.clone())),
             Plan::Skip | Plan::Defer | Plan::Absent => return None,
         };
-        Some(Self { head, plan, rejoin })
+        Some(Self {
+            head,
+            plan,
+            rejoin,
+            scope: None,
+        })
     }
 
-    /// Makes a rejoin of system data a reset, if this node is a `leaf` with a key.
+    /// Takes only the user data that a leaf with this `scope` may write.
+    pub(super) fn within(mut self, scope: Option<Arc<LeafScope>>) -> Self {
+        self.scope = scope.filter(|_| PartitionSet::USER.contains(self.head.partition));
+        if let Some(scope) = &self.scope {
+            self.head.vector = scope.own_entries(&self.head.vector);
+        }
+        self
+    }
+
+    /// Makes a rejoin a reset of this `leaf`.
     pub(super) fn at_leaf(mut self, leaf: Option<LeafId>) -> Self {
         if let Some((builder, base)) = &mut self.rejoin {
-            builder.set_leaf(leaf, self.head.partition);
+            builder.set_reset(leaf);
             if let Some(lower) = builder.reset_base(self.head.partition, base) {
                 *base = lower;
             }
@@ -112,6 +130,9 @@ impl PartitionImport {
     /// Returns the operation that stores a page.
     pub fn page(&mut self, mut entities: Vec<EntityCells>) -> Result<Op, BundleError> {
         let partition = self.head.partition;
+        if let Some(scope) = &self.scope {
+            scope.retain_writable(&mut entities);
+        }
         if let Some((builder, ours)) = &mut self.rejoin {
             entities = builder.add(entities.into_iter().map(|entity| state(entity, ours)));
             if builder.is_too_large() {

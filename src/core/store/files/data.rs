@@ -27,7 +27,9 @@ use std::{
 
 use bytes::Bytes;
 use grapevine_crdt::raw::Timestamp;
-use grapevine_model::{Layout, LeafId, PartitionId, StoreHooks, StoredLayout};
+use grapevine_model::{
+    Layout, LeafId, LeafScope, LeafScopes, PartitionId, StoreHooks, StoredLayout,
+};
 use redb::{Database, ReadableDatabase, TableHandle, WriteTransaction};
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
@@ -139,12 +141,12 @@ impl Data {
     }
 
     /// Replaces that id, durably. The new one has the same time, which tells the age of the store.
-    pub(crate) fn renew_id(&self, leaf: Option<LeafId>) -> Result<(), StoreError> {
+    pub(crate) fn renew_id(&self, leaf: Option<LeafId>, is_scoped: bool) -> Result<(), StoreError> {
         const TIME_BYTES: usize = 6;
         let mut id = Uuid::now_v7().into_bytes();
         id[..TIME_BYTES].copy_from_slice(&self.store_id()?.as_bytes()[..TIME_BYTES]);
         if let Some(leaf) = leaf {
-            id = leaf.mint(Uuid::from_bytes(id)).into_bytes();
+            id = leaf.mint(Uuid::from_bytes(id), is_scoped).into_bytes();
         }
         self.set_meta(RENEWED_ID, &id)
     }
@@ -238,8 +240,28 @@ impl Data {
             member_list.layout = StoredLayout::from_entity(&stored.entity);
             state.set(id.partition(), member_list);
         }
+        let mut tokens = PartitionState::clone(state.partition(PartitionId::tokens()));
+        tokens.scopes = self.leaf_scopes()?;
+        state.set(PartitionId::tokens(), tokens);
         state.set_indexes(self.index_catalog()?);
         Ok((mark, state))
+    }
+
+    fn leaf_scopes(&self) -> Result<Option<Arc<LeafScopes>>, StoreError> {
+        let view = self.view()?;
+        let from = row_format::entity_key(PartitionId::tokens(), &LeafScope::entity_id(""));
+        let to = [&from[..], &[u8::MAX]].concat();
+        let bounds = (Bound::Included(&from[..]), Bound::Excluded(&to[..]));
+        let mut rows = view.range(Table::Entities, bounds, Order::Ascending)?;
+        let mut scopes: Option<LeafScopes> = None;
+        while let Some(row) = rows.next()? {
+            let id = row_format::parse_entity_key(row.key)?;
+            let stored = row_format::decode_entity(&row.value()?)?;
+            if let Some(name) = LeafScope::name_in(&id) {
+                scopes.get_or_insert_default().update(name, &stored.entity);
+            }
+        }
+        Ok(scopes.map(Arc::new))
     }
 
     fn index_catalog(&self) -> Result<IndexCatalog, StoreError> {

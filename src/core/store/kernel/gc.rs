@@ -8,8 +8,10 @@
 
 use std::ops::AddAssign;
 
-use grapevine_crdt::raw::{Cell, Entity, FieldCell, Value, VersionVector};
-use grapevine_model::{Deletions, EntityId, Frontier, PartitionId, PartitionState};
+use grapevine_crdt::raw::{CausalContext, Cell, Dot, Entity, FieldCell, Seq, Value, VersionVector};
+use grapevine_model::{
+    Deletions, EntityId, Frontier, LeafId, LeafScope, PartitionId, PartitionState,
+};
 
 use super::{WriteBatch, frontier::raise_frontier, replace::PreviousRows};
 use crate::StoreError;
@@ -50,7 +52,7 @@ impl WriteBatch<'_> {
             if old.deleted.is_none() {
                 continue;
             }
-            let gone = entity.collect(&stable);
+            let gone = entity.collect(&with_hidden_writers(&stable, &entity, state));
             if gone.is_empty() {
                 continue;
             }
@@ -67,6 +69,26 @@ impl WriteBatch<'_> {
         self.collected += collected;
         Ok(changed)
     }
+}
+
+/// A clearing names the whole GC frontier of its writer. That can have the scope mark, or leaves
+/// that are hidden from this one. No such entry ever becomes stable here, so it counts as stable.
+fn with_hidden_writers(
+    stable: &VersionVector,
+    entity: &Entity,
+    state: &PartitionState,
+) -> VersionVector {
+    let is_hidden = |dot: &Dot| {
+        dot.replica == LeafScope::MARK
+            || (LeafId::is_scoped(dot.replica) && state.vector.get(dot.replica) == Seq::ZERO)
+    };
+    let hidden = entity
+        .clearings()
+        .flat_map(CausalContext::iter)
+        .filter(is_hidden);
+    let mut stable = stable.clone();
+    stable.extend(hidden.map(|dot| (dot.replica, dot.seq)));
+    stable
 }
 
 /// Adds a deleted cell to the GC frontier, with all dots that the cell names. A later writer of the

@@ -68,6 +68,7 @@ impl WriteBatch<'_> {
             Ok(cells) => cells,
             Err(error) => return Ok(Err(error)),
         };
+        self.state.require_writable(replica, id)?;
         let fence = fence.or(stored.entity.fence());
         debug_assert!(fence >= stored.entity.fence());
         debug_assert!(is_one_write(&cells, dot));

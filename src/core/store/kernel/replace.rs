@@ -1,12 +1,13 @@
 //! The only place where the row of an entity changes, together with its log rows, index rows,
 //! digest and counts.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{Dot, Entity};
 use grapevine_model::{
-    EntityId, GarbageKind, Generations, Layout, PartitionId, PartitionState, StoredLayout, Usage,
+    EntityId, GarbageKind, Generations, Layout, LeafScope, PartitionId, PartitionState,
+    StoredLayout, Usage,
     map::{has_conflicts, has_conflicts_after},
 };
 
@@ -192,6 +193,9 @@ impl WriteBatch<'_> {
         }
         if partition == PartitionId::member_list() && *id == Layout::entity_id() {
             state.layout = StoredLayout::from_entity(entity);
+        }
+        if let Some(name) = LeafScope::name_in(id) {
+            Arc::make_mut(state.scopes.get_or_insert_default()).update(name, entity);
         }
         if entity.is_empty() {
             self.put(Table::Entities, key, None);

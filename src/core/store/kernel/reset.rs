@@ -3,13 +3,15 @@
 //! An ordinary rejoin keeps all cells that the peer has not seen. But a hub takes only the leaf's
 //! own entries. So a reset drops all other such cells, and lowers the vector and the GC frontier to
 //! those of the hub. The leaf keeps its own entries of the vector, so it uses no dot twice.
+//!
+//! A leaf with a scope resets its user data too. `scoped_reset` has the rules for those entities.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::{Cell, Dot, Entity, FieldKey, Value, VersionVector};
 use grapevine_model::{
-    CellName, CellRewrite, EntityCells, EntityId, LeafId, PartitionId, PartitionState, Rejoin,
-    RewriteKind, register_cell,
+    CellName, CellRewrite, EntityCells, EntityId, LeafId, PartitionId, PartitionSet,
+    PartitionState, Rejoin, RewriteKind, register_cell,
 };
 
 use super::{
@@ -17,6 +19,7 @@ use super::{
     frontier::raise_frontier,
     replace::PreviousRows,
     rewrite::{DotAllocator, tick_after},
+    scoped_reset::ScopedReset,
     unseen_edits::Side,
 };
 use crate::StoreError;
@@ -31,6 +34,15 @@ struct HubEntity<'a> {
 impl HubEntity<'_> {
     fn has(&self, field: &FieldKey, cell: &Cell) -> bool {
         self.names.contains(&CellName::new(field, cell))
+    }
+
+    /// Returns the entity, if the hub has sent all its cells.
+    fn to_entity(&self) -> Entity {
+        let mut entity = Entity::default();
+        if let Some(cells) = self.cells {
+            entity.merge_under(cells.fence.as_ref(), cells.cells.iter().cloned());
+        }
+        entity
     }
 
     /// Returns true if `entity` has each cell of the hub, or a replacement. The system has only
@@ -87,16 +99,31 @@ impl WriteBatch<'_> {
             before: state.vector.clone(),
             allocator: DotAllocator::new(rewrite.replica, vector.get(rewrite.replica)),
         };
+        let before = state.clone();
+        let scope = self.state.scope_of(rewrite.replica).cloned();
+        let scoped = PartitionSet::USER
+            .contains(partition)
+            .then(|| ScopedReset::new(leaf, scope.as_deref(), rejoin, rewrite, &before));
         let mut dots = Vec::new();
         let mut is_complete = true;
         for (id, theirs) in &all {
             let stored = self.load(partition, id)?;
-            let entity = reset.entity(id, &stored.entity, theirs)?;
-            is_complete &= theirs.is_included_in(&entity);
+            let entity = if let Some(scoped) = &scoped {
+                scoped.entity(
+                    id,
+                    &stored.entity,
+                    &theirs.to_entity(),
+                    &mut reset.allocator,
+                )?
+            } else {
+                reset.entity(id, &stored.entity, theirs)?
+            };
+            is_complete &= scoped.is_some() || theirs.is_included_in(&entity);
             dots.extend(entity.dots());
             if entity != stored.entity {
                 let old = PreviousRows::new(id, &stored, self);
                 self.replace(partition, state, id, &old, &entity)?;
+                self.has_reset_user_data |= id.collection().is_of_users();
             }
         }
         if !is_complete {

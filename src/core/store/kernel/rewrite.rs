@@ -44,6 +44,11 @@ pub(super) enum TimePolicy {
     Replaced(Timestamp),
 }
 
+impl TimePolicy {
+    /// The time stays.
+    pub(super) const SAME: Self = Self::AtLeast(Timestamp::ZERO);
+}
+
 /// Rewrites the timed cells of `entity` that `chosen` selects, in the order of their ranks, so that
 /// the same cell still wins.
 ///

@@ -23,8 +23,6 @@ use grapevine_crdt::raw::{
 use super::rewrite::{DotAllocator, TimePolicy, rewrite};
 use crate::StoreError;
 
-const SAME_TIME: TimePolicy = TimePolicy::AtLeast(Timestamp::ZERO);
-
 /// One of the two nodes of a rejoin. It stands for all nodes that collected garbage together with
 /// it.
 pub(super) struct Side<'a> {
@@ -99,7 +97,7 @@ impl Side<'_> {
             is_seen_tombstone(key, field.winner()) && field.cells().any(is_unseen_value)
         });
         let hiding: BTreeSet<FieldKey> = hiding.map(|(key, _)| key.clone()).collect();
-        rewrite(entity, allocator, SAME_TIME, &|key, cell| {
+        rewrite(entity, allocator, TimePolicy::SAME, &|key, cell| {
             hiding.contains(key) && is_seen_tombstone(key, cell)
         })
     }
@@ -118,7 +116,7 @@ impl Side<'_> {
             .digested()
             .any(|(key, cell)| (self.has_seen)(key, cell))
         {
-            rewrite(entity, allocator, SAME_TIME, self.has_seen)?;
+            rewrite(entity, allocator, TimePolicy::SAME, self.has_seen)?;
             // The removal covers the new cells, as it covered the old ones. But it would cover all
             // earlier writes of our replica with them, and these may be the reviving edits.
             let mut extended = removed.clone();

@@ -3,14 +3,15 @@
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::Arc,
 };
 
 use bytes::Bytes;
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    CellRewrite, Claim, Collection, EntityId, Op, Outcome, PartitionId, PartitionState, PrefixRow,
-    RewriteKind, StoreHooks, Usage,
+    CellRewrite, Claim, Collection, EntityId, LeafId, Op, Outcome, PartitionId, PartitionState,
+    PrefixRow, ResetMark, RewriteKind, StoreHooks, Usage,
 };
 
 use super::{
@@ -64,6 +65,8 @@ pub struct WriteBatch<'a> {
     pub(crate) item_changes: Option<ItemChanges>,
     /// The index rows that an entity has after its next write, if the caller has computed them.
     pub(crate) prepared_index: Option<(EntityId, BTreeSet<Bytes>)>,
+    /// True if the current operation is a reset, and has changed an entity of a user.
+    pub(super) has_reset_user_data: bool,
 }
 
 /// The size of the batch at the beginning of a transaction.
@@ -114,6 +117,7 @@ impl<'a> WriteBatch<'a> {
             usage: None,
             item_changes: None,
             prepared_index: None,
+            has_reset_user_data: false,
         }
     }
 
@@ -263,16 +267,27 @@ impl<'a> WriteBatch<'a> {
         announced: Timestamp,
         replica: impl FnOnce() -> ReplicaId,
     ) -> Result<Outcome, StoreError> {
-        if let Claim::Rejoin(rejoin) = &mut op.claim {
-            let ours = self.state.partition(op.partition).frontier.rank;
-            let now = tick_after(self.state.clock().max(announced))?;
-            rejoin.rewrite = Some(CellRewrite {
-                replica: replica(),
-                time: tick_after(ours.max(rejoin.frontier.rank).time())?,
-                kind: RewriteKind::Rejoin { now },
-            });
+        let Claim::Rejoin(rejoin) = &mut op.claim else {
+            return self.apply(op, announced);
+        };
+        let replica = replica();
+        let ours = self.state.partition(op.partition).frontier.rank;
+        let now = tick_after(self.state.clock().max(announced))?;
+        rejoin.rewrite = Some(CellRewrite {
+            replica,
+            time: tick_after(ours.max(rejoin.frontier.rank).time())?,
+            kind: RewriteKind::Rejoin { now },
+        });
+        self.has_reset_user_data = false;
+        let outcome = self.apply(op, announced)?;
+        if self.has_reset_user_data {
+            // In the same commit, so that no crash keeps the old positions valid.
+            let Ok(_) = self.write(&ResetMark::id(), replica, 0, |edit| {
+                let checkpoints = edit.vector.clone();
+                Ok::<_, Infallible>(vec![ResetMark { checkpoints }.put(edit.dot, edit.time)])
+            })?;
         }
-        self.apply(op, announced)
+        Ok(outcome)
     }
 
     /// Returns the operations as the commit `number`, and the changes that they make.
@@ -309,14 +324,27 @@ impl<'a> WriteBatch<'a> {
     /// the same cells for ever.
     pub(super) fn execute(
         &mut self,
-        op: Op,
+        mut op: Op,
         loaded: Option<StoredEntity>,
     ) -> Result<bool, StoreError> {
         if self.savepoint.is_none() {
             self.undo.clear();
         }
         let undo_length = self.undo.len();
-        match self.try_execute(&op, loaded) {
+        let mut result = self.try_execute(&op, loaded);
+        // A stolen leaf can give one dot to different keys on two hubs. That must spoil only these
+        // keys, which are in its scope, and not stop the sync of the partition.
+        while let Err(StoreError::TwoEntities { dot, entities }) = &result
+            && LeafId::is_scoped(dot.replica)
+        {
+            self.roll_back(undo_length);
+            self.clashes += 1;
+            for entity in op.entities.iter_mut().filter(|new| new.id == entities[1]) {
+                entity.cells.retain(|new| new.cell.dot != *dot);
+            }
+            result = self.try_execute(&op, None);
+        }
+        match result {
             Ok(Some(partition)) => {
                 let id = op.partition;
                 let before = Arc::clone(self.state.partition(id));

@@ -15,8 +15,8 @@ use std::{collections::BTreeSet, mem::discriminant, ops::ControlFlow};
 
 use grapevine_crdt::raw::{Dot, Entity, ReplicaId, VersionVector};
 use grapevine_model::{
-    Collection, Cursor, Deletions, DeltaPage, EntityCells, EntityId, Frontier, ObsoleteRecords,
-    PartitionId, PartitionState,
+    Collection, Cursor, Deletions, DeltaPage, EntityCells, EntityId, Frontier, LeafScope,
+    ObsoleteRecords, PartitionId, PartitionState,
 };
 
 use crate::{
@@ -65,6 +65,22 @@ pub fn read_delta_without(
     UncoveredLog::new(partition, state, base).page(rows, cursor, budget, obsolete, true)
 }
 
+/// Like [`read_delta_without`], for a leaf that receives only its `scope`.
+pub fn read_scoped_delta(
+    rows: &dyn Rows,
+    (partition, state): (PartitionId, &PartitionState),
+    base: &VersionVector,
+    cursor: Option<Cursor>,
+    budget: DeltaBudget,
+    scope: &LeafScope,
+) -> Result<DeltaPage, StoreError> {
+    let log = UncoveredLog {
+        scope: Some(scope),
+        ..UncoveredLog::new(partition, state, base)
+    };
+    log.page(rows, cursor, budget, None, true)
+}
+
 /// Visits the entities of `collection` that have a write which `base` does not cover. An entity can
 /// come several times.
 pub fn visit_changed(
@@ -100,6 +116,8 @@ pub(crate) struct UncoveredLog<'a> {
     base: &'a VersionVector,
     /// The only replicas that can have such rows, sorted. `None` in an open partition.
     replicas: Option<Vec<ReplicaId>>,
+    /// If this is set, a page has only the cells in it.
+    scope: Option<&'a LeafScope>,
 }
 
 impl<'a> UncoveredLog<'a> {
@@ -115,7 +133,12 @@ impl<'a> UncoveredLog<'a> {
             state,
             base,
             replicas,
+            scope: None,
         }
+    }
+
+    fn is_in_scope(&self, id: &EntityId) -> bool {
+        self.scope.is_none_or(|scope| scope.may_receive(id))
     }
 
     fn page(
@@ -156,9 +179,15 @@ impl<'a> UncoveredLog<'a> {
                 return Ok(end_full_page(page, before));
             }
             let key = row_format::entity_key(partition, &id);
-            let Some(stored) = rows.stored_entity(&key)? else {
+            let Some(mut stored) = rows.stored_entity(&key)? else {
                 continue;
             };
+            if let Some(scope) = self.scope {
+                match scope.project(&id, stored.entity) {
+                    Some(entity) if entity.has_dot(dot) => stored.entity = entity,
+                    Some(_) | None => continue,
+                }
+            }
             if !page.entities.is_empty() && bytes + stored.row_bytes > budget.bytes {
                 return Ok(end_full_page(page, before));
             }
@@ -184,7 +213,7 @@ impl<'a> UncoveredLog<'a> {
                 .push(EntityCells::delta(id.clone(), &stored.entity, base));
             sent.insert(id);
         }
-        match self.require_intact(rows, &|_| true) {
+        match self.require_intact(rows, &|id| self.is_in_scope(id)) {
             Ok(()) => page.frontier = Some(Frontier::clone(&state.frontier)),
             // The peer gets all intact cells, but never the last page. So its vector does not
             // advance over writes that it lacks.
@@ -223,7 +252,8 @@ impl<'a> UncoveredLog<'a> {
         let mut first = None;
         self.scan(rows, after, &mut |dot, id| {
             let phase = position.unwrap_or(Cursor::Data(dot));
-            if discriminant(&Cursor::at(&id, dot)) != discriminant(&phase) {
+            if discriminant(&Cursor::at(&id, dot)) != discriminant(&phase) || !self.is_in_scope(&id)
+            {
                 return ControlFlow::Continue(());
             }
             if sent.contains(&id) {

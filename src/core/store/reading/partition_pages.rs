@@ -9,12 +9,12 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use grapevine_crdt::raw::VersionVector;
 use grapevine_model::{
-    CellName, EntityCells, EntityId, EntityState, Frontier, ListingPage, PartitionId,
+    CellName, EntityCells, EntityId, EntityState, Frontier, LeafScope, ListingPage, PartitionId,
     PartitionState, StatePage,
 };
 
 use crate::{
-    DeltaBudget, Rows, StoreError, Table, require_intact,
+    DeltaBudget, RowRange, Rows, StoreError, Table, require_intact,
     row_format::{self, parse_entity_key},
     rows::{require, try_scan},
 };
@@ -26,11 +26,12 @@ const DOT_BYTES: usize = 24;
 const ENTRY_BYTES: usize = 24;
 
 /// Returns one page of the state of `partition` after `cursor`: the dots of each entity, and its
-/// cells that `vector` does not cover. A page may exceed its budget by one entity.
+/// cells that `vector` does not cover. A page may exceed its budget by one entity. With a `scope`,
+/// it has only the cells in that scope.
 pub fn read_state(
     rows: &dyn Rows,
-    partition: PartitionId,
-    state: &PartitionState,
+    (partition, state): (PartitionId, &PartitionState),
+    scope: Option<&LeafScope>,
     vector: &VersionVector,
     cursor: Option<&EntityId>,
     budget: DeltaBudget,
@@ -42,12 +43,18 @@ pub fn read_state(
         next: None,
     };
     let mut bytes = 0;
-    for_each_entity(rows, partition, cursor, None, &mut |id, row| {
+    for_each_in_scope(rows, partition, scope, cursor, &mut |id, row| {
         if page.entities.len() >= budget.entities || bytes >= budget.bytes {
             page.next = page.entities.last().map(|last| last.id.clone());
             return Ok(ControlFlow::Break(()));
         }
-        let stored = row_format::decode_entity(row)?;
+        let mut stored = row_format::decode_entity(row)?;
+        if let Some(scope) = scope {
+            match scope.project(&id, stored.entity) {
+                Some(entity) => stored.entity = entity,
+                None => return Ok(ControlFlow::Continue(())),
+            }
+        }
         let names = CellName::all(&stored.entity);
         let cells = stored.entity.delta(vector);
         bytes += id.key().len() + names.len() * DOT_BYTES;
@@ -95,12 +102,28 @@ pub fn read_listing(
     Ok(page)
 }
 
+/// Returns the digest that a leaf with `scope` has of a partition of user data.
+pub fn read_scoped_digest(
+    rows: &dyn Rows,
+    partition: PartitionId,
+    scope: &LeafScope,
+) -> Result<u128, StoreError> {
+    let mut digest: u128 = 0;
+    for_each_in_scope(rows, partition, Some(scope), None, &mut |_, row| {
+        digest = digest.wrapping_add(row_format::stored_hash(row));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(digest)
+}
+
 /// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the
 /// number of ids that it has handled, and all cells of their entities. A missing entity has no
-/// cells. A damaged one is left out, because this node does not know its cells.
+/// cells. A damaged one is left out, because this node does not know its cells. What is outside a
+/// `scope` counts as missing.
 pub fn read_entities(
     rows: &dyn Rows,
     partition: PartitionId,
+    scope: Option<&LeafScope>,
     ids: &[EntityId],
     budget: DeltaBudget,
 ) -> Result<(usize, Vec<EntityCells>), StoreError> {
@@ -108,10 +131,13 @@ pub fn read_entities(
     let mut entities = Vec::new();
     let mut bytes = 0;
     for (handled, id) in ids.iter().enumerate() {
-        if rows.damaged().contains(id) {
+        // Even the size of a page must tell nothing about an entity outside the scope.
+        let is_in_scope = scope.is_none_or(|scope| scope.may_receive(id));
+        if is_in_scope && rows.damaged().contains(id) {
             continue;
         }
-        let Some(row) = rows.get(Table::Entities, &row_format::entity_key(partition, id))? else {
+        let row = rows.get(Table::Entities, &row_format::entity_key(partition, id))?;
+        let Some(row) = row.filter(|_| is_in_scope) else {
             entities.push(EntityCells {
                 id: id.clone(),
                 fence: None,
@@ -123,9 +149,12 @@ pub fn read_entities(
         if handled > 0 && (bytes > budget.bytes || handled >= budget.entities) {
             return Ok((handled, entities));
         }
-        let stored = row_format::decode_entity(&row)?;
+        let mut entity = row_format::decode_entity(&row)?.entity;
+        if let Some(scope) = scope {
+            entity = scope.project(id, entity).unwrap_or_default();
+        }
         let nothing = VersionVector::default();
-        entities.push(EntityCells::delta(id.clone(), &stored.entity, &nothing));
+        entities.push(EntityCells::delta(id.clone(), &entity, &nothing));
     }
     Ok((ids.len(), entities))
 }
@@ -156,6 +185,42 @@ pub fn compare_listing(
 }
 
 type Visit<'a> = dyn FnMut(EntityId, &[u8]) -> Result<ControlFlow<()>, StoreError> + 'a;
+
+/// Calls `visit` for the entity rows after `after` that a `scope` may have, until it breaks. It
+/// does not read the other rows of users, because these belong to the whole fleet.
+fn for_each_in_scope(
+    rows: &dyn Rows,
+    partition: PartitionId,
+    scope: Option<&LeafScope>,
+    after: Option<&EntityId>,
+    visit: &mut Visit<'_>,
+) -> Result<(), StoreError> {
+    let Some(scope) = scope else {
+        return for_each_entity(rows, partition, after, None, visit);
+    };
+    require(rows, partition)?;
+    require_intact(rows, |id| {
+        id.partition() == partition && scope.may_receive(id)
+    })?;
+    let [cursor, _] = row_format::keys_after(partition, after);
+    let mut flow = ControlFlow::Continue(());
+    for limit in scope.key_ranges() {
+        let from = row_format::collection_key(partition, limit.collection, &limit.prefix);
+        let end = [&from[..], &[u8::MAX]].concat();
+        if flow.is_break() || cursor >= end {
+            continue;
+        }
+        let range = RowRange::new(Table::Entities, (&from).max(&cursor), cursor >= from, &end);
+        try_scan(rows, range, &mut |key, row| {
+            let id = parse_entity_key(key)?;
+            if scope.may_receive(&id) {
+                flow = visit(id, row)?;
+            }
+            Ok(flow)
+        })?;
+    }
+    Ok(())
+}
 
 /// Calls `visit` for the entity rows after `after` and up to `upto`, until it breaks.
 fn for_each_entity(

@@ -128,7 +128,7 @@ async fn the_scrub_finds_damage_behind_the_cache_and_the_cache_repairs_it() -> T
 async fn a_damaged_entity_is_refused_until_a_copy_restores_it() -> TestResult {
     let (directory, store, ids) = filled().await?;
     let before = rows(&*store.snapshot());
-    let (_, copy) = read_entities(&*store.snapshot(), PARTITION, &ids[2..3], ALL)?;
+    let (_, copy) = read_entities(&*store.snapshot(), PARTITION, None, &ids[2..3], ALL)?;
     flip(directory.path(), "data.redb", &value_of(&ids[2]))?;
     scrub_and_rebuild(&store).await;
     assert_eq!(store.stats().corruptions, 1);
@@ -169,9 +169,9 @@ async fn a_peer_gets_the_intact_cells_but_no_vector_that_covers_a_lost_write() -
             .next
             .is_none()
     );
-    assert!(read_state(&*snapshot, PARTITION, state, &nothing, None, ALL).is_err());
+    assert!(read_state(&*snapshot, (PARTITION, state), None, &nothing, None, ALL).is_err());
     assert_eq!(
-        read_entities(&*snapshot, PARTITION, &ids[2..3], ALL)?,
+        read_entities(&*snapshot, PARTITION, None, &ids[2..3], ALL)?,
         (1, vec![])
     );
     Ok(())

@@ -269,7 +269,10 @@ impl World {
 
     fn mint(&mut self) -> ReplicaId {
         self.incarnations += 1;
-        ReplicaId::from_bytes([self.incarnations.wrapping_mul(37); 16])
+        let mut bytes = [self.incarnations.wrapping_mul(37); 16];
+        // The version of the UUID is that of a hub.
+        bytes[6] = 0x70;
+        ReplicaId::from_bytes(bytes)
     }
 
     fn pair(&mut self, from: usize, to: usize) -> (&Node, &mut Node) {

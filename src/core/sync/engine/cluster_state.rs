@@ -8,10 +8,11 @@ use grapevine_model::{PartitionId, PartitionSet};
 use uuid::Uuid;
 
 use super::{
-    EngineConfig,
+    EngineConfig, View,
     membership::{evictions::Evictions, members::Members},
     peers::peer::Peers,
     reports::newest::Reports,
+    scopes::{link_view::LinkView, projections::Projections},
     shards::local::Shards,
 };
 use crate::ShardStatus;
@@ -25,9 +26,15 @@ pub(crate) struct ClusterState {
     pub(super) members: Members,
     pub(super) evictions: Evictions,
     pub(super) shards: Shards,
+    pub(super) projections: Projections,
 }
 
 impl ClusterState {
+    /// Returns the view of the store in which this node is compared with `peer`.
+    pub(crate) fn link<'a>(&self, view: &'a dyn View, peer: ReplicaId) -> LinkView<'a> {
+        self.projections.view(view, peer)
+    }
+
     /// Returns the partitions that the layout gives to this node.
     pub(super) fn owned_partitions(&self) -> PartitionSet {
         self.shards.owned_by(self.config.store)
@@ -52,14 +59,14 @@ impl ClusterState {
     }
 
     /// Records that the pull with this id has brought all that a peer has of a partition.
-    /// Only moves of partitions wait for that.
+    /// Only moves of partitions and scoped leaves wait for that.
     pub(crate) fn record_complete_pull(
         &mut self,
         replica: ReplicaId,
         partition: PartitionId,
         id: u64,
     ) {
-        if self.shards.layout().is_some()
+        if (self.shards.layout().is_some() || self.config.is_scoped)
             && let Some(peer) = self.peers.up(replica)
         {
             peer.completed.insert(partition, id);

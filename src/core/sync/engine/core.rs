@@ -14,6 +14,7 @@ use super::{
     gc::cycle::Gc,
     membership::bundles,
     reports::{leaves::LeafReports, peer_status, relay_state::Urgency, reporter::Reporter},
+    scopes::{digests::DigestChecks, projections::Projections},
     shards::moves::Moves,
     step::{RequestIds, Step},
     transfer::{reconcile::Reconciler, transfers::Transfers},
@@ -28,6 +29,7 @@ pub struct Engine {
     pub(super) reconciler: Reconciler,
     pub(super) reporter: Reporter,
     pub(super) leaves: LeafReports,
+    pub(super) digest_checks: DigestChecks,
     pub(super) gc: Gc,
     pub(super) moves: Moves,
     pub(super) queue: ApplyQueue,
@@ -41,6 +43,7 @@ impl Engine {
         Self {
             reporter: Reporter::new(config.last_report_serial),
             cluster: ClusterState {
+                projections: Projections::new(config.is_scoped),
                 config,
                 ..ClusterState::default()
             },

@@ -9,6 +9,7 @@ use super::{
     apply_queue::Purpose,
     membership::readmission,
     reports::relay_state::{RelayState, Urgency},
+    scopes::lost_writes,
     step::Step,
     transfer::{probes, push, resets},
 };
@@ -91,6 +92,8 @@ impl Engine {
         }
         transfers.interrupt_stalled(step, cluster);
         resets::request_due(step, cluster);
+        lost_writes::request_due(step, cluster);
+        self.digest_checks.request_due(step, cluster, transfers);
         self.reporter.tick(step, cluster, transfers);
         let stability = &self.gc.stability;
         self.leaves
@@ -109,9 +112,11 @@ impl Engine {
         }
     }
 
-    /// Takes the layout and the presence of the partitions from the store. Each step begins so.
+    /// Takes the scopes, the layout and the presence of the partitions from the store. Each step
+    /// begins so.
     fn follow_store(&mut self, step: &mut Step<'_>) {
         let cluster = &mut self.cluster;
+        cluster.projections.update(step.view);
         let inventory = step.view.inventory();
         if inventory != cluster.shards.inventory() {
             let gained = inventory

@@ -6,6 +6,7 @@ use super::{
     Engine, EngineCommand,
     peers::violation::Violation,
     reports::relay,
+    scopes::{digests, downloads},
     step::Step,
     transfer::{comparison, pulls::PullOutcome, push, resets, scope, serve},
 };
@@ -40,10 +41,8 @@ impl Engine {
         sender: ReplicaId,
         message: Message,
     ) -> Result<(), Violation> {
-        let releases = &mut self.moves.releases;
-        let confirmations = &mut self.moves.confirmations;
-        let cluster = &mut self.cluster;
-        let transfers = &mut self.transfers;
+        let (releases, confirmations) = (&mut self.moves.releases, &mut self.moves.confirmations);
+        let (cluster, transfers) = (&mut self.cluster, &mut self.transfers);
         let pulls = &mut transfers.pulls;
         let rejoins = &mut transfers.rejoins;
         let repairs = &mut transfers.repairs;
@@ -102,6 +101,8 @@ impl Engine {
             }
             Message::Notice(partition) => push::on_notice(cluster, sender, partition),
             Message::Reset(partition) => resets::on_request(step, cluster, sender, partition),
+            Message::DigestRequest(id) => digests::on_request(step, cluster, sender, id),
+            Message::Digest(digest) => digests::on_digest(step, cluster, sender, digest),
             Message::Behind {
                 id,
                 vector,
@@ -126,9 +127,9 @@ impl Engine {
                     transfers.advance_rejoin(step, cluster);
                 }
             }
-            Message::List { id, cursor } => serve::listing(step, sender, id, cursor)?,
+            Message::List { id, cursor } => serve::listing(step, cluster, sender, id, cursor)?,
             Message::Listing { id, listing } => repairs.on_listing(step, sender, id, listing)?,
-            Message::Fetch { id, ids } => serve::cells(step, sender, id, ids)?,
+            Message::Fetch { id, ids } => serve::cells(step, cluster, sender, id, ids)?,
             Message::Cells {
                 id,
                 clock,
@@ -178,6 +179,9 @@ impl Engine {
             .is_none_or(|old| old.serial < report.serial);
         self.cluster.reports.forget_other_hubs(sender);
         self.accept_reports(step, sender, vec![report]);
+        if self.cluster.config.is_scoped {
+            downloads::pull_unclaimed(step, &mut self.cluster, sender);
+        }
         if is_new {
             self.gc
                 .stability
@@ -234,10 +238,15 @@ impl Engine {
         }
         let has_new_poll = report.poll > self.cluster.reports.get(origin).and_then(|old| old.poll);
         let cluster = &mut self.cluster;
-        if !cluster
-            .reports
-            .insert(step, &cluster.config, &mut cluster.peers, from, report)
-        {
+        let link = cluster.link(step.view, origin);
+        if !cluster.reports.insert(
+            step,
+            &link,
+            &cluster.config,
+            &mut cluster.peers,
+            from,
+            report,
+        ) {
             return false;
         }
         if from == Some(origin) {

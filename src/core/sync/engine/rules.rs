@@ -74,6 +74,14 @@ macro_rules! rules {
             $visibility refetches_counters: bool,
             /// Of the system's data, a hub takes only a leaf's own entries (invariant 42).
             $visibility restricts_leaves: bool,
+            /// Of user data, a hub takes only a scoped leaf's own writes, in its write prefixes.
+            $visibility restricts_uploads: bool,
+            /// A hub claims the writes of a scoped leaf only in a clean partition.
+            $visibility claims_when_clean: bool,
+            /// Garbage collection waits for a scoped leaf, for the writers that it sees.
+            $visibility waits_for_scoped_leaves: bool,
+            /// A scoped leaf gives up writes of other nodes only if no hub has them any more.
+            $visibility waits_for_lost_writes: bool,
         }
     };
 }
@@ -115,6 +123,10 @@ impl Default for Rules {
             withholds_counters: true,
             refetches_counters: true,
             restricts_leaves: true,
+            restricts_uploads: true,
+            claims_when_clean: true,
+            waits_for_scoped_leaves: true,
+            waits_for_lost_writes: true,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
-use grapevine_model::{CommitRecord, EntityId, LeafId, Op, Outcome, PartitionId};
+use grapevine_model::{CommitRecord, EntityId, LeafId, Op, Outcome, PartitionId, PartitionSet};
 use uuid::Uuid;
 
 use super::{Comparison, EvictedStores, EvictionId, Request, Rules};
@@ -30,6 +30,8 @@ pub struct EngineConfig {
     pub metered: bool,
     /// Set if this node is a leaf with a key.
     pub leaf: Option<LeafId>,
+    /// True if that leaf has a scope.
+    pub is_scoped: bool,
     /// The least time between two reports on changed data. With more than five peers, the time is
     /// longer.
     pub report_period_ms: u64,
@@ -63,6 +65,15 @@ pub struct EngineConfig {
     pub rules: Rules,
 }
 
+impl EngineConfig {
+    /// Returns the id of this leaf if it resets `partition` in place of a rejoin, because a hub
+    /// takes only the leaf's own writes to it.
+    pub(super) fn resets(&self, partition: PartitionId) -> Option<LeafId> {
+        self.leaf
+            .filter(|_| self.is_scoped || PartitionSet::SYSTEM.contains(partition))
+    }
+}
+
 impl Default for EngineConfig {
     fn default() -> Self {
         Self {
@@ -70,6 +81,7 @@ impl Default for EngineConfig {
             last_report_serial: 0,
             metered: false,
             leaf: None,
+            is_scoped: false,
             report_period_ms: 1_000,
             metered_period_ms: 60_000,
             refresh_period_ms: 10 * 60_000,
@@ -207,6 +219,8 @@ pub enum EngineCommand {
     },
     /// Compare a page of a peer's listing with our entities. Respond with `Compared`.
     Compare(Comparison),
+    /// Pass an [`Event::Poll`] with a new number, before the next tick.
+    Poll,
     /// Log this warning.
     Warn(String),
 }

@@ -14,6 +14,7 @@ use grapevine_cluster::{
     calls::{CallClient, Endpoint, EndpointId, Handler, PeerInfo},
     driver::Driver,
 };
+use grapevine_model::LeafId;
 use grapevine_telemetry::metrics::{Exposition, to_f64};
 use grapevine_util::clock::WallClock;
 use tokio::time::Instant;
@@ -310,6 +311,9 @@ impl Leasing {
 
 impl Handler<LeaseCall> for Leasing {
     async fn admit_leaf(&self, leaf: &PeerInfo, call: LeaseCall) -> Option<LeaseCall> {
+        if LeafId::is_scoped(leaf.replica) {
+            return None;
+        }
         self.admit_call(leaf.replica, call).await
     }
 

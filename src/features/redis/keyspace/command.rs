@@ -286,7 +286,7 @@ impl KeyOperation {
     /// An operation can change its keys in every collection in which the client sees one of them.
     /// So the client needs the role in all of these, and in the collection of the result.
     fn check_access(&self, id: &EntityId, caller: &Caller) -> Result<(), ServiceError> {
-        let scope = caller.scope();
+        let scope = caller.rights();
         let role = self.role(!scope.allows_key(Role::Read, Collection::Kv, id.key()));
         if !scope.is_limited() {
             return caller.require(role);

@@ -33,7 +33,7 @@ async fn flush_collection(
     caller: &Caller,
     collection: Collection,
 ) -> Result<(), ServiceError> {
-    if !caller.scope().overlaps(Role::Write, collection) {
+    if !caller.rights().overlaps(Role::Write, collection) {
         return Ok(());
     }
     if let Scope::One(limit) = caller.scope()
@@ -68,7 +68,7 @@ async fn list_items(
     };
     let reader = service.reads.read(caller, &Session::default()).await?;
     let page = reader.list(collection, request, move |reader, id, entity| {
-        let may_write = reader.caller.scope().allows(Role::Write, id);
+        let may_write = reader.caller.rights().allows(Role::Write, id);
         if !may_write || entity.binding().is_some() || !OrMapView::new(entity).has_data() {
             return Ok(None);
         }

@@ -14,7 +14,7 @@ pub(crate) async fn key_names(
     request: PageRequest,
     includes: impl Fn(&str) -> bool + Send + 'static,
 ) -> Result<Page, ServiceError> {
-    if !reader.caller.scope().overlaps(Role::Read, collection) {
+    if !reader.caller.rights().overlaps(Role::Read, collection) {
         return Ok(Page::default());
     }
     if collection == Collection::Sets {

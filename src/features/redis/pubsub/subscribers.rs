@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use grapevine_model::{Channel, Role};
+use grapevine_model::{Channel, LeafId, Role};
 use grapevine_util::mutex::lock;
 use serde::{Deserialize, Serialize};
 
@@ -123,8 +123,9 @@ impl Call for SubscribersCall {
 impl ServiceCall for SubscribersCall {}
 
 impl Handler<SubscribersCall> for Subscribers {
-    async fn admit_leaf(&self, _: &PeerInfo, call: SubscribersCall) -> Option<SubscribersCall> {
-        Some(call)
+    async fn admit_leaf(&self, leaf: &PeerInfo, call: SubscribersCall) -> Option<SubscribersCall> {
+        // The response would name channels outside the scope.
+        (!LeafId::is_scoped(leaf.replica)).then_some(call)
     }
 
     async fn handle(&self, call: SubscribersCall) -> Result<Counts, ServiceError> {

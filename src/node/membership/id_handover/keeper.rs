@@ -180,7 +180,7 @@ mod tests {
 
     /// Deposits the permit of a new id of the leaf `name`, and returns that id.
     async fn deposit(keeper: &IdKeeper, name: &str) -> ReplicaId {
-        let store = LeafId::new(name).mint(Uuid::now_v7());
+        let store = LeafId::new(name).mint(Uuid::now_v7(), false);
         let replica = ReplicaId::from_bytes(store.into_bytes());
         let leaf = PeerInfo {
             version: 1,

@@ -123,8 +123,8 @@ async fn rejoin(node: &TestNode, peer: &TestNode) -> TestResult {
     let theirs = snapshot.state().partition(partition());
     let page = read_state(
         &*snapshot,
-        partition(),
-        theirs,
+        (partition(), theirs),
+        None,
         &ours.vector,
         None,
         ONE_PAGE,

@@ -138,15 +138,17 @@ impl Side {
                 let partition_state = state.partition(requested.id.partition);
                 let page = read_state(
                     &self.rows,
-                    requested.id.partition,
-                    partition_state,
+                    (requested.id.partition, partition_state),
+                    None,
                     vector,
                     cursor,
                     BUDGET,
                 );
                 requested.response(clock, partition_state, page.expect(readable))
             }
-            Request::List(..) | Request::Cells(..) => panic!("no repair is due"),
+            Request::List(..) | Request::Cells(..) | Request::Digest(..) => {
+                panic!("no repair is due")
+            }
         }
     }
 

@@ -95,7 +95,7 @@ pub(super) async fn check_hellos(thief: &Thief<'_>, victim: ReplicaId) {
         &|hello| "away".clone_into(&mut hello.name),
         &|hello| hello.replica = victim,
         &|hello| hello.replica = ReplicaId::from_bytes(Uuid::now_v7().into_bytes()),
-        &|hello| hello.store = LeafId::new("away").mint(Uuid::now_v7()),
+        &|hello| hello.store = LeafId::new("away").mint(Uuid::now_v7(), false),
         &|hello| hello.store = thief.hub.store().identity().store_id,
     ];
     for (index, change) in changes.into_iter().enumerate() {

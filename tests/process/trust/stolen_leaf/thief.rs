@@ -76,7 +76,7 @@ impl<'a> Thief<'a> {
     pub(super) fn new_replica(&self) -> ReplicaId {
         let id = Uuid::now_v7();
         let leaf = self.keyring.leaf();
-        let id = leaf.map_or(id, |leaf| LeafId::new(&leaf.name).mint(id));
+        let id = leaf.map_or(id, |leaf| LeafId::new(&leaf.name).mint(id, leaf.is_scoped));
         ReplicaId::from_bytes(id.into_bytes())
     }
 

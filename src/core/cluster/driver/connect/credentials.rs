@@ -6,7 +6,7 @@
 use std::{future::pending, mem::replace, pin::pin};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{LeafId, PartitionId};
+use grapevine_model::PartitionId;
 use grapevine_secret::{PublicKey, RotationState};
 use grapevine_store::StoreError;
 use grapevine_sync::PeerInfo;
@@ -59,8 +59,10 @@ pub(crate) fn check_introduction(
         PeerIdentity::Anonymous | PeerIdentity::Secret(_) | PeerIdentity::Hub => Ok(()),
         PeerIdentity::Leaf(key) => {
             let name = leaf_name(shared, &key)?;
-            let leaf = LeafId::new(&name);
-            let has_own_ids = leaf.owns(theirs.replica) && leaf.owns_store(theirs.store);
+            let snapshot = shared.store.snapshot();
+            let has_own_ids = snapshot
+                .state()
+                .is_leaf(&name, theirs.store, theirs.replica);
             let has_no_ids = is_handover
                 && theirs.store.is_nil()
                 && theirs.replica == ReplicaId::from_bytes([0; 16]);

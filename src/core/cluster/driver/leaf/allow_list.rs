@@ -5,6 +5,7 @@
 
 use std::io;
 
+use grapevine_model::LeafId;
 use grapevine_sync::{
     Message, PeerInfo, Report, ReportKind,
     engine::{MAX_CLOCK_AHEAD_MS, MAX_LEAF_CLOCK_AHEAD_MS},
@@ -43,10 +44,12 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
         | Message::Listing { .. }
         | Message::Fetch { .. }
         | Message::Notice(_)
+        | Message::DigestRequest(_)
         | Message::StableUnknown
         | Message::Condition(_)
         | Message::Refused(_)
         | Message::Call { .. } => {}
+        Message::Reset(_) if LeafId::is_scoped(leaf.replica) => {}
         Message::Hello(_)
         | Message::CallHello(..)
         | Message::Gossip { .. }
@@ -54,6 +57,7 @@ pub(crate) fn filter(shared: &Shared, leaf: &PeerInfo, message: &mut Message) ->
         | Message::Confirmed { .. }
         | Message::HubReport { .. }
         | Message::Fitness(_)
+        | Message::Digest(_)
         | Message::Reset(_) => return violation("it sent a message that a leaf may not send"),
     }
     Ok(())

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use grapevine_store::{
-    DeltaBudget, StoreError, read_delta_without, read_entities, read_listing, read_state,
+    DeltaBudget, StoreError, read_delta_without, read_entities, read_listing, read_scoped_delta,
+    read_scoped_digest, read_state,
 };
 use grapevine_sync::{
-    Message,
+    Message, ScopeDigest,
     engine::{MAX_ENTRIES_LISTED, Request},
 };
 use grapevine_util::future::boxed;
@@ -65,7 +66,7 @@ async fn serve(shared: Arc<Shared>, mut waiting: mpsc::Receiver<PageRequest>) {
 
 /// Sends the page.
 fn respond(shared: &Shared, (request, sender): PageRequest) {
-    match read_page(shared, request) {
+    match read_page(shared, &request) {
         Ok(frame) => {
             shared.counters().pages_served += 1;
             sender.send_page(frame);
@@ -79,42 +80,50 @@ fn respond(shared: &Shared, (request, sender): PageRequest) {
     }
 }
 
-fn read_page(shared: &Shared, request: Request) -> anyhow::Result<Frame> {
+fn read_page(shared: &Shared, request: &Request) -> anyhow::Result<Frame> {
     let snapshot = &*shared.store.snapshot();
     let partition = request.partition();
     snapshot.require_present(partition)?;
     let clock = snapshot.state().clock();
+    let stored = (partition, &**snapshot.state().partition(partition));
+    let scope = request.filter().map(|filter| &*filter.scope);
+    // The response has the vectors that the peer may see.
     let state = snapshot.state().partition(partition);
+    let state = &request
+        .filter()
+        .map_or_else(|| Arc::clone(state), |filter| filter.project(state));
     let message = match request {
         Request::Page(request) => {
             let base = &request.base;
             let cursor = request.cursor;
             let obsolete = request.obsolete.as_ref();
-            let page = read_delta_without(
-                snapshot,
-                (partition, state),
-                base,
-                cursor,
-                PAGE_BUDGET,
-                obsolete,
-            )?;
-            request.response(clock, state, page)
+            let page = match scope {
+                Some(scope) => {
+                    read_scoped_delta(snapshot, stored, base, cursor, PAGE_BUDGET, scope)
+                }
+                None => read_delta_without(snapshot, stored, base, cursor, PAGE_BUDGET, obsolete),
+            };
+            request.response(clock, state, page?)
         }
         Request::State(request) => {
             let vector = request.vector();
             let cursor = request.cursor.as_ref();
-            let page = read_state(snapshot, partition, state, vector, cursor, LIST_BUDGET)?;
+            let page = read_state(snapshot, stored, scope, vector, cursor, LIST_BUDGET)?;
             request.response(clock, state, page)
+        }
+        Request::Digest(_, filter) => {
+            let digest = read_scoped_digest(snapshot, partition, &filter.scope)?;
+            Message::Digest(ScopeDigest::new(partition, state, digest))
         }
         Request::List(id, cursor) => {
             let listing = read_listing(snapshot, partition, cursor.as_ref(), LIST_BUDGET)?;
-            Message::Listing { listing, id }
+            Message::Listing { listing, id: *id }
         }
-        Request::Cells(id, ids) => {
-            let (handled, entities) = read_entities(snapshot, partition, &ids, PAGE_BUDGET)?;
+        Request::Cells(id, ids, _) => {
+            let (handled, entities) = read_entities(snapshot, partition, scope, ids, PAGE_BUDGET)?;
             Message::Cells {
                 entities,
-                id,
+                id: *id,
                 clock,
                 handled: u32::try_from(handled)?,
             }

@@ -96,9 +96,12 @@ impl Gc {
             let periods = (cluster.reports.iter().len() / REPORTS_PER_PERIOD).max(1);
             self.due_ms = now_ms + cluster.config.collect_period_ms * periods as u64;
             self.stability.remember(&snapshot, now_ms);
-            cluster
-                .reports
-                .maintain(step, &mut cluster.peers, &cluster.members);
+            cluster.reports.maintain(
+                step,
+                &mut cluster.peers,
+                &cluster.members,
+                &cluster.projections,
+            );
         }
         let mut comparisons = 0;
         while self.next < PARTITIONS {

@@ -33,15 +33,21 @@ pub(crate) struct Stability {
 }
 
 impl Stability {
-    /// Encodes it for a leaf that has `base`. Also returns the vectors that the leaf has then.
-    pub(crate) fn encode(&self, base: &Snapshot) -> (StableCut, Snapshot) {
+    /// Encodes it for a leaf that has `base`. Also returns the vectors that the leaf has then. A
+    /// scoped leaf gets only the writes that are `visible` to it.
+    pub(crate) fn encode(
+        &self,
+        base: &Snapshot,
+        visible: Option<&Snapshot>,
+    ) -> (StableCut, Snapshot) {
         let vectors = PartitionId::all().map(|id| {
-            let source = if self.blocked.contains(id) {
-                base
-            } else {
-                &self.stable
-            };
-            source.vectors[id.index()].clone()
+            let base = &base.vectors[id.index()];
+            let stable = &self.stable.vectors[id.index()];
+            match visible.map(|visible| visible.vectors[id.index()].vector()) {
+                _ if self.blocked.contains(id) => base.clone(),
+                Some(visible) => base.with_vector(&visible.meet(stable.vector())),
+                None => stable.clone(),
+            }
         });
         let known = Snapshot::new(vectors.collect());
         let encoded = StableCut {

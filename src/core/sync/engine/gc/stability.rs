@@ -101,8 +101,14 @@ impl StabilityTracker {
     ) -> Option<VersionVector> {
         // Without garbage, no member blocks anything.
         let found_before = (!has_garbage).then(|| self.found.clone());
-        let stable = if self.follows_hub(cluster) {
+        let stable = if cluster.config.is_scoped && partition == PartitionId::checkpoints() {
+            // No other node has these.
+            Some(at_start.vector.clone())
+        } else if self.follows_hub(cluster) {
             self.stable_by_hub(cluster, view, partition)
+        } else if cluster.config.is_scoped {
+            // Its bundles have no reports. What a hub has collected is stable.
+            Some(at_start.frontier.vector.clone())
         } else {
             self.stable_by_reports(cluster, view, partition, at_start)
         };
@@ -125,13 +131,13 @@ impl StabilityTracker {
         &mut self,
         cluster: &ClusterState,
         view: &dyn View,
-
         partition: PartitionId,
         at_start: &Arc<PartitionState>,
     ) -> Option<VersionVector> {
-        let state = view.partition(partition);
         let rules = cluster.config.rules;
         let mut stable = at_start.vector.clone();
+        // The lowest entries of scoped leaves. Each of them lowers only a few of many entries.
+        let mut lowered = BTreeMap::new();
         let mut clear = true;
         // Reachable nodes that are not on the member list yet count too.
         let others: BTreeSet<ReplicaId> = cluster.nodes().collect();
@@ -139,6 +145,14 @@ impl StabilityTracker {
             if Some(*member) == view.replica() {
                 continue;
             }
+            let link = cluster.link(view, *member);
+            let is_scoped = link.filter(partition).is_some();
+            let is_excused =
+                partition == PartitionId::checkpoints() || !rules.waits_for_scoped_leaves;
+            if is_scoped && is_excused {
+                continue;
+            }
+            let state = link.partition(partition);
             let stored = cluster.reports.stored(*member);
             let report = stored.and_then(|stored| Some((stored, stored.current_vectors()?)));
             // It may know members that we do not know.
@@ -164,8 +178,10 @@ impl StabilityTracker {
                 None if is_reachable => Some(undecoded_cause(stored)),
                 None => Some(BlockCause::Silent),
                 Some((stored, _)) if is_moving(cluster, &stored.report, partition) => Some(lagging),
+                // A hub takes none of the unclaimed cells of a scoped leaf.
                 Some((stored, _))
                     if has_partition(stored)
+                        && !is_scoped
                         && lacks_unclaimed(rules, &stored.report, partition, &state) =>
                 {
                     Some(BlockCause::Open)
@@ -183,8 +199,18 @@ impl StabilityTracker {
                 Some((stored, _)) if !has_partition(stored) => None,
                 Some((_, vectors)) => {
                     let vector = vectors[partition.index()].vector();
-                    stable = stable.meet(vector);
-                    let lacks = |state: &Arc<PartitionState>| !vector.includes(&state.vector);
+                    if is_scoped {
+                        for (writer, _) in state.vector.raised_above(vector) {
+                            let seq = lowered.entry(writer).or_insert(vector.get(writer));
+                            *seq = vector.get(writer).min(*seq);
+                        }
+                    } else {
+                        stable = stable.meet(vector);
+                    }
+                    let lacks = |past: &Arc<PartitionState>| {
+                        let mut missing = state.vector.raised_above(vector);
+                        missing.any(|(writer, _)| past.vector.get(writer) > vector.get(writer))
+                    };
                     let past_snapshots = self.past_snapshots[1].as_ref();
                     let lacks = if is_reachable {
                         past_snapshots.is_some_and(|all| lacks(&all[partition.index()]))
@@ -205,7 +231,10 @@ impl StabilityTracker {
                 *found = (*found).min(why);
             }
         }
-        clear.then_some(stable)
+        let lowered = lowered
+            .into_iter()
+            .map(|(writer, seq)| (writer, stable.get(writer).min(seq)));
+        clear.then(|| stable.with(lowered))
     }
 
     /// Returns the writes of a partition that our hub has found stable, if this node may rely on
@@ -230,7 +259,11 @@ impl StabilityTracker {
             self.found.entry(hub.replica).or_insert(BlockCause::Ahead);
             return None;
         }
-        if lacks_unclaimed(rules, &stored.report, partition, &ours) {
+        let has_pulled_unclaimed = stored.report.unclaimed.iter().any(|(id, hash)| {
+            let peer = cluster.peers.get(hub.replica).filter(|_| *id == partition);
+            peer.is_some_and(|peer| peer.has_pulled_unclaimed(partition, *hash))
+        });
+        if lacks_unclaimed(rules, &stored.report, partition, &ours) && !has_pulled_unclaimed {
             self.found.entry(hub.replica).or_insert(BlockCause::Open);
             return None;
         }

@@ -58,7 +58,8 @@ impl BundleMembership {
             report.links.clear();
             report.shards = None;
         }
-        self.digests.take_if(|digests| !leaf.owns(digests.exporter));
+        self.digests
+            .take_if(|digests| !leaf.owns(digests.exporter) || LeafId::is_scoped_store(store));
         let records = &mut self.evictions.records;
         records.retain(|(evicted, _), _| *evicted == store);
         records.extend(
@@ -77,7 +78,7 @@ impl BundleMembership {
         for report in self
             .reports
             .iter_mut()
-            .filter(|report| report.is_valid() && !report.kind.is_short())
+            .filter(|report| report.is_valid() && !report.is_short())
         {
             report.cut.add_explicit(&explicit, &self.cut);
         }
@@ -168,14 +169,14 @@ pub(crate) fn export_reports(cluster: &ClusterState, view: &dyn View) -> Vec<Rep
         }
         let mut report = stored.report.clone();
         // The importer has another history, so it could not decode a short report.
-        if report.kind.is_short() && Some(origin) == view.replica() {
+        if report.is_short() && Some(origin) == view.replica() {
             report.expand(
                 &current.vectors,
                 &cluster.members.iter().chain([origin]).collect(),
             );
             report.kind = ReportKind::Exported;
         } else if let Some(vectors) = &stored.vectors
-            && report.kind.is_short()
+            && report.is_short()
             && budget > 0
         {
             let pairs = current.vectors.iter().zip(vectors.iter());

@@ -3,10 +3,11 @@
 //! A partition needs no transfer if it already equals the copy of a member, or if no member has it.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{Frontier, PartitionId, PartitionSet, PartitionSummary};
+use grapevine_model::{Frontier, LeafId, PartitionId, PartitionSet, PartitionSummary};
 
 use super::{evictions::Relation, relation};
 use crate::engine::{
+    View,
     cluster_state::ClusterState,
     peers::peer::PullReason,
     shards::replicas,
@@ -42,10 +43,15 @@ pub(crate) fn on_summaries(
     if relation != Relation::WeRejoin || !knows_us || !cluster.evictions.has_entered() {
         return;
     }
+    if !may_return_through(step, cluster, sender) {
+        return;
+    }
+    record_local_partitions(cluster, sender);
+    let link = cluster.link(step.view, sender);
     let scope = scope::partitions(cluster, sender);
     for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
-        let ours = step.view.summary(partition);
-        // If only leaves are left, the system data of this hub stays as it is.
+        let ours = link.summary(partition);
+        // If only leaves are left, what this hub cannot copy from them stays as it is.
         let is_restricted = scope::restricted_leaf(cluster, sender, partition).is_some();
         if partition == member_list || is_restricted || (ours == *theirs && !ours.open) {
             cluster.evictions.record_rejoined(partition.into());
@@ -69,9 +75,26 @@ pub(crate) fn on_summaries(
 /// have count as rejoined.
 pub(crate) fn on_agreement(step: &mut Step<'_>, cluster: &mut ClusterState, sender: ReplicaId) {
     let returns = relation::with_peer(cluster, sender) == Relation::WeRejoin;
-    if returns && cluster.evictions.has_entered() {
+    if returns && cluster.evictions.has_entered() && may_return_through(step, cluster, sender) {
+        record_local_partitions(cluster, sender);
         let scope = scope::partitions(cluster, sender);
         record_rejoined(step, cluster, scope);
+    }
+}
+
+/// A scoped leaf has too little data for a hub to rejoin from. It counts only if no other kind of
+/// member is left.
+fn may_return_through(step: &Step<'_>, cluster: &ClusterState, peer: ReplicaId) -> bool {
+    let has_no_copy = |member| LeafId::is_scoped(member) || Some(member) == step.view.replica();
+    !LeafId::is_scoped(peer) || cluster.members.iter().all(has_no_copy)
+}
+
+/// Counts the checkpoints as rejoined on the link of a scoped leaf, where each end has its own.
+fn record_local_partitions(cluster: &mut ClusterState, peer: ReplicaId) {
+    if cluster.config.is_scoped || LeafId::is_scoped(peer) {
+        cluster
+            .evictions
+            .record_rejoined(PartitionId::checkpoints().into());
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides how this node and a connected peer exchange data if one of them is evicted.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{LeafId, PartitionId};
 
 use super::evictions::Relation;
 use crate::engine::cluster_state::ClusterState;
@@ -35,16 +35,20 @@ fn goes_first(cluster: &ClusterState) -> bool {
     if cluster.config.metered || !cluster.evictions.is_inside(us) {
         return false;
     }
-    cluster.reports.topology().reachable().all(|replica| {
-        let reported = cluster.reports.get(replica).map(|report| report.store);
-        let store = reported.or_else(|| cluster.peers.get(replica).map(|peer| peer.store));
-        store.is_some_and(|store| {
-            cluster.evictions.is_evicted(store)
-                && (us <= store
-                    || cluster.reports.is_leaf(&cluster.peers, replica)
-                    || !cluster.evictions.is_inside(store))
+    let reachable = cluster.reports.topology().reachable();
+    // No hub can rejoin from a scoped leaf.
+    reachable
+        .filter(|replica| !LeafId::is_scoped(*replica))
+        .all(|replica| {
+            let reported = cluster.reports.get(replica).map(|report| report.store);
+            let store = reported.or_else(|| cluster.peers.get(replica).map(|peer| peer.store));
+            store.is_some_and(|store| {
+                cluster.evictions.is_evicted(store)
+                    && (us <= store
+                        || cluster.reports.is_leaf(&cluster.peers, replica)
+                        || !cluster.evictions.is_inside(store))
+            })
         })
-    })
 }
 
 /// Returns true if the peer is up, and it and this node are in halves of the cluster that

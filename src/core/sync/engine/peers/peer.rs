@@ -20,6 +20,7 @@ use crate::{
     engine::{
         Activity, KnownVector, Now, View,
         reports::relay_state::{RelayState, Urgency},
+        scopes::{downloads::EmptyRanges, lost_writes::LostWrites},
         step::Step,
         transfer::pull_window::PullWindow,
         view::root_digest,
@@ -85,6 +86,12 @@ pub(crate) struct Peer {
     pub(crate) refused: BTreeMap<PartitionId, RefusedWrites>,
     /// Those of `rejoins` for which it has asked, as our hub.
     pub(crate) resets: BTreeSet<PartitionId>,
+    /// If it is a scoped leaf: the partitions of user data that it may have to reset.
+    pub(crate) lost_writes: LostWrites,
+    pub(crate) empty_ranges: EmptyRanges,
+    /// At a scoped leaf: the hash of the hub's unclaimed dots in each partition, and the id of the
+    /// first pull that brings these cells.
+    pub(crate) unclaimed: BTreeMap<PartitionId, (u128, u64)>,
     /// Its wall clock when this connection began (milliseconds since 1970).
     pub(crate) hello_unix_ms: u64,
     /// The last root digest that it sent.
@@ -121,7 +128,7 @@ pub(crate) struct Peer {
     pub(crate) pulls: BTreeMap<PartitionId, u64>,
     /// The partitions in which it may have writes that the running pull has not seen.
     pub(crate) outdated: BTreeMap<PartitionId, PullReason>,
-    /// With a layout, the newest complete pull of each partition on this connection.
+    /// With a layout or a scope, the newest complete pull of each partition on this connection.
     pub(crate) completed: BTreeMap<PartitionId, u64>,
     pub(crate) parked: ParkedPushes,
     /// The number of its push records that the store has not committed yet.
@@ -157,6 +164,7 @@ impl Peer {
             self.rechecks = 0;
             self.vectors.clear();
             self.refused.clear();
+            self.lost_writes.forget_missing();
             let ours = |partition| {
                 scope
                     .contains(partition)
@@ -165,6 +173,15 @@ impl Peer {
             self.vectors.extend(PartitionId::all().map(ours));
         }
         agrees
+    }
+
+    /// At a scoped leaf: returns true if it has its part of the hub's unclaimed cells with `hash`.
+    pub(crate) fn has_pulled_unclaimed(&self, partition: PartitionId, hash: u128) -> bool {
+        self.unclaimed
+            .get(&partition)
+            .is_some_and(|(pulled, min_pull_id)| {
+                *pulled == hash && self.completed.get(&partition) >= Some(min_pull_id)
+            })
     }
 
     /// Begins the wait before a reset, unless it has begun.

@@ -12,14 +12,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use grapevine_crdt::raw::{ReplicaId, VersionVector};
-use grapevine_model::{LayoutId, LeafId, PARTITIONS, PartitionId, PartitionSet, vector_term};
+use grapevine_crdt::raw::{ReplicaId, Seq, VersionVector};
+use grapevine_model::{
+    LayoutId, LeafId, LeafScope, PARTITIONS, PartitionId, PartitionSet, vector_term,
+};
 
 use crate::{
     Report,
     engine::{
         KnownVector, Now, View, cluster_state::ClusterState, repair::divergence::Divergences,
-        shards::replicas,
+        scopes::link_view::LinkView, shards::replicas,
     },
 };
 
@@ -163,6 +165,7 @@ impl Barrier {
         self.sources.insert(node);
         for (id, vector) in vectors {
             let target = &mut self.target[id.index()];
+            let vector = &vector.with([(LeafScope::MARK, Seq::ZERO)]);
             if !target.includes(vector) {
                 target.join(vector);
                 self.covering.clear();
@@ -170,8 +173,18 @@ impl Barrier {
         }
     }
 
-    fn is_covered_by(&self, vectors: &Vectors) -> bool {
-        (vectors.iter()).all(|(id, vector)| vector.includes(&self.target[id.index()]))
+    /// A scoped leaf needs only the writes that it sees, under the current version of its scope.
+    fn is_covered_by(&self, link: &LinkView<'_>, vectors: &Vectors) -> bool {
+        vectors.iter().all(|(id, vector)| {
+            let target = &self.target[id.index()];
+            let Some(filter) = link.filter(*id) else {
+                return vector.includes(target);
+            };
+            let mut missing = target.raised_above(vector);
+            !link.partitions().contains(*id)
+                || (vector.get(LeafScope::MARK) == filter.scope.version()
+                    && !missing.any(|(writer, _)| filter.is_visible(writer)))
+        })
     }
 
     /// Advances the barrier by the newest reports.
@@ -192,7 +205,8 @@ impl Barrier {
         let mut agreeing = nodes.clone();
         agreeing.retain(|node| {
             let response = self.poll_response(cluster, view, *node);
-            Some(*node) == us || response.is_some_and(|report| report.agrees(view))
+            Some(*node) == us
+                || response.is_some_and(|report| report.agrees(&cluster.link(view, *node)))
         });
         let is_exact = agreeing == nodes && replicas::disputed(cluster, view).is_empty();
         let mut probes = Vec::new();
@@ -258,6 +272,8 @@ impl Barrier {
         if let Some(scope) = &self.scope {
             return scope.vectors(response?);
         }
+        let link = cluster.link(view, node);
+        let view = &link;
         if Some(node) == view.replica() || response?.agrees(view) {
             let present = view.inventory().present.iter();
             return Some(
@@ -302,7 +318,7 @@ impl Barrier {
             if self.sources.len() < max_sources
                 && source_for(self.kind, node) == node
                 && let Some(vectors) = self.polled_vectors(cluster, view, node)
-                && !may_need_reset(view, node, &vectors)
+                && !may_need_reset(cluster, view, node, &vectors)
             {
                 self.add_source(node, &vectors);
             }
@@ -326,7 +342,7 @@ impl Barrier {
                 && let Some(vectors) = self.polled_vectors(cluster, view, node)
             {
                 compared += 1;
-                if self.is_covered_by(&vectors) {
+                if self.is_covered_by(&cluster.link(view, node), &vectors) {
                     self.covering.insert(node);
                 } else {
                     self.lacking.insert(node, serial);
@@ -396,16 +412,26 @@ impl Barrier {
     }
 }
 
-/// Returns true if a leaf has system data that this node may never get. A target with such writes
-/// would stay out of reach, so the barrier waits until they have arrived or the leaf has dropped
-/// them.
-fn may_need_reset(view: &dyn View, node: ReplicaId, vectors: &Vectors) -> bool {
+/// Returns true if a leaf has writes that this node may never get: system data, or with a scope the
+/// writes of other nodes. A target with such writes would stay out of reach, so the barrier waits
+/// until they have arrived or the leaf has dropped them.
+fn may_need_reset(
+    cluster: &ClusterState,
+    view: &dyn View,
+    node: ReplicaId,
+    vectors: &Vectors,
+) -> bool {
+    let link = cluster.link(view, node);
     LeafId::is_leaf(node)
-        && PartitionSet::SYSTEM.iter().any(|id| {
-            let ours = view.partition(id);
-            vectors
-                .get(&id)
-                .is_some_and(|theirs| !ours.vector.includes(theirs))
+        && vectors.iter().any(|(id, theirs)| {
+            let ours = link.partition(*id);
+            let mut ahead = theirs.raised_above(&ours.vector);
+            ahead.any(|(writer, _)| {
+                PartitionSet::SYSTEM.contains(*id)
+                    || link
+                        .filter(*id)
+                        .is_some_and(|filter| !filter.scope.owns(writer))
+            })
         })
 }
 
@@ -413,7 +439,7 @@ fn has_our_vectors(cluster: &ClusterState, view: &dyn View, node: ReplicaId) -> 
     cluster
         .reports
         .get(node)
-        .is_some_and(|report| report.cut.equals(view))
+        .is_some_and(|report| report.cut.equals(&cluster.link(view, node)))
 }
 
 /// Returns the node whose writes must be in the target before `node` can pass.

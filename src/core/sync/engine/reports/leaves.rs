@@ -3,14 +3,15 @@
 //! A leaf gets no report but that of its hub. Both are *short*: they name the writes of the two
 //! ends of the link, and the entries that have just changed (`history`). The hub relays the
 //! report of a leaf to the other hubs. It passes their polls on, and tells what is causally stable
-//! (`gc::stability`).
+//! (`gc::stability`). The reports of a scoped leaf's link are not short, because its cluster is
+//! small.
 //!
 //! Invariant: neither the size nor the number of these reports depends on the number of members.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::Root;
+use grapevine_model::{LeafId, Root};
 
 use super::{
     relay_state::Urgency,
@@ -22,6 +23,7 @@ use crate::{
         EngineConfig, Snapshot, View,
         cluster_state::ClusterState,
         gc::{leaves::Stability, stability::StabilityTracker},
+        scopes::{downloads, link_view::LinkView},
         step::Step,
         transfer::transfers::Transfers,
     },
@@ -34,7 +36,11 @@ const MAX_LEAVES_PER_STEP: usize = 32;
 #[derive(Debug)]
 struct SentReport {
     sent_ms: u64,
-    root: Root,
+    /// See [`data_hash`].
+    data: u128,
+    /// The time of the last comparison with that hash, and our root digest then.
+    compared: (u64, Root),
+    has_new_data: bool,
     catching_up: bool,
     /// The value of `Reporter::pulled`.
     pulled: u64,
@@ -45,15 +51,28 @@ struct SentReport {
 }
 
 impl SentReport {
+    /// Finds out whether the data of the leaf has changed. The view of a scoped leaf takes time to
+    /// compute, so that is done at most once in `period_ms`.
+    fn compare_data(
+        &mut self,
+        step: &Step<'_>,
+        cluster: &ClusterState,
+        leaf: ReplicaId,
+        period_ms: u64,
+    ) {
+        let (compared_ms, root) = self.compared;
+        let now_ms = step.now.monotonic_ms;
+        let is_due = !LeafId::is_scoped(leaf) || now_ms >= compared_ms + period_ms;
+        if is_due && !self.has_new_data && root != step.view.root() {
+            self.compared = (now_ms, step.view.root());
+            self.has_new_data = self.data != data_hash(&cluster.link(step.view, leaf));
+        }
+    }
+
     /// Returns true if a new report would differ from this one in more than its polls.
-    fn is_outdated(
-        &self,
-        view: &dyn View,
-        is_fetching: bool,
-        cycle: Option<&Arc<Stability>>,
-    ) -> bool {
+    fn is_outdated(&self, is_fetching: bool, cycle: Option<&Arc<Stability>>) -> bool {
         let sent_cycle = self.stability.as_ref().map(|(cycle, _)| Arc::as_ptr(cycle));
-        self.root != view.root()
+        self.has_new_data
             || (self.catching_up && !is_fetching)
             || sent_cycle != cycle.map(Arc::as_ptr)
     }
@@ -73,7 +92,7 @@ impl SentReport {
             config.refresh_period_ms
         } else if !polls.is_empty() {
             Urgency::Polled.pause_ms(config).max(least_ms)
-        } else if self.pulled == pulled {
+        } else if self.pulled == pulled || !(self.has_new_data || self.catching_up) {
             Urgency::Routine.pause_ms(config)
         } else {
             Urgency::Prompt.pause_ms(config).max(least_ms)
@@ -93,7 +112,7 @@ impl LeafReports {
     pub(crate) fn send(
         &mut self,
         step: &mut Step<'_>,
-        cluster: &ClusterState,
+        cluster: &mut ClusterState,
         transfers: &Transfers,
         reporter: &mut Reporter,
         stability: &StabilityTracker,
@@ -113,50 +132,70 @@ impl LeafReports {
             .take(MAX_REPORTED)
             .collect();
         let least_ms = reporter::fleet_pause_ms(cluster);
+        let now_ms = step.now.monotonic_ms;
         let mut due = Vec::new();
         for (leaf, peer) in cluster.peers.leaves() {
-            let sent = self.sent.get(&leaf);
-            let is_due = sent.is_none_or(|sent| {
-                let has_news = sent.is_outdated(
-                    step.view,
-                    transfers.is_fetching(),
-                    stability_for(cluster, stability, leaf),
-                );
-                let pause_ms = sent.pause_ms(
-                    &cluster.config,
-                    has_news,
-                    &polls,
-                    reporter.pulled(),
-                    least_ms,
-                );
-                let due_ms = sent.sent_ms.saturating_add(pause_ms);
-                step.now.monotonic_ms >= due_ms.max(peer.relay.congested_until_ms)
-            });
-            if is_due {
-                due.push((sent.map(|sent| sent.sent_ms), leaf));
+            let Some(sent) = self.sent.get_mut(&leaf) else {
+                due.push((None, leaf));
+                continue;
+            };
+            sent.compare_data(step, cluster, leaf, least_ms);
+            let cycle = stability_for(cluster, stability, leaf);
+            let has_news = sent.is_outdated(transfers.is_fetching(), cycle);
+            let pause_ms = sent.pause_ms(
+                &cluster.config,
+                has_news,
+                &polls,
+                reporter.pulled(),
+                least_ms,
+            );
+            if now_ms
+                >= sent
+                    .sent_ms
+                    .saturating_add(pause_ms)
+                    .max(peer.relay.congested_until_ms)
+            {
+                due.push((Some(sent.sent_ms), leaf));
             }
         }
         if due.is_empty() {
             return;
         }
         due.sort_unstable();
-        let current = Snapshot::from_view(step.view);
-        let shared = reporter.issue_for_leaves(step, cluster, transfers, us, &current);
+        let whole = Snapshot::from_view(step.view);
+        let shared = reporter.issue_for_leaves(step, cluster, transfers, us, &whole);
         for (_, leaf) in due.into_iter().take(MAX_LEAVES_PER_STEP) {
+            let link = cluster.link(step.view, leaf);
+            let (report, current) = if link.is_scoped() {
+                downloads::push_empty_ranges(step, cluster, leaf);
+                let report = reporter.issue_for_scoped_leaf(step, cluster, transfers, us, leaf);
+                (report, Snapshot::from_view(&link))
+            } else {
+                (
+                    shared.clone().with_link(leaf, &whole.vectors),
+                    whole.clone(),
+                )
+            };
             let cycle = stability_for(cluster, stability, leaf).cloned();
             let before = self.sent.remove(&leaf).and_then(|sent| sent.stability);
             let base = before.as_ref().map_or(&current, |(_, known)| known);
-            let (stable, known) = cycle.as_ref().map(|cycle| cycle.encode(base)).unzip();
+            let visible = link.is_scoped().then_some(&current);
+            let (stable, known) = cycle
+                .as_ref()
+                .map(|cycle| cycle.encode(base, visible))
+                .unzip();
             let sent = SentReport {
-                sent_ms: step.now.monotonic_ms,
-                root: shared.root,
-                catching_up: shared.catching_up,
+                sent_ms: now_ms,
+                data: data_hash(&link),
+                compared: (now_ms, step.view.root()),
+                has_new_data: false,
+                catching_up: report.catching_up,
                 pulled: reporter.pulled(),
                 polls: polls.clone(),
                 stability: cycle.zip(known),
             };
             self.sent.insert(leaf, sent);
-            let report = Box::new(shared.clone().with_link(leaf, &current.vectors));
+            let report = Box::new(report);
             step.send(leaf, Message::HubReport { report, stable });
         }
     }
@@ -172,6 +211,14 @@ impl LeafReports {
     pub(crate) fn forget(&mut self, leaf: ReplicaId) {
         self.sent.remove(&leaf);
     }
+}
+
+/// Returns a hash of all that a report says about the data. The root digest of a scoped view has no
+/// unclaimed cells.
+fn data_hash(link: &LinkView<'_>) -> u128 {
+    let partitions = link.partitions().iter().filter(|_| link.is_scoped());
+    let unclaimed = partitions.map(|id| link.partition(id).unclaimed_hash);
+    unclaimed.fold(link.root().0, u128::wrapping_add)
 }
 
 /// Returns the last cycle, unless the leaf is too far behind to decode it.

@@ -17,8 +17,11 @@ use super::{
 use crate::{
     MAX_REPORTED, Message, Report, ReportKind, ShardStatus,
     engine::{
-        Backlog, EngineConfig, KnownVector, Now, Snapshot, View, membership::members::Members,
-        peers::peer::Peers, step::Step,
+        Backlog, EngineConfig, KnownVector, Now, Snapshot, View,
+        membership::members::Members,
+        peers::peer::Peers,
+        scopes::{link_view::LinkView, projections::Projections},
+        step::Step,
     },
 };
 
@@ -42,6 +45,8 @@ pub(crate) struct Reports {
     history: History,
     /// Our open poll, and when it ends.
     poll: Option<(u64, u64)>,
+    /// The number of our last poll.
+    last_poll: u64,
     topology: Topology,
     /// True if the topology has to be computed again.
     links_changed: bool,
@@ -70,8 +75,13 @@ impl Reports {
     }
 
     /// Returns the number of our open poll.
-    pub(super) fn own_poll(&self) -> Option<u64> {
+    pub(crate) fn own_poll(&self) -> Option<u64> {
         self.poll.map(|(number, _)| number)
+    }
+
+    /// Returns the number of our last poll, open or not.
+    pub(crate) const fn last_poll(&self) -> u64 {
+        self.last_poll
     }
 
     /// Returns the peers to which this node forwards the pushes of `origin`.
@@ -118,10 +128,11 @@ impl Reports {
     }
 
     /// Stores the report of another node. Returns false if it is not the newest of its origin, or
-    /// is refused.
+    /// is refused. `link` is the view for that origin.
     pub(crate) fn insert(
         &mut self,
         step: &mut Step<'_>,
+        link: &dyn View,
         config: &EngineConfig,
         peers: &mut Peers,
         from: Option<ReplicaId>,
@@ -149,8 +160,8 @@ impl Reports {
             None if is_full => return false,
             old => old,
         };
-        let is_short = new.kind.is_short();
-        let mut vectors = (!is_short).then(|| new.decode(step.view, &[])).flatten();
+        let is_short = new.is_short();
+        let mut vectors = (!is_short).then(|| new.decode(link, &[])).flatten();
         let (links_changed, old_poll) = match old {
             Some(old) => {
                 if !config.rules.replaces_reports {
@@ -171,6 +182,10 @@ impl Reports {
         };
         if is_short {
             stored.decode_short(&self.history, &Snapshot::from_view(step.view));
+        } else if stored.report.scoped_leaf().is_some() {
+            stored.compare_scoped(link);
+        }
+        if stored.report.kind.is_of_leaf_link() {
             // The vectors of old exchanges with many leaves would take much memory.
             if let Some(peer) = peers.up(origin).filter(|peer| peer.transfers() == 0)
                 && let Some(vectors) = stored.vectors.as_ref().filter(|_| from == Some(origin))
@@ -216,7 +231,7 @@ impl Reports {
     /// Marks our newest report as one that is written to a bundle.
     pub(crate) fn mark_exported(&mut self, view: &dyn View) {
         let ours = view.replica().and_then(|us| self.stored.get_mut(&us));
-        if let Some(ours) = ours.filter(|ours| !ours.report.kind.is_short()) {
+        if let Some(ours) = ours.filter(|ours| !ours.report.is_short()) {
             ours.report.kind = ReportKind::Exported;
         }
     }
@@ -250,7 +265,13 @@ impl Reports {
     }
 
     /// Decodes the reports that could not be decoded before, and drops those of strangers.
-    pub(crate) fn maintain(&mut self, step: &Step<'_>, peers: &mut Peers, members: &Members) {
+    pub(crate) fn maintain(
+        &mut self,
+        step: &Step<'_>,
+        peers: &mut Peers,
+        members: &Members,
+        projections: &Projections,
+    ) {
         let mut stored = std::mem::take(&mut self.stored);
         stored.retain(|origin, stored| {
             let age_ms = step.now.monotonic_ms.saturating_sub(stored.received_ms);
@@ -261,8 +282,10 @@ impl Reports {
             if stored.is_covered || Some(*origin) == step.view.replica() {
                 continue;
             }
-            if stored.report.kind.is_short() {
+            if stored.report.is_short() {
                 stored.decode_short(&self.history, &current);
+            } else if stored.report.scoped_leaf().is_some() {
+                stored.compare_scoped(&projections.view(step.view, *origin));
             } else if stored.vectors.is_none() {
                 let report = &stored.report;
                 let cut = &stored.report.cut;
@@ -292,7 +315,8 @@ impl Reports {
     }
 
     /// Opens our poll, or keeps it open. Returns true if it is new.
-    pub(super) fn renew_poll(&mut self, now: Now, number: u64) -> bool {
+    pub(crate) fn renew_poll(&mut self, now: Now, number: u64) -> bool {
+        self.last_poll = number;
         let is_new = self.own_poll() != Some(number);
         self.poll = Some((number, now.monotonic_ms.saturating_add(POLL_ENDS_AFTER_MS)));
         is_new
@@ -355,6 +379,7 @@ impl Reports {
         &mut self,
         step: &Step<'_>,
         peers: &mut Peers,
+        projections: &Projections,
         backlogs: Vec<(ReplicaId, Backlog)>,
         period_ms: u64,
     ) {
@@ -369,7 +394,9 @@ impl Reports {
             let has_moved = peer.is_some_and(|peer| std::mem::take(&mut peer.has_moved));
             let progress = self.progress.get(&member);
             let awaited = progress.and_then(|progress| progress.awaited.as_ref());
-            let has_arrived = awaited.is_some_and(|awaited| self.has_reported(member, awaited));
+            let link = projections.view(step.view, member);
+            let has_arrived =
+                awaited.is_some_and(|awaited| self.has_reported(member, &link, awaited));
             let keeps_up = has_arrived && backlog.incoming == 0;
             let progress = self.progress.entry(member).or_default();
             progress.measure(backlog.total(), period_ms, has_moved || keeps_up);
@@ -386,14 +413,27 @@ impl Reports {
     }
 
     /// Returns true if the newest report of `member` covers the marked writes.
-    pub(super) fn has_reported(&self, member: ReplicaId, mark: &WriteMark) -> bool {
+    pub(super) fn has_reported(
+        &self,
+        member: ReplicaId,
+        link: &LinkView<'_>,
+        mark: &WriteMark,
+    ) -> bool {
         let Some(stored) = self.stored.get(&member) else {
             return false;
         };
         stored.vectors.as_ref().is_some_and(|vectors| {
             // This node has had the entries that the report omits, so their sum is enough.
-            if stored.report.kind.is_short() {
+            if stored.report.is_short() {
                 return stored.report.difference().backlog(&mark.snapshot).outgoing == 0;
+            }
+            if link.is_scoped() {
+                let marked = PartitionId::all().zip(mark.snapshot.vectors.iter());
+                return marked.zip(vectors.iter()).all(|((id, ours), theirs)| {
+                    theirs
+                        .vector()
+                        .includes(&link.partition(id).vector.meet(ours.vector()))
+                });
             }
             vectors
                 .iter()

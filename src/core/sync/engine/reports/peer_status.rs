@@ -53,6 +53,7 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
     let peer = cluster.peers.get(replica);
     let connected = peer.filter(|peer| peer.up);
     let report = cluster.reports.get(replica);
+    let link = cluster.link(view, replica);
     let root = connected.and_then(|peer| peer.root);
     let relays = cluster.reports.topology().relays(replica);
     let backlog = backlog(cluster, view, replica);
@@ -62,7 +63,7 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
     let overdue = awaited.filter(|awaited| {
         awaited.age_ms(now) >= behind_after_ms(cluster)
             && backlog.is_some_and(|backlog| backlog.outgoing > 0)
-            && !cluster.reports.has_reported(replica, awaited)
+            && !cluster.reports.has_reported(replica, &link, awaited)
     });
     let away_ms = cluster.reports.away_since(&cluster.peers, replica);
     PeerStatus {
@@ -70,7 +71,7 @@ fn status_of(cluster: &ClusterState, view: &dyn View, now: Now, replica: Replica
         up: connected.is_some(),
         agrees: match root {
             Some(root) => root == scope::root(cluster, view, replica),
-            None => report.is_some_and(|report| report.agrees(view)),
+            None => report.is_some_and(|report| report.agrees(&link)),
         },
         replicas_agree: true,
         lacks_copy: relays.is_some() && report.is_some_and(|report| report.lacks_copy),
@@ -120,10 +121,12 @@ pub(super) fn backlog(
         return Some(Backlog::default());
     }
     let stored = cluster.reports.stored(member)?;
+    let link = cluster.link(view, member);
+    let view = &link;
     if stored.report.shards.is_none() && stored.report.agrees(view) {
         return Some(Backlog::default());
     }
-    if stored.report.kind.is_short() {
+    if stored.report.is_short() {
         return Some(short_backlog(cluster, view, stored));
     }
     if let Some(vectors) = &stored.vectors {
@@ -137,7 +140,7 @@ pub(super) fn backlog(
         });
     }
     // Only the totals can be compared. The roots differ, so one side lacks something.
-    let ours = cluster.reports.get(view.replica()?)?.cut.writes();
+    let ours = Snapshot::from_view(view).writes;
     let theirs = stored.report.cut.writes();
     Some(Backlog {
         outgoing: ours.saturating_sub(theirs).max(1),

@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::ReplicaId;
+use grapevine_model::LeafScope;
 
 use super::{peer_status, relay, relay_state::Urgency};
 use crate::{
     MAX_REPORTED, Message, Report, ReportKind,
     engine::{
-        Now, Snapshot,
+        Now, Snapshot, View,
         cluster_state::ClusterState,
         shards::announcements::{self, Announcements},
         step::Step,
@@ -126,9 +127,12 @@ impl Reporter {
         }
         let period_ms = crowded_period_ms(cluster);
         self.maintenance_ms = now_ms + period_ms;
-        cluster
-            .reports
-            .maintain(step, &mut cluster.peers, &cluster.members);
+        cluster.reports.maintain(
+            step,
+            &mut cluster.peers,
+            &cluster.members,
+            &cluster.projections,
+        );
         let backlog = |member| Some((member, peer_status::backlog(cluster, step.view, member)?));
         let backlogs = cluster
             .reports
@@ -136,9 +140,13 @@ impl Reporter {
             .reachable()
             .filter_map(backlog)
             .collect();
-        cluster
-            .reports
-            .measure_progress(step, &mut cluster.peers, backlogs, period_ms);
+        cluster.reports.measure_progress(
+            step,
+            &mut cluster.peers,
+            &cluster.projections,
+            backlogs,
+            period_ms,
+        );
     }
 
     /// Handles a change of our own links.
@@ -289,14 +297,14 @@ impl Reporter {
             Some(shards) if !cluster.reports.is_polled() => self
                 .announcements
                 .needs_broadcast(cluster, step.view, shards, age_ms),
-            Some(_) | None => last.root != step.view.root(),
+            Some(_) | None => last.root != cluster.link(step.view, last.origin).root(),
         };
         let has_unanswered_poll =
             || (cluster.reports.open_polls()).any(|poll| !last.polls_seen.contains(&poll));
         // A full report must name all members, so a new member needs a new report.
         let omits_member = || {
             let mut members = cluster.members.iter().take(MAX_REPORTED);
-            !last.kind.is_short() && members.any(|member| last.cut.entries(member).is_none())
+            !last.kind.is_of_leaf_link() && members.any(|member| last.cut.entries(member).is_none())
         };
         has_writes
             || has_new_status(cluster, last)
@@ -336,6 +344,46 @@ impl Reporter {
         report
     }
 
+    /// Makes the report of a hub for one scoped leaf.
+    pub(super) fn issue_for_scoped_leaf(
+        &mut self,
+        step: &Step<'_>,
+        cluster: &ClusterState,
+        transfers: &Transfers,
+        us: ReplicaId,
+        leaf: ReplicaId,
+    ) -> Report {
+        let report = self.scoped_report(step, cluster, transfers, us, leaf);
+        self.serial = report.serial;
+        Report {
+            links: vec![leaf],
+            ..report
+        }
+    }
+
+    /// Returns a report with the view of the scoped `leaf`, without links. The cluster is small in
+    /// that view, so it can name all members.
+    fn scoped_report(
+        &self,
+        step: &Step<'_>,
+        cluster: &ClusterState,
+        transfers: &Transfers,
+        us: ReplicaId,
+        leaf: ReplicaId,
+    ) -> Report {
+        let link = cluster.link(step.view, leaf);
+        let mut members = cluster
+            .members
+            .iter()
+            .chain([us, leaf, LeafScope::MARK])
+            .collect();
+        link.retain_visible(&mut members, leaf);
+        let serial = self.next_serial(step.now);
+        let report = Report::new((us, cluster.config.store), serial, &link, &members);
+        let kind = leaf_link_kind(cluster);
+        with_status(step, cluster, transfers, Report { kind, ..report })
+    }
+
     fn make_report(
         &mut self,
         step: &Step<'_>,
@@ -347,7 +395,11 @@ impl Reporter {
             return;
         };
         let mut links = cluster.peers.all_up();
-        let report = if cluster.config.metered && step.view.layout().is_none() {
+        let report = if cluster.config.is_scoped {
+            let report = self.scoped_report(step, cluster, transfers, us, us);
+            links.truncate(1);
+            Report { links, ..report }
+        } else if cluster.config.metered && step.view.layout().is_none() {
             let current = Snapshot::from_view(step.view);
             let report = self.short_report(step, cluster, transfers, us, &current);
             match links.first() {
@@ -381,15 +433,19 @@ impl Reporter {
     ) -> Report {
         let mut cut = cluster.reports.history().encode(step.view, current);
         cut.name_all(us, &current.vectors);
-        let kind = if cluster.config.metered {
-            ReportKind::FromLeaf
-        } else {
-            ReportKind::ForLeaf
-        };
+        let kind = leaf_link_kind(cluster);
         let ids = (us, cluster.config.store);
         let serial = self.next_serial(step.now);
         let report = Report::with_cut(ids, serial, step.view, kind, cut);
         with_status(step, cluster, transfers, report)
+    }
+}
+
+const fn leaf_link_kind(cluster: &ClusterState) -> ReportKind {
+    if cluster.config.metered {
+        ReportKind::FromLeaf
+    } else {
+        ReportKind::ForLeaf
     }
 }
 
@@ -437,7 +493,7 @@ pub(super) fn fleet_pause_ms(cluster: &ClusterState) -> u64 {
     } else {
         let stored = cluster.reports.iter();
         stored
-            .filter(|stored| stored.report.kind.is_short())
+            .filter(|stored| stored.report.kind.is_of_leaf_link())
             .count()
     };
     PAUSE_PER_LEAF_MS * leaves as u64

@@ -7,7 +7,7 @@ use grapevine_crdt::raw::ReplicaId;
 use super::history::History;
 use crate::{
     Report,
-    engine::{KnownVector, Snapshot},
+    engine::{Backlog, KnownVector, Snapshot, View},
 };
 
 /// The newest report of an incarnation.
@@ -22,7 +22,7 @@ pub(crate) struct StoredReport {
     /// report may show more than it has.
     pub(crate) is_outdated: bool,
     pub(crate) received_ms: u64,
-    /// True if the report is short, and this node is known to have all its writes.
+    /// True if the report is for the link of a leaf, and this node is known to have all its writes.
     pub(crate) is_covered: bool,
 }
 
@@ -36,6 +36,15 @@ impl StoredReport {
         }
         self.is_covered =
             self.vectors.is_some() && self.report.difference().backlog(current).incoming == 0;
+    }
+
+    /// The same for a report with the view of a scoped leaf. `link` is that view of our store.
+    pub(crate) fn compare_scoped(&mut self, link: &dyn View) {
+        if self.vectors.is_none() {
+            self.vectors = self.report.decode(link, &[]).map(Arc::from);
+        }
+        let vectors = self.vectors.as_deref();
+        self.is_covered = vectors.is_some_and(|vectors| Backlog::new(vectors, link).incoming == 0);
     }
 
     /// Returns the vectors if they can be trusted.

@@ -174,6 +174,7 @@ fn late_repeated_and_foreign_pages_are_ignored() {
 fn a_pull_that_covers_more_than_ours_is_answered_with_a_page_and_a_pull() {
     let mut bench = Bench::with_peers(&[ANN]);
     let request = PullRequest {
+        filter: None,
         id: PageId::new(0, 0, partition()),
         base: vector(&[(ANN, 3)]),
         cursor: None,

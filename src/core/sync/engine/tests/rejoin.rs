@@ -303,6 +303,7 @@ fn a_request_for_the_whole_state_is_served() {
     let [one, _] = two();
     let commands = bench.receive(ANN, rejoin_pull(0, &[(ANN, 1)], Some(one.clone())));
     let request = StateRequest {
+        filter: None,
         id: PageId::new(1, 0, partition()),
         cursor: Some(one),
         vector_encoding: vector_encoding(&[(ANN, 1)]),

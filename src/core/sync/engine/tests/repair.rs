@@ -158,7 +158,7 @@ fn an_answer_with_data_that_was_not_requested_is_refused() {
 fn requests_for_entities_and_listings_are_served() {
     let mut bench = diverged();
     let commands = bench.receive(ANN, fetch(3, vec![id()]));
-    let request = Request::Cells(PageId::new(0, 3, partition()), vec![id()]);
+    let request = Request::Cells(PageId::new(0, 3, partition()), vec![id()], None);
     assert_eq!(commands, [EngineCommand::Serve(ANN, request)]);
     let commands = bench.receive(ANN, list(0, 0, Some(id())));
     assert!(matches!(

@@ -11,7 +11,7 @@ use super::{scope, transfers::Transfers};
 use crate::{
     Message,
     engine::{
-        KnownVector,
+        KnownVector, View,
         cluster_state::ClusterState,
         membership::{evictions::Relation, readmission, relation},
         peers::{peer::PullReason, validate, violation::Violation},
@@ -32,13 +32,12 @@ pub(crate) fn on_probe(
     }
     let ours = scope::root(cluster, step.view, sender);
     let scope = scope::partitions(cluster, sender);
+    let link = cluster.link(step.view, sender);
     let response = if record_root(step, cluster, transfers, sender, root) {
         Message::InSync { root: ours }
     } else {
         let summary = |partition| {
-            let shared = scope
-                .contains(partition)
-                .then(|| step.view.summary(partition));
+            let shared = scope.contains(partition).then(|| link.summary(partition));
             shared.unwrap_or_default()
         };
         Message::Summaries {
@@ -76,18 +75,19 @@ pub(crate) fn on_summaries(
     }
     let is_catching_up = cluster.reports.is_catching_up(sender);
     let scope = scope::partitions(cluster, sender);
+    let link = cluster.link(step.view, sender);
     let Some(peer) = cluster.peers.up(sender) else {
         return Ok(());
     };
     for (partition, theirs) in scope.iter().map(|id| (id, &partitions[id.index()])) {
-        let ours = step.view.summary(partition);
+        let ours = link.summary(partition);
         if ours.vector_hash == theirs.vector_hash {
             if ours != *theirs
                 && let Some((mismatches, _)) = &mut peer.mismatches
             {
                 mismatches.insert(partition);
             }
-            peer.record_vector(partition, KnownVector::Ours(step.view.partition(partition)));
+            peer.record_vector(partition, KnownVector::Ours(link.partition(partition)));
             // A peer that is catching up cannot claim its new cells yet. If this node pulled them
             // now, it would have to fetch them again after the claim.
             if relation != Relation::Normal || (theirs.open && is_catching_up) {
@@ -175,10 +175,11 @@ pub(super) fn record_root(
     root: Root,
 ) -> bool {
     let scope = scope::partitions(cluster, sender);
+    let link = cluster.link(step.view, sender);
     let Some(peer) = cluster.peers.up(sender) else {
         return false;
     };
-    let agrees = peer.record_root(root, step.view, scope);
+    let agrees = peer.record_root(root, &link, scope);
     if agrees {
         cluster.members.record_contact();
         transfers.repairs.divergences.forget_peer(sender);

@@ -92,6 +92,8 @@ pub(crate) struct Pull {
     pub(crate) follows_notice: bool,
     /// True if the peer is a leaf.
     pub(crate) is_from_leaf: bool,
+    /// True if that leaf has a scope, and this hub may store its cells but not claim them.
+    pub(crate) is_unclean: bool,
     /// Once all pages have arrived: a pull with this id, or a later one, brings the peer's horizon.
     pub(crate) horizon_pull_id: Option<u64>,
     /// When the last page was requested.
@@ -140,6 +142,7 @@ impl Pull {
             is_bootstrap: ours.presence == Presence::Bootstrapping,
             follows_notice: false,
             is_from_leaf: false,
+            is_unclean: false,
             horizon_pull_id: None,
             id,
             peer,
@@ -343,7 +346,11 @@ impl Pull {
         } else if page.next.is_none() && clean && !self.is_partial {
             self.last = Some(FinalPage {
                 entities: page.entities,
-                vector: page.vector,
+                vector: if self.is_unclean {
+                    VersionVector::default()
+                } else {
+                    page.vector
+                },
                 frontier: page.frontier.unwrap_or_default(),
                 announced,
             });

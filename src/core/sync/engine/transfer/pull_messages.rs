@@ -10,6 +10,7 @@ use super::{pull::Pull, vector_encoding};
 use crate::{
     CompactDelta, CompactFrontier, DeltaRequest, Message, PageId,
     engine::{
+        View,
         cluster_state::ClusterState,
         peers::{validate, violation::Violation},
         step::Step,
@@ -18,7 +19,7 @@ use crate::{
 
 /// Requests the next page of a pull, or repeats the last request.
 pub(super) fn request_page(step: &mut Step<'_>, cluster: &ClusterState, pull: &mut Pull) {
-    let ours = step.view.partition(pull.partition);
+    let ours = cluster.link(step.view, pull.peer).partition(pull.partition);
     let likely = vector_encoding::likely_to_differ(cluster, step.view, pull.peer, pull.partition);
     let vector = vector_encoding::encode_request(cluster, &ours, &likely, &mut pull.encoding);
     let has_earlier_vector = !pull.newest().vector().is_empty();
@@ -48,8 +49,9 @@ pub(super) fn decode_delta(
         validate::compact_vector(partition, &frontier.vector)?;
     }
     let vector = pull.encoding.vector(&compact.vector, pull.newest());
+    let link = cluster.link(step.view, pull.peer);
     let frontier = match &compact.frontier {
-        Some(frontier) => vector_encoding::frontier(step.view, partition, frontier).map(Some),
+        Some(frontier) => vector_encoding::frontier(&link, partition, frontier).map(Some),
         None => Some(None),
     };
     let (Some(vector), Some(frontier)) = (vector, frontier) else {
@@ -81,7 +83,7 @@ pub(super) fn decode_behind(
     validate::compact_vector(partition, vector)?;
     validate::compact_vector(partition, &theirs.vector)?;
     let vector = pull.encoding.vector(vector, pull.newest());
-    let theirs = vector_encoding::frontier(step.view, partition, theirs);
+    let theirs = vector_encoding::frontier(&cluster.link(step.view, pull.peer), partition, theirs);
     let (Some(vector), Some(theirs)) = (vector, theirs) else {
         pull.encoding.request_in_full(partition)?;
         request_page(step, cluster, pull);

@@ -21,17 +21,18 @@
 use std::sync::Arc;
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{Claim, CommitRecord, Op, PartitionId, PartitionSet};
+use grapevine_model::{Claim, CommitRecord, LeafId, Op, PartitionId, PartitionSet};
 
 use super::{rejoins::Rejoins, resets, scope};
 use crate::{
     Message,
     engine::{
-        EngineCommand,
+        EngineCommand, View,
         apply_queue::Purpose,
         cluster_state::ClusterState,
         membership::relation,
         peers::peer::{PullReason, ReceivedPush},
+        scopes::downloads,
         shards::replicas,
         step::Step,
     },
@@ -40,7 +41,7 @@ use crate::{
 /// Pushes local writes to all peers. With a layout, a peer gets only those of its partitions.
 pub(crate) fn send_pushes(
     step: &mut Step<'_>,
-    cluster: &ClusterState,
+    cluster: &mut ClusterState,
     records: Arc<[CommitRecord]>,
 ) {
     let peers = cluster.peers.all_up();
@@ -57,10 +58,21 @@ pub(crate) fn send_pushes(
 /// Pushes records to peers. On a metered link, a notice replaces each record with bulk data.
 fn send(
     step: &mut Step<'_>,
-    cluster: &ClusterState,
+    cluster: &mut ClusterState,
     mut peers: Vec<ReplicaId>,
-    records: Arc<[CommitRecord]>,
+    mut records: Arc<[CommitRecord]>,
 ) {
+    for leaf in peers.extract_if(.., |peer| LeafId::is_scoped(*peer)) {
+        downloads::push(step, cluster, leaf, &records);
+    }
+    let is_local = |record: &CommitRecord| record.partition == PartitionId::checkpoints();
+    if cluster.config.is_scoped && records.iter().any(is_local) {
+        records = records
+            .iter()
+            .filter(|record| !is_local(record))
+            .cloned()
+            .collect();
+    }
     let bulk = records.iter().filter(|record| record.has_bulk());
     let bulk: PartitionSet = bulk.map(|record| record.partition).collect();
     if !bulk.is_empty() {
@@ -78,12 +90,13 @@ fn send(
                 .push(EngineCommand::Push(metered, others.cloned().collect()));
         }
     }
-    if !peers.is_empty() {
+    if !peers.is_empty() && !records.is_empty() {
         step.commands.push(EngineCommand::Push(peers, records));
     }
 }
 
-/// Tells the other peers about new cells from `source` that no push will bring them.
+/// Tells the other peers about new cells from `source` that no push will bring them. A scoped
+/// leaf waits for the next report, because most such cells are not for it.
 pub(crate) fn send_notices(
     step: &mut Step<'_>,
     cluster: &ClusterState,
@@ -91,7 +104,7 @@ pub(crate) fn send_notices(
     partition: PartitionId,
 ) {
     for peer in cluster.peers.all_up() {
-        if peer != source && !cluster.shards.is_sharded(partition) {
+        if peer != source && !LeafId::is_scoped(peer) && !cluster.shards.is_sharded(partition) {
             step.send(peer, Message::Notice(partition));
         }
     }
@@ -198,7 +211,7 @@ fn begin_push(
     record: &CommitRecord,
 ) -> bool {
     let partition = record.partition;
-    let ours = step.view.partition(record.partition);
+    let ours = cluster.link(step.view, sender).partition(partition);
     let is_known = ours.vector.get(record.replica) >= record.upto;
     if !relation::syncs_with(cluster, sender, partition)
         || is_known
@@ -206,7 +219,9 @@ fn begin_push(
     {
         return false;
     }
-    if let Some(leaf) = scope::restricted_leaf(cluster, sender, partition) {
+    if let Some(leaf) = scope::restricted_leaf(cluster, sender, partition)
+        && PartitionSet::SYSTEM.contains(partition)
+    {
         let claimed = [(record.replica, record.upto)].into_iter().collect();
         if !leaf.owns(record.replica)
             || !leaf.may_send(partition, &ours.vector, &claimed, &record.entities)

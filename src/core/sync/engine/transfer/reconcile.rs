@@ -10,7 +10,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::PartitionId;
+use grapevine_model::{LeafId, PartitionId};
 use rand::{Rng, RngExt};
 
 use super::{comparison, probes, scope, transfers::Transfers};
@@ -140,14 +140,24 @@ fn fetch_missing(
     let Some(stored) = stored.filter(|stored| !stored.is_outdated) else {
         return false;
     };
-    if stored.report.agrees(step.view) {
+    // A hub has too many scoped leaves to compute the view of each at every check.
+    if is_normal
+        && stored.is_covered
+        && LeafId::is_scoped(replica)
+        && stored.report.cut.open().is_empty()
+    {
+        state.awaited = None;
+        return false;
+    }
+    let link = cluster.link(step.view, replica);
+    if stored.report.agrees(&link) {
         state.awaited = None;
         state.is_suspect = false;
         let root = scope::root(cluster, step.view, replica);
         comparison::record_root(step, cluster, transfers, replica, root);
         return false;
     }
-    let differs_in_cells = stored.report.differs_in_cells(step.view);
+    let differs_in_cells = stored.report.differs_in_cells(&link);
     let is_suspect =
         !is_normal || stored.vectors.is_none() || (differs_in_cells && !stored.report.catching_up);
     let was_suspect = std::mem::replace(&mut state.is_suspect, is_suspect);
@@ -159,11 +169,11 @@ fn fetch_missing(
     let mut pushing = cluster.peers.all_up();
     pushing.retain(|peer| cluster.peers.get(*peer).is_some_and(|peer| peer.is_pushing));
     let is_pushing = pushing.contains(&replica);
-    let lacking = |vectors: &[KnownVector]| Backlog::new(vectors, step.view).incoming;
+    let lacking = |vectors: &[KnownVector]| Backlog::new(vectors, &link).incoming;
     let mut has_acted = false;
     if let Some((awaited, lacked_before)) = state.awaited.take() {
         let lacks_now = lacking(&awaited);
-        let is_awaited = |writer: &ReplicaId| lacks_writes(step.view, &awaited, *writer);
+        let is_awaited = |writer: &ReplicaId| lacks_writes(&link, &awaited, *writer);
         // While the missing writes keep arriving, a pull would only fetch them a second time.
         let are_arriving =
             || lacks_now < lacked_before || is_pushing || pushing.iter().any(is_awaited);
@@ -199,12 +209,13 @@ fn pull_missing(
     replica: ReplicaId,
     vectors: &[KnownVector],
 ) -> bool {
+    let link = cluster.link(step.view, replica);
     let Some(peer) = cluster.peers.up(replica) else {
         return false;
     };
     let mut awaits_bulk = false;
     for (partition, theirs) in PartitionId::all().zip(vectors) {
-        let is_missing = theirs.backlog(&step.view.partition(partition)).incoming > 0;
+        let is_missing = theirs.backlog(&link.partition(partition)).incoming > 0;
         if is_missing && !peer.pulls.contains_key(&partition) {
             peer.record_vector(partition, theirs.clone());
             peer.schedule_pull(partition, PullReason::Ahead);

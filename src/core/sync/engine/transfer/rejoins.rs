@@ -21,7 +21,7 @@
 //! A rejoin that lost its connection goes on with the same peer, unless other data of the partition
 //! has arrived since. After a failure, the next rejoin waits for [`REJOIN_RETRY_MS`].
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp};
+use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
 use grapevine_model::{
     Frontier, PartitionId, PartitionSet, PartitionState, RejoinCause, StatePage,
 };
@@ -35,6 +35,7 @@ use crate::{
         cluster_state::ClusterState,
         membership::{evictions::Relation, relation},
         peers::{validate, violation::Violation},
+        scopes::lost_writes,
         shards::horizon,
         step::Step,
     },
@@ -91,6 +92,14 @@ impl Rejoins {
                 if (is_over && !is_requested) || !scope::may_copy(cluster, replica, partition) {
                     continue;
                 }
+                let known = cluster.peers.vector(replica, partition);
+                if !is_requested
+                    && known
+                        .is_some_and(|theirs| must_wait(step, cluster, partition, theirs.vector()))
+                {
+                    step.send(replica, Message::Reset(partition));
+                    continue;
+                }
                 let is_same = |session: &mut RejoinSession| {
                     (session.peer, session.partition, session.builder.cause())
                         == (replica, partition, cause)
@@ -102,7 +111,8 @@ impl Rejoins {
                 }
                 let id = step.request_ids.allocate();
                 let mut session = RejoinSession::new(id, replica, partition, cause, step.now);
-                session.builder.set_leaf(cluster.config.leaf, partition);
+                session.builder.set_reset(cluster.config.resets(partition));
+                session.is_requested = is_requested;
                 self.running = Some(session);
                 self.request_page(step, cluster);
                 return Some(partition);
@@ -181,7 +191,7 @@ impl Rejoins {
     pub(crate) fn on_page(
         &mut self,
         step: &mut Step<'_>,
-        cluster: &ClusterState,
+        cluster: &mut ClusterState,
         sender: ReplicaId,
         page_id: PageId,
         announced: Timestamp,
@@ -208,6 +218,12 @@ impl Rejoins {
             next: compact.next,
         };
         rejoin.check(&page, announced, step)?;
+        if !rejoin.is_requested && must_wait(step, cluster, partition, &page.vector) {
+            cluster.peers.record_vector(step, sender, partition, vector);
+            step.send(sender, Message::Reset(partition));
+            self.running = None;
+            return Ok(false);
+        }
         let cells = rejoin.accept_page(page, vector, announced, cluster.config.rules);
         if rejoin.is_too_large() {
             let reason = format!("cannot rejoin partition {partition}: it is too large");
@@ -383,4 +399,16 @@ impl Rejoins {
         (rejoin.is_request_in_flight && is_stalled(rejoin.peer, rejoin.requested_ms))
             .then_some(rejoin.peer)
     }
+}
+
+/// Returns true if this scoped leaf may reset a partition only when its hub asks for that.
+fn must_wait(
+    step: &Step<'_>,
+    cluster: &ClusterState,
+    partition: PartitionId,
+    theirs: &VersionVector,
+) -> bool {
+    cluster.config.is_scoped
+        && PartitionSet::USER.contains(partition)
+        && !lost_writes::may_reset(step.view, cluster, partition, theirs)
 }

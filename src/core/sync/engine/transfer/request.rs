@@ -1,10 +1,12 @@
 //! Requests from peers that this node answers from its store. Each request contains everything that
 //! the response needs, so this node keeps no state for it.
 
+use std::sync::Arc;
+
 use grapevine_crdt::raw::{ReplicaId, VersionVector};
 use grapevine_model::{Cursor, EntityId, HashedVector, ObsoleteRecords, PartitionId};
 
-use crate::{EncodingHints, PageId};
+use crate::{EncodingHints, PageId, engine::ScopeFilter};
 
 /// Data to read from a new snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +18,9 @@ pub enum Request {
     /// A page of the visible entities, after this one. The response is `Listing`.
     List(PageId, Option<EntityId>),
     /// Entities with all their cells. The response is `Cells`.
-    Cells(PageId, Vec<EntityId>),
+    Cells(PageId, Vec<EntityId>, Option<Arc<ScopeFilter>>),
+    /// The digest of a scope. The response is `Digest`.
+    Digest(PartitionId, Arc<ScopeFilter>),
 }
 
 impl Request {
@@ -26,7 +30,20 @@ impl Request {
         match self {
             Self::Page(request) => request.id.partition,
             Self::State(request) => request.id.partition,
-            Self::List(id, _) | Self::Cells(id, _) => id.partition,
+            Self::List(id, _) | Self::Cells(id, ..) => id.partition,
+            Self::Digest(partition, _) => *partition,
+        }
+    }
+
+    /// Returns the part of the partition that the peer gets; `None` for all of it.
+    #[must_use]
+    pub const fn filter(&self) -> Option<&Arc<ScopeFilter>> {
+        match self {
+            Self::Page(request) => request.filter.as_ref(),
+            Self::State(request) => request.filter.as_ref(),
+            Self::Cells(.., filter) => filter.as_ref(),
+            Self::Digest(_, filter) => Some(filter),
+            Self::List(..) => None,
         }
     }
 }
@@ -42,6 +59,8 @@ pub struct PullRequest {
     pub cursor: Option<Cursor>,
     /// The idempotency records that need not be sent either.
     pub obsolete: Option<ObsoleteRecords>,
+    /// Set if the peer is a scoped leaf.
+    pub filter: Option<Arc<ScopeFilter>>,
     /// How to encode the vectors of the response.
     pub vector_encoding: VectorEncoding,
 }
@@ -53,6 +72,8 @@ pub struct StateRequest {
     pub id: PageId,
     /// The entity after which the page starts.
     pub cursor: Option<EntityId>,
+    /// Set if the peer is a scoped leaf.
+    pub filter: Option<Arc<ScopeFilter>>,
     /// How to encode the vectors of the response. Contains the vector of the request.
     pub vector_encoding: VectorEncoding,
 }

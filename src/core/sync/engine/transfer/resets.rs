@@ -11,7 +11,7 @@ use super::scope;
 use crate::{
     Message,
     engine::{
-        EngineCommand,
+        EngineCommand, View,
         cluster_state::ClusterState,
         peers::peer::{PullReason, RefusedWrites},
         step::Step,
@@ -33,10 +33,11 @@ pub(super) fn admit_page(
     partition: PartitionId,
     page: &mut DeltaPage,
 ) -> bool {
-    let Some(leaf) = scope::restricted_leaf(cluster, sender, partition) else {
+    let leaf = scope::restricted_leaf(cluster, sender, partition);
+    let Some(leaf) = leaf.filter(|_| PartitionSet::SYSTEM.contains(partition)) else {
         return true;
     };
-    let ours = step.view.partition(partition);
+    let ours = cluster.link(step.view, sender).partition(partition);
     // With equal vectors, only unclaimed cells differ, and this hub may lack some of the leaf's.
     if ours.is_open() && drop_foreign_unclaimed(leaf, page) && page.vector == ours.vector {
         refuse(step, cluster, sender, partition, VersionVector::default());
@@ -77,8 +78,14 @@ pub(super) fn refuse(
     partition: PartitionId,
     missing: VersionVector,
 ) {
-    if let Some(peer) = cluster.peers.up(leaf) {
-        peer.refuse(partition, missing, step.now);
+    match cluster.peers.up(leaf) {
+        Some(peer) if PartitionSet::SYSTEM.contains(partition) => {
+            peer.refuse(partition, missing, step.now);
+        }
+        Some(peer) => peer
+            .lost_writes
+            .record_missing(partition, missing, step.now),
+        None => {}
     }
 }
 
@@ -87,7 +94,7 @@ pub(crate) fn request_due(step: &mut Step<'_>, cluster: &mut ClusterState) {
     let mut ended = Vec::new();
     for (leaf, peer) in cluster.peers.leaves() {
         for (partition, refused) in &peer.refused {
-            let ours = step.view.partition(*partition);
+            let ours = cluster.link(step.view, leaf).partition(*partition);
             let has_arrived = !refused.missing.is_empty() && ours.vector.includes(&refused.missing);
             if has_arrived || is_due(step, cluster, *partition, refused) {
                 ended.push((leaf, *partition, has_arrived));
@@ -144,17 +151,20 @@ fn may_arrive(step: &Step<'_>, cluster: &ClusterState, partition: PartitionId) -
     })
 }
 
-/// At a leaf: schedules the reset for which its hub asks.
+/// At a leaf: schedules the reset for which its hub asks. At a hub: records that a scoped leaf
+/// waits for that request.
 pub(crate) fn on_request(
     step: &mut Step<'_>,
     cluster: &mut ClusterState,
-    hub: ReplicaId,
+    sender: ReplicaId,
     partition: PartitionId,
 ) {
-    if cluster.config.leaf.is_some()
-        && PartitionSet::SYSTEM.contains(partition)
-        && let Some(peer) = cluster.peers.up(hub)
-    {
+    let Some(peer) = cluster.peers.up(sender) else {
+        return;
+    };
+    if LeafId::is_scoped(sender) && PartitionSet::USER.contains(partition) {
+        peer.lost_writes.record_request(partition, step.now);
+    } else if cluster.config.resets(partition).is_some() {
         peer.resets.insert(partition);
         peer.rejoins.insert(partition, Frontier::default());
         step.commands.push(EngineCommand::Warn(format!(
@@ -169,7 +179,9 @@ fn contents(partition: PartitionId) -> &'static str {
         "changes of access tokens, schemas, quotas or keys"
     } else if partition == PartitionId::member_list() {
         "changes of the member list"
-    } else {
+    } else if partition == PartitionId::checkpoints() {
         "checkpoints or fences"
+    } else {
+        "data of an earlier scope, or writes"
     }
 }

@@ -1,6 +1,7 @@
 //! The scope of sync with a peer: the partitions that the two nodes exchange.
 //!
-//! Without a layout, these are all partitions. `shards::replicas` has the rules for a layout.
+//! Without a layout, these are all partitions, except the checkpoints of a scoped leaf.
+//! `shards::replicas` has the rules for a layout.
 
 use grapevine_crdt::raw::ReplicaId;
 use grapevine_model::{LeafId, PartitionId, PartitionSet, Root};
@@ -16,7 +17,8 @@ use crate::engine::{
 /// Returns the partitions that this node and a peer compare.
 pub(crate) fn partitions(cluster: &ClusterState, replica: ReplicaId) -> PartitionSet {
     if is_unsharded(cluster, replica) {
-        cluster.shards.inventory().present
+        let present = cluster.shards.inventory().present;
+        present.intersection(cluster.projections.partitions(replica))
     } else {
         replicas::shared_partitions(cluster, replica)
     }
@@ -24,7 +26,7 @@ pub(crate) fn partitions(cluster: &ClusterState, replica: ReplicaId) -> Partitio
 
 /// Returns the root digest over the partitions that this node and a peer compare.
 pub(crate) fn root(cluster: &ClusterState, view: &dyn View, replica: ReplicaId) -> Root {
-    root_digest(view, partitions(cluster, replica))
+    root_digest(&cluster.link(view, replica), partitions(cluster, replica))
 }
 
 /// Returns true if this node takes data of a present partition from a peer.
@@ -43,7 +45,8 @@ pub(crate) fn restricted_leaf(
     replica: ReplicaId,
     partition: PartitionId,
 ) -> Option<LeafId> {
-    let applies = PartitionSet::SYSTEM.contains(partition) && cluster.config.rules.restricts_leaves;
+    let applies = (PartitionSet::SYSTEM.contains(partition) || LeafId::is_scoped(replica))
+        && cluster.config.rules.restricts_leaves;
     cluster.peers.get(replica)?.leaf_id.filter(|_| applies)
 }
 
@@ -87,8 +90,9 @@ pub(crate) fn serves(cluster: &ClusterState, replica: ReplicaId, partition: Part
         || !cluster.config.rules.serves_whole_partitions;
     let has_our_layout =
         || cluster.matching_status(replica).is_some() && !cluster.is_excluded(cluster.config.store);
-    PartitionSet::SYSTEM.contains(partition)
-        || (is_whole && (is_unsharded(cluster, replica) || has_our_layout()))
+    cluster.projections.partitions(replica).contains(partition)
+        && (PartitionSet::SYSTEM.contains(partition)
+            || (is_whole && (is_unsharded(cluster, replica) || has_our_layout())))
 }
 
 /// Returns true if neither this node nor the peer has a layout.

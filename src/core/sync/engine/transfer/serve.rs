@@ -1,13 +1,13 @@
 //! Checks the requests of peers for pages. The driver then reads the pages from the store.
 
 use grapevine_crdt::raw::ReplicaId;
-use grapevine_model::{CompactVector, EntityId, PartitionId};
+use grapevine_model::{CompactVector, EntityId, PartitionId, PartitionSet};
 
 use super::vector_encoding;
 use crate::{
     DeltaRequest, EncodingHints, PageId,
     engine::{
-        PullRequest, Request, StateRequest,
+        PullRequest, Request, StateRequest, View,
         cluster_state::ClusterState,
         gc::obsolete_records,
         membership::relation,
@@ -16,6 +16,7 @@ use crate::{
             validate,
             violation::{MAX_VECTOR_ENTRIES, Violation},
         },
+        scopes::downloads,
         step::Step,
     },
 };
@@ -32,7 +33,8 @@ pub(crate) fn delta(
     let peer_partition = (sender, partition);
     validate::compact_vector(partition, &reported.base)?;
     let vector = vector_encoding::decode(cluster, step.view, peer_partition, &reported.vector)?;
-    let ours = step.view.partition(partition);
+    let link = cluster.link(step.view, sender);
+    let ours = link.partition(partition);
     let base = vector.as_ref().and_then(|vector| {
         let base = reported.base.resolve(vector);
         base.or_else(|| reported.base.resolve(&ours.hashed()))
@@ -68,17 +70,28 @@ pub(crate) fn delta(
         vector.clone(),
         reported.hints,
     );
+    let filter = link.filter(partition).cloned();
+    let mut base = base.into_vector();
+    let mut obsolete = None;
+    if filter.is_some() {
+        base = downloads::read_base(step, cluster, peer_partition, &base);
+    } else if !link.is_scoped() {
+        obsolete = obsolete_records::find(step, cluster, peer_partition, vector.vector());
+    }
     let request = PullRequest {
         id,
-        base: base.into_vector(),
+        base,
         cursor: reported.cursor,
-        obsolete: obsolete_records::find(step, cluster, peer_partition, vector.vector()),
+        obsolete,
+        filter,
         vector_encoding,
     };
     let fresh = reported.fresh && vector.vector().is_empty();
     let is_behind_frontier = !vector.vector().includes(&ours.frontier.vector);
     cluster.peers.record_vector(step, sender, partition, vector);
-    let checks_frontier = cluster.config.rules.checks_frontier_of_pulls;
+    // A hub cannot rejoin from a scoped leaf. It stores the writes of the leaf unclaimed instead.
+    let is_upload = cluster.config.is_scoped && PartitionSet::USER.contains(partition);
+    let checks_frontier = cluster.config.rules.checks_frontier_of_pulls && !is_upload;
     // An evicted store needs our horizon to end a rejoin.
     let is_horizon = partition == PartitionId::checkpoints() && step.view.layout().is_some();
     let is_suspended = !relation::syncs_with(cluster, sender, partition) && !is_horizon;
@@ -114,6 +127,7 @@ pub(crate) fn state(
     let request = StateRequest {
         id,
         cursor,
+        filter: cluster.link(step.view, sender).filter(partition).cloned(),
         vector_encoding: vector_encoding::for_response(
             cluster,
             step.view,
@@ -130,23 +144,36 @@ pub(crate) fn state(
 /// Handles a request for a page of our visible entities, for a repair.
 pub(crate) fn listing(
     step: &mut Step<'_>,
+    cluster: &ClusterState,
     sender: ReplicaId,
     id: PageId,
     cursor: Option<EntityId>,
 ) -> Result<(), Violation> {
     validate::cursor(id.partition, cursor.as_ref())?;
-    step.serve(sender, Request::List(id, cursor));
+    // A scoped leaf repairs only the member list.
+    if cluster
+        .link(step.view, sender)
+        .filter(id.partition)
+        .is_none()
+    {
+        step.serve(sender, Request::List(id, cursor));
+    }
     Ok(())
 }
 
 /// Handles a request for entities with all their cells, for a repair.
 pub(crate) fn cells(
     step: &mut Step<'_>,
+    cluster: &ClusterState,
     sender: ReplicaId,
     id: PageId,
     ids: Vec<EntityId>,
 ) -> Result<(), Violation> {
     validate::fetch(id.partition, &ids)?;
-    step.serve(sender, Request::Cells(id, ids));
+    let filter = cluster
+        .link(step.view, sender)
+        .filter(id.partition)
+        .cloned();
+    step.serve(sender, Request::Cells(id, ids, filter));
     Ok(())
 }

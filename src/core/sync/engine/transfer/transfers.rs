@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CommitRecord, PartitionId, PartitionSet, Table};
+use grapevine_model::{CommitRecord, PartitionId, Table};
 
 use super::{probes, pull::Pull, pulls::Pulls, push, rejoins::Rejoins, scope};
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
             violation::Violation,
         },
         repair::repairs::Repairs,
+        scopes::uploads,
         shards::replicas,
         step::Step,
     },
@@ -42,7 +43,7 @@ impl Transfers {
             if let Some(partition) = self.rejoins.start(step, cluster) {
                 self.pulls.forget_interrupted(partition);
                 // A reset lowers our vector, on which a running pull relies.
-                if cluster.config.leaf.is_some() && PartitionSet::SYSTEM.contains(partition) {
+                if cluster.config.resets(partition).is_some() {
                     self.pulls.abandon_partition(cluster, partition);
                 }
             }
@@ -61,7 +62,10 @@ impl Transfers {
         records: Vec<CommitRecord>,
     ) -> Result<(), Violation> {
         validate::push(announced, &records, step)?;
-        for record in records {
+        for mut record in records {
+            if !uploads::admit_push(cluster, sender, &mut record) {
+                continue;
+            }
             self.prioritize_pull(step, cluster, sender, &record);
             let push = ReceivedPush {
                 sender,

@@ -20,9 +20,10 @@
 //! Invariant: a vector that cannot be decoded has no effect. So a false hash only causes another
 //! request, and there are at most [`MAX_ATTEMPTS`] for a page.
 
-use grapevine_crdt::raw::{ReplicaId, Timestamp, VersionVector};
+use grapevine_crdt::raw::{ReplicaId, Seq, Timestamp, VersionVector};
 use grapevine_model::{
-    CompactVector, DeltaPage, Frontier, HashedVector, PartitionId, PartitionState, StatePage, Table,
+    CompactVector, DeltaPage, Frontier, HashedVector, LeafId, PartitionId, PartitionState,
+    StatePage, Table,
 };
 
 use super::request_encoding::RequestEncoding;
@@ -143,7 +144,8 @@ pub(super) fn likely_to_differ(
     peer: ReplicaId,
     partition: PartitionId,
 ) -> Vec<ReplicaId> {
-    let ours = view.partition(partition);
+    let link = cluster.link(view, peer);
+    let ours = link.partition(partition);
     let mut likely: Vec<ReplicaId> = ours.vector.recent().collect();
     likely.extend(view.replica());
     likely.push(peer);
@@ -153,6 +155,12 @@ pub(super) fn likely_to_differ(
     if !is_metered || theirs.is_none() {
         likely.extend(cluster.peers.all_up().into_iter().take(MAX_NAMED));
         likely.extend(cluster.members.iter().take(MAX_NAMED));
+    }
+    if link.is_scoped() {
+        likely.retain(|replica| {
+            !LeafId::is_scoped(*replica) || ours.vector.get(*replica) > Seq::ZERO
+        });
+        likely.extend(view.replica().into_iter().chain([peer]));
     }
     if let Some(report) = theirs.map(KnownVector::vector) {
         let above = ours.vector.raised_above(report);
@@ -214,7 +222,7 @@ pub(super) fn decode(
     compact: &CompactVector,
 ) -> Result<Option<HashedVector>, Violation> {
     validate::compact_vector(partition, compact)?;
-    let ours = || compact.resolve(&view.partition(partition).hashed());
+    let ours = || compact.resolve(&cluster.link(view, peer).partition(partition).hashed());
     let before = || compact.resolve(&cluster.peers.vector(peer, partition)?.hashed());
     Ok(ours().or_else(before))
 }
@@ -242,7 +250,7 @@ pub(super) fn send_unknown(
     peer: ReplicaId,
     id: PageId,
 ) {
-    let ours = step.view.partition(id.partition);
+    let ours = cluster.link(step.view, peer).partition(id.partition);
     let message = Message::Unknown {
         id,
         unclaimed: ours.unclaimed > 0,

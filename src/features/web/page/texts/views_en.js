@@ -261,6 +261,8 @@ export default {
     hub: "hub",
     leaf: "leaf",
     ephemeral: "ephemeral",
+    reads: (/** @type {string} */ prefixes) => `reads ${prefixes}`,
+    writes: (/** @type {string} */ prefixes) => `writes ${prefixes}`,
     tiers: (/** @type {number} */ hubs, /** @type {number} */ leaves) => `Hubs: ${hubs} · Leaves: ${leaves}`,
     showAll: (/** @type {number} */ n) => `Show all ${n} nodes`,
     showFewer: "Show fewer",

@@ -258,6 +258,8 @@ export default {
     hub: "trung tâm",
     leaf: "nút lá",
     ephemeral: "tạm thời",
+    reads: (prefixes) => `đọc ${prefixes}`,
+    writes: (prefixes) => `ghi ${prefixes}`,
     tiers: (hubs, leaves) => `Nút trung tâm: ${hubs} · Nút lá: ${leaves}`,
     showAll: (n) => `Hiện cả ${n} nút`,
     showFewer: "Thu gọn",

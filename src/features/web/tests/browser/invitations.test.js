@@ -56,5 +56,9 @@ test("an admin invites two shops, revokes the invitation, and locks out a live s
   await page.getByText("shop2 (locked out)").waitFor();
   const [{ role, state, joined }] = (await admin.cluster.invitations()).items;
   assert.deepEqual([role, state, joined.map(({ revoked }) => revoked)], ["read", "revoked", [true, true]]);
+
+  const scoped = await admin.cluster.invite({ kind: "leaf", read: ["catalog/"], write: ["shops/{name}/"] });
+  await cluster.join("shop3", scoped.invitation);
+  for (const line of ["reads catalog/", "writes shops/shop3/"]) await row("shop3").getByText(line).waitFor();
   assert.deepEqual(errors, []);
 });

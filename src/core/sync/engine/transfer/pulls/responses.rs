@@ -5,15 +5,19 @@
 //! is behind the GC frontier. That node rejoins the partition instead.
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
-use grapevine_model::{CompactVector, EntityCells, HashedVector, PartitionId, PartitionSet, Table};
+use grapevine_model::{
+    CompactVector, EntityCells, HashedVector, LeafScope, PartitionId, PartitionSet, Table,
+};
 
 use super::{PullOutcome, Pulls};
 use crate::{
     CompactDelta, CompactFrontier, PageId,
     engine::{
+        View,
         apply_queue::Purpose,
         cluster_state::ClusterState,
         peers::{peer::PullReason, violation::Violation},
+        scopes::uploads,
         shards::horizon,
         step::Step,
         transfer::{pull::Pull, pull_messages, rejoins::Rejoins, resets, scope},
@@ -54,12 +58,15 @@ impl Pulls {
             return Ok(PullOutcome::Handled);
         };
         let decoded = pull_messages::decode_delta(step, cluster, pull, announced, compact)?;
-        let Some((mut page, vector)) = decoded else {
+        let Some((mut page, mut vector)) = decoded else {
             return Ok(PullOutcome::Handled);
         };
         // A peer that is behind our GC frontier would bring back what was collected here.
-        let ours = step.view.partition(partition);
-        let lacks = !page.vector.includes(&ours.frontier.vector);
+        let link = cluster.link(step.view, sender);
+        let ours = link.partition(partition);
+        // The writes of a leaf are valid under every version of its scope.
+        let matters = |(writer, _)| writer != LeafScope::MARK || cluster.config.is_scoped;
+        let lacks = ours.frontier.vector.raised_above(&page.vector).any(matters);
         if lacks && cluster.config.rules.checks_frontier_of_pulls {
             if partition == PartitionId::checkpoints() {
                 horizon::on_refused_page(cluster, sender, id, &page);
@@ -73,10 +80,16 @@ impl Pulls {
             self.abandon(cluster, id);
             return Ok(PullOutcome::Handled);
         }
+        cluster
+            .peers
+            .record_vector(step, sender, partition, vector.clone());
+        if link.filter(partition).is_some() && PartitionSet::USER.contains(partition) {
+            pull.is_unclean |= !uploads::admit_page(step, cluster, (sender, partition), &mut page);
+            vector = HashedVector::new(page.vector.clone());
+        }
         let was_in_records = pull.reads_records();
-        let op = pull.take(page, vector.clone(), announced, &cluster.config);
+        let op = pull.take(page, vector, announced, &cluster.config);
         let reaches_records = pull.reads_records() && !was_in_records;
-        cluster.peers.record_vector(step, sender, partition, vector);
         if let Some(op) = op {
             step.apply(Purpose::Page(id), op, announced);
         }
@@ -111,15 +124,15 @@ impl Pulls {
         if partition == PartitionId::checkpoints() && step.view.layout().is_some() {
             cluster.evictions.forget_rejoined(partition);
         }
-        let ours = step.view.partition(partition);
+        let ours = cluster.link(step.view, sender).partition(partition);
         let peer_is_behind = !vector.vector().includes(&ours.frontier.vector);
         // If each node is behind the other, only one may rejoin at a time: the node with the
-        // smaller id. For system data, a leaf with a key goes first, because its hub never does.
+        // smaller id. A leaf that resets the partition goes first, because its hub never does.
         let goes_first = !peer_is_behind
-            || (cluster.config.leaf.is_some() && PartitionSet::SYSTEM.contains(partition))
+            || cluster.config.resets(partition).is_some()
             || step.view.replica().is_some_and(|us| us < sender);
         cluster.peers.record_vector(step, sender, partition, vector);
-        // This hub must not copy system data from the leaf. So the hub waits for the missing
+        // This hub must not copy the partition from the leaf. So the hub waits for the missing
         // writes from other hubs, and resets the leaf if they do not arrive.
         if scope::restricted_leaf(cluster, sender, partition).is_some() {
             if !ours.vector.includes(&theirs.vector) {

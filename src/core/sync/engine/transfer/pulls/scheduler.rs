@@ -11,6 +11,7 @@ use grapevine_model::PartitionId;
 
 use super::Pulls;
 use crate::engine::{
+    View,
     cluster_state::ClusterState,
     peers::peer::PullReason,
     step::Step,
@@ -101,6 +102,7 @@ impl Pulls {
         {
             return false;
         }
+        let link = cluster.link(step.view, replica);
         let Some(peer) = cluster.peers.up(replica) else {
             return false;
         };
@@ -109,13 +111,13 @@ impl Pulls {
             return false;
         }
         let elsewhere = self.is_pulling(partition);
-        let ours = step.view.partition(partition);
-        if !pull_order::is_useful(step.view, peer, partition, reason) {
+        let ours = link.partition(partition);
+        if !pull_order::is_useful(&link, peer, partition, reason) {
             return false;
         }
         // Two pulls into an empty partition could each bring what the other peer has
         // garbage-collected. So the second one waits, or neither may take over a GC frontier.
-        if elsewhere && ours.vector.is_empty() {
+        if elsewhere && step.view.partition(partition).vector.is_empty() {
             for other in self
                 .in_flight
                 .values_mut()

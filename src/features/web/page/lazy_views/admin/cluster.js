@@ -138,6 +138,10 @@ function Row({ member, dataLabel, isHere, hasLeaves, remove, lockOut }) {
   const { route, via, received_bytes, sent_bytes, missing, remaining_ms, stalled, behind_ms } = member;
   const tier = hasLeaves && (member.leaf ? t.cluster.leaf : t.cluster.hub);
   const badges = [tier, member.ephemeral && t.cluster.ephemeral, isHere && t.cluster.here].filter(Boolean);
+  const { read = [], write = [] } = member.scope ?? {};
+  const scope = [read.length && t.cluster.reads(read.join(", ")), write.length && t.cluster.writes(write.join(", "))].filter(
+    Boolean,
+  );
   const backlog = behind_ms ? t.cluster.behind(formatDuration(behind_ms)) : t.cluster.syncing;
   const ways = { direct: t.cluster.direct, relayed: t.cluster.via(via.join(", ")), bundle: t.cluster.bundle };
   const way = route !== "local" && route !== "unreachable" && ways[route];
@@ -151,6 +155,7 @@ function Row({ member, dataLabel, isHere, hasLeaves, remove, lockOut }) {
     <th scope="row">
       ${isHere || !http ? name : html`<a href=${`${url}/#/cluster`} rel="noreferrer">${name}</a>`}${" "}
       ${badges.map((badge) => html`<span class="badge">${badge}</span>${" "}`)}<br /><span class="muted mono">${http}</span>
+      ${scope.map((line) => html`<br /><span class="muted">${line}</span>`)}
     </th>
     <td data-label=${t.cluster.state}>
       <span class=${`summary ${alive ? "online" : "offline"}`}
