@@ -17,6 +17,10 @@ const MAX_WARNINGS: usize = 3;
 
 pub(super) fn status_text(status: &ClusterStatus, all: bool) -> String {
     let node = &status.node;
+    // A limited token gets only a warning that says so.
+    if node.name.is_empty() {
+        return printable(&status.warnings.join("; "));
+    }
     let title = format!(
         "{} of {}, version {}, up {}\n{}",
         printable(&node.name),
