@@ -289,7 +289,7 @@ class Cluster:
 class DevCluster:
     """An empty cluster of `grapevine dev` on free ports, which runs during a `with` block.
 
-    `http_urls` and `redis_urls` have one item for each node. All nodes write to `log`.
+    `http_urls`, `redis_urls` and `peers` have one item for each node. All nodes write to `log`.
     """
 
     def __init__(self, program, directory, size, *flags):
@@ -325,10 +325,11 @@ class DevCluster:
             line = self.process.stdout.readline()
             assert line, f"the cluster did not start: {welcome}"
             welcome += line
-        rows = re.findall(r"(http://\S+) \W+([\d.]+:\d+)", welcome)
+        rows = re.findall(r"(http://\S+) \W+([\d.]+:\d+) \W+([\d.]+:\d+)", welcome)
         assert len(rows) == self.size, welcome
-        self.http_urls = [url for url, _ in rows]
-        self.redis_urls = [f"redis://{address}" for _, address in rows]
+        self.http_urls = [url for url, _, _ in rows]
+        self.redis_urls = [f"redis://{address}" for _, address, _ in rows]
+        self.peers = [address for _, _, address in rows]
 
     def control(self, action, name):
         """Runs a subcommand of `dev`, such as `cut` or `heal`, for one node."""
