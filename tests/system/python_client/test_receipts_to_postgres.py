@@ -16,6 +16,9 @@ from support.nodes import ENVIRONMENT, converge, eventually
 from support.sandbox import until
 from support.tools import ROOT
 
+# A clean machine has to install PostgreSQL first.
+pytestmark = pytest.mark.slow
+
 DAY_MS = 86_400_000
 
 
