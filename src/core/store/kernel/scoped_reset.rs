@@ -80,13 +80,13 @@ impl<'a> ScopedReset<'a> {
         };
         // The records of batches exist only here, although the hub covers their dots.
         let is_record = id.collection().rules().deletions == Deletions::Local;
-        let kept = ours.cells().filter(|(_, cell)| {
+        let unsent = ours.cells().filter(|(_, cell)| {
             self.leaf.owns(cell.dot.replica) && (is_record || !self.rejoin.vector.covers(cell.dot))
         });
-        let kept: Vec<_> = kept.map(to_field_cell).collect();
+        let unsent: Vec<_> = unsent.map(to_field_cell).collect();
         let mut entity = hub.clone();
-        if !kept.is_empty() {
-            entity.merge_under(ours.fence(), kept);
+        if !unsent.is_empty() {
+            entity.merge_under(ours.fence(), unsent);
         }
         Ok(entity)
     }

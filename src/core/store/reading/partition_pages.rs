@@ -118,7 +118,7 @@ pub fn read_scoped_digest(
 
 /// Reads the entities `ids` in order, as many as the budget allows, but at least one. Returns the
 /// number of ids that it has handled, and all cells of their entities. A missing entity has no
-/// cells. A damaged one is left out, because this node does not know its cells. What is outside a
+/// cells. A damaged one is left out, because this node does not know its cells. An entity outside
 /// `scope` counts as missing.
 pub fn read_entities(
     rows: &dyn Rows,

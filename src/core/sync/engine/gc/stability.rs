@@ -107,7 +107,7 @@ impl StabilityTracker {
         } else if self.follows_hub(cluster) {
             self.stable_by_hub(cluster, view, partition)
         } else if cluster.config.is_scoped {
-            // Its bundles have no reports. What a hub has collected is stable.
+            // Its bundles have no reports. The writes in the GC frontier of a hub are stable.
             Some(at_start.frontier.vector.clone())
         } else {
             self.stable_by_reports(cluster, view, partition, at_start)
