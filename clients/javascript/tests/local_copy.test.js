@@ -107,14 +107,15 @@ test("an edit that lost against a later one stays as a conflict", async () => {
 test("maps and sets are changed without a network, field by field and member by member", async () => {
   const copy = await open();
   await client().maps.put("profile", { theme: "dark", lang: "en" });
-  await client().sets.add("online", "ada", "grace");
+  await client().sets.add("online", "ada", "alan", "grace");
   await until(() => copy.get("maps", "profile"), "the copy has the map");
-  await until(async () => (await copy.get("sets", "online"))?.members.length === 2, "the copy has the set");
+  await until(async () => (await copy.get("sets", "online"))?.members.length === 3, "the copy has the set");
   disconnect();
   await editCurrent(copy, { collection: "maps", key: "profile", op: "patch", patch: { theme: "light", lang: null } });
   await copy.edit({ collection: "maps", key: "new", op: "patch", patch: { size: { width: 3 } } });
   await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { add: ["joan"] } });
-  await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { remove: ["grace"] } });
+  await copy.edit({ collection: "sets", key: "online", op: "patch", patch: { remove: ["alan"] } });
+  await editCurrent(copy, { collection: "sets", key: "online", op: "patch", patch: { remove: ["grace"] } });
   assert.deepEqual((await copy.get("maps", "profile"))?.fields, { theme: "light" });
   assert.deepEqual(await copy.list("sets"), [{ key: "online", value: { key: "online", members: ["ada", "joan"] } }]);
 

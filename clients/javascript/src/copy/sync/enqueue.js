@@ -57,7 +57,8 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
     let edits = queued[index];
     for (const { edit, read, mustBeNew } of newEdits) {
       const { collection, key } = edit;
-      const current = read ?? applyEdits(row?.value, edits);
+      // A set that was read has no version: each member has its own, in its row.
+      const current = read && collection !== "sets" ? read : applyEdits(row?.value, edits);
       if (mustBeNew && current)
         throw new GrapevineError(`the record ${key} exists; change it with a form`, {
           kind: "conflict",
