@@ -460,7 +460,10 @@ impl Cluster {
                 ..
             } = reply.expect("the edit has a result")
             {
-                assert!(!has_version && has_null && outcome == EditOutcome::without_version());
+                // The client may have read other members of a set, but not this one.
+                let is_unread = client.versions[member] == EntityVersion::default();
+                assert!((!has_version && has_null) || (data_type == DataType::Set && is_unread));
+                assert_eq!(outcome, EditOutcome::without_version());
                 continue;
             }
             let event = Event {

@@ -357,6 +357,13 @@ fn each_offline_edit_observes_the_earlier_ones_of_its_request() {
 }
 
 #[test]
+fn an_offline_removal_keeps_a_member_that_the_client_has_not_read() {
+    let removal = Step::EditOffline(0, true, vec![Remove(P)]);
+    let steps = [run(0, Set(Q)), run(1, Set(P)), removal, Step::Sync];
+    check_random_history(DataType::Set, &steps);
+}
+
+#[test]
 fn an_offline_edit_joins_a_map_that_was_renewed_meanwhile() {
     let mut cluster = Cluster::new(DataType::Map, 2);
     cluster.run(&[
