@@ -70,6 +70,10 @@ impl Serve {
             config = self.settings.layers()?.with_setup()?.node()?;
             config.join = None;
             config.join_file = None;
+            if config.setup().path().starts_with(&config.data) {
+                let data = config.data.display();
+                tracing::info!("to send commands to this node, set GRAPEVINE_DATA={data}");
+            }
         }
         check_addresses(&config)?;
         local_node::save_url(&config, config.http);

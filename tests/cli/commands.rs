@@ -404,6 +404,8 @@ async fn every_client_command_sends_its_access_token() {
     let site = TestCluster::new();
     let node = site.start("alone", &[]).secret().await;
     let url = url(&node);
+    let too_early = error_message(&run_on(&url, &["token", "new", "--role", "write"]));
+    assert!(too_early.contains("token bootstrap"), "{too_early}");
     let first = text_of(&url, &["token", "bootstrap"]);
     let first = first.trim();
     let run_with_token = |token: &str, arguments: &[&str]| {
@@ -427,6 +429,12 @@ async fn every_client_command_sends_its_access_token() {
     );
     let listed = stdout_of(&run_with_token(first, &["token", "list"]));
     assert!(listed.contains(id) && listed.contains("first"), "{listed}");
+    let limited = stdout_of(&run_with_token(first, &["token", "new", "--read", "news/"]));
+    let status = stdout_of(&run_with_token(limited.trim(), &["cluster", "status"]));
+    assert!(
+        status.lines().count() == 1 && status.contains("token"),
+        "{status}"
+    );
     let bundle = site.data("bundle").display().to_string();
     let stress = ["stress", "--connections", "2", "--duration", "200ms"];
     for arguments in [

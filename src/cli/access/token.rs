@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -214,6 +215,9 @@ impl AccessTokenArgs {
             Action::New(new) if new.data.is_some() => return new.create_offline(output).await,
             Action::New(new) => {
                 let client = self.nodes.client()?;
+                // If the list is refused, so is the creation, with a better message.
+                let has_tokens = !matches!(client.tokens().list().next().await, Ok(None));
+                new.check_lock_out(has_tokens)?;
                 let draft = new.draft();
                 new.out
                     .save(&mut output, online(client.tokens().create(&draft)))
@@ -301,6 +305,7 @@ const COLUMNS: &[Column<TokenInfo>] = &[
     ("NAME", |token| token.name.clone()),
     ("ROLE", |token| token.role.clone()),
     ("ONLY", |token| or_dash(scope(token))),
+    ("LEAF", |token| or_dash(token.leaf.as_deref())),
     ("MADE", |token| token.created_at.clone()),
     ("UNTIL", |token| {
         let suspended = token.suspended.then_some("suspended");
@@ -330,6 +335,16 @@ impl New {
             grants.create(draft, now_ms).await
         })
         .await
+    }
+
+    /// Refuses a first token with which nobody could manage the cluster.
+    fn check_lock_out(&self, has_tokens: bool) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            has_tokens || matches!(self.role, Some(Role::Admin)),
+            "after the first token, every request needs a token, so create an admin token first: \
+             grapevine token bootstrap --out admin.token"
+        );
+        Ok(())
     }
 
     fn draft(&self) -> TokenDraft {
@@ -381,6 +396,9 @@ impl Out {
         if let Some(mut file) = file {
             file.save_text(&token)?;
             *output = Output::beside(&file, output.is_json());
+            if !output.is_json() && io::stdout().is_terminal() {
+                eprintln!("grapevine: saved the token. Its id, for `token revoke`, is:");
+            }
             output.emit_text(&info, &unquoted(&info["id"]))?;
         } else {
             info["token"] = token.clone().into();

@@ -105,12 +105,15 @@ impl Invite {
             write: self.write,
         };
         let created = client.cluster().invite(&draft).await?;
+        let seeds = match created.seeds.as_slice() {
+            [] => String::new(),
+            seeds => format!(" at {}", seeds.join(", ")),
+        };
         let summary = format!(
-            "the invitation {} lets {} join at {} until {}. Keep it secret, and run `grapevine \
+            "the invitation {} lets {} join{seeds} until {}. Keep it secret, and run `grapevine \
              serve --join STRING` on the new {kind}",
             created.info.id,
             counted(self.uses, "machine", "machines"),
-            created.seeds.join(", "),
             created.info.expires_at,
         );
         eprintln!("grapevine: {}", printable(&summary));
@@ -125,6 +128,7 @@ impl Scope {
     pub(super) async fn run(self, client: &Client, output: &mut Output) -> anyhow::Result<()> {
         let read = if self.no_read { Vec::new() } else { self.read };
         let scope = client.cluster().set_read_prefixes(&self.name, read).await?;
+        eprintln!("grapevine: access tokens that were made with --read keep their old prefixes");
         output.emit(&scope, |scope| printable(&scope_text(scope)))
     }
 }
