@@ -215,13 +215,13 @@ fn check_names(scraped: &Scrape) {
     let wrong: Vec<_> = queries.difference(&names).collect();
     assert!(wrong.is_empty(), "no node has the metrics {wrong:?}");
 
-    let documentation = file("docs/operations/monitoring.md");
+    let documentation = file("docs/reference/alerts.md");
     let documented = metrics_in(&documentation);
     let known = |name: &String| names.contains(name) || scraped.kinds.contains_key(name);
     let invented: Vec<_> = documented.iter().filter(|name| !known(name)).collect();
     assert!(
         invented.is_empty(),
-        "docs/operations/monitoring.md describes {invented:?}, which no node has"
+        "docs/reference/alerts.md describes {invented:?}, which no node has"
     );
     let alerts = alerts
         .lines()
@@ -229,7 +229,7 @@ fn check_names(scraped: &Scrape) {
     for alert in alerts {
         assert!(
             documentation.contains(alert),
-            "docs/operations/monitoring.md does not say what to do for {alert}"
+            "docs/reference/alerts.md does not say what to do for {alert}"
         );
     }
 }
