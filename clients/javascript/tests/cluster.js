@@ -14,6 +14,8 @@ export const program = process.env.GRAPEVINE ?? new URL("../../../target/debug/g
 export class Cluster {
   /** @type {Node[]} */
   nodes = [];
+  /** The program of new nodes. */
+  program = program;
 
   /** @param {string} directory */
   constructor(directory) {
@@ -21,9 +23,10 @@ export class Cluster {
   }
 
   /** @param {number} count */
-  static async start(count) {
+  static async start(count, version = program) {
     const cluster = new Cluster(await mkdtemp(join(tmpdir(), "grapevine-")));
-    spawnSync(program, ["secret", "new", "--out", join(cluster.directory, "secret")]);
+    cluster.program = version;
+    spawnSync(version, ["secret", "new", "--out", join(cluster.directory, "secret")]);
     for (let number = 1; number <= count; number++) await cluster.add(`node-${number}`);
     for (const { url, name } of cluster.nodes) {
       await until(async () => {
@@ -47,7 +50,7 @@ export class Cluster {
   async add(name, ...settings) {
     const seeds = this.nodes.slice(0, 1).flatMap((node) => ["--seed", node.peer]);
     const secret = ["--cluster-secret-file", join(this.directory, "secret")];
-    const node = new Node(name, ["--data", join(this.directory, name), ...secret, ...seeds, ...settings]);
+    const node = new Node(name, ["--data", join(this.directory, name), ...secret, ...seeds, ...settings], this.program);
     // Without this flag, the first node waits seven seconds for other members.
     await node.start(this.nodes.length === 0 ? ["--new-cluster"] : []);
     this.nodes.push(node);
@@ -57,7 +60,7 @@ export class Cluster {
 
   /** Adds a node that has only an invitation. @param {string} name @param {string} invitation */
   async join(name, invitation) {
-    const node = new Node(name, ["--data", join(this.directory, name)]);
+    const node = new Node(name, ["--data", join(this.directory, name)], this.program);
     this.nodes.push(node);
     await node.start(["--join", invitation]);
     return node;
@@ -141,7 +144,8 @@ export class Node {
   #process;
 
   /** @param {string} name @param {string[]} settings */
-  constructor(name, settings) {
+  constructor(name, settings, version = program) {
+    this.program = version;
     this.name = name;
     this.settings = settings;
   }
@@ -155,12 +159,12 @@ export class Node {
     this.http ||= await unusedAddress();
     this.peer ||= await unusedAddress();
     const addresses = ["--http", this.http, "--peer", this.peer];
-    const started = spawn(program, ["serve", "--name", this.name, ...addresses, ...this.settings, ...flags], {
+    const started = spawn(this.program, ["serve", "--name", this.name, ...addresses, ...this.settings, ...flags], {
       stdio: ["ignore", "pipe", process.env.SHOW_LOGS ? "inherit" : "ignore"],
     });
     this.#process = started;
     const failed = once(started, "exit").then(([code]) => {
-      throw new Error(`${program} serve ended with ${code}`);
+      throw new Error(`${this.program} serve ended with ${code}`);
     });
     failed.catch(() => {});
     await Promise.race([once(createInterface(started.stdout), "line"), failed]);
@@ -172,13 +176,13 @@ export class Node {
     started.once("exit", () => process.off("exit", kill));
   }
 
-  /** Ends the process at once, as a crash does. */
-  async kill() {
+  /** By default, ends the process at once, as a crash does. @param {NodeJS.Signals} signal */
+  async kill(signal = "SIGKILL") {
     const running = this.#process;
     this.#process = undefined;
     if (!running || running.exitCode !== null) return;
     running.ref();
-    running.kill("SIGKILL");
+    running.kill(signal);
     await once(running, "exit");
   }
 }

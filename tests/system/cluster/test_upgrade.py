@@ -4,7 +4,7 @@ No acknowledged write may be lost. No client may fail if it tries another node a
 broken connection.
 
 $UPGRADE_FROM is the path of the old program, or a Git revision that the tests build. The default is
-the last release. Before the first release, the present build replaces itself.
+the last release.
 """
 
 import http.client
@@ -17,24 +17,23 @@ import pytest
 from support.load import load
 from support.nodes import BOOK, ENVIRONMENT, Cluster, new_secret, sync_report
 from support.releases import old_program
-from support.tools import BUILD_TIMEOUT_S
+from support.tools import BUILD_TIMEOUT_S, ROOT, require, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(BUILD_TIMEOUT_S)]
 
 # A tag, such as "v0.5.0".
-LAST_RELEASE = None
+LAST_RELEASE = "v0.5.0"
 # False if this build no longer speaks the protocol of that release.
-HAS_COMMON_PROTOCOL = True
+HAS_COMMON_PROTOCOL = False
 NAMES = ["ann", "bob", "eve"]
 # Leases need a new leader when theirs stops.
 RETRY_FOR_S = 20
 
 
 @pytest.fixture(params=[None, 2], ids=["replicated", "sharded"])
-def old_cluster(request, program, tmp_path):
+def old_cluster(request, tmp_path):
     """A running cluster of the old program, for each replication factor."""
-    if origin := os.environ.get("UPGRADE_FROM", LAST_RELEASE):
-        program = old_program(origin)
+    program = old_program(os.environ.get("UPGRADE_FROM", LAST_RELEASE))
     secret = new_secret(program, tmp_path / "secret")
     with Cluster(tmp_path / "upgrade", NAMES, secret) as cluster:
         cluster.start(program, NAMES, request.param)
@@ -163,3 +162,12 @@ def test_a_rolling_upgrade_loses_no_write_and_fails_no_client(program, old_clust
 
 def test_an_upgrade_with_a_full_stop_keeps_writes_sessions_and_leases(program, old_cluster):
     check_upgrade(old_cluster, program, replace_with_full_stop)
+
+
+def test_two_hubs_a_leaf_and_browsers_are_upgraded_one_by_one(program):
+    old = old_program(os.environ.get("UPGRADE_FROM", LAST_RELEASE))
+    env = ENVIRONMENT | {"GRAPEVINE": str(program), "OLD_GRAPEVINE": str(old)}
+    env["CHROMIUM"] = str(require("chromium-headless-shell", "chromium-headless-shell"))
+    web = ROOT / "src/features/web"
+    run(require("npm", "npm"), "ci", "--silent", "--ignore-scripts", cwd=web)
+    run("node", "--test", "tests/upgrade.test.js", cwd=web, env=env)
