@@ -204,6 +204,15 @@ impl Fixture {
         TestNode::start(config).clock(self.clock.clone()).await
     }
 
+    /// Unpacks and starts a leaf, which has its key in its directory.
+    async fn start_leaf(&self, name: &str, hub: &TestNode) -> TestNode {
+        unpack_folder(&self.folder.join(name), &self.site.data(name));
+        let mut config = self.site.config(name, &[hub]);
+        config.cluster.clone_from(&self.recording.cluster);
+        config.read_credential().expect("the credential is valid");
+        TestNode::start(config).clock(self.clock.clone()).await
+    }
+
     /// Runs the checks in their order. Each waits, because leases and replicas need a moment.
     async fn check(&self, node: &TestNode, has_directory: bool) {
         let client = Client::builder().no_proxy().build().expect("a client");
@@ -326,16 +335,34 @@ async fn a_kill_during_the_conversion_of_a_directory_loses_nothing() {
 async fn the_leaf_of_every_release_connects_with_its_key() {
     for fixture in Fixture::all("replicated") {
         fixture.unpack("home");
-        unpack_folder(&fixture.folder.join("shop"), &fixture.site.data("shop"));
         let home = fixture.start("home", &[]).await;
-        let mut config = fixture.site.config("shop", &[&home]);
-        config.cluster.clone_from(&fixture.recording.cluster);
-        config.read_credential().expect("the credential is valid");
-        let shop = TestNode::start(config).clock(fixture.clock.clone()).await;
+        let shop = fixture.start_leaf("shop", &home).await;
         assert!(get(shop.store(), "logged").is_some());
         put(shop.store(), "sale", b"bread").await;
         eventually("the leaf's write", async || get(home.store(), "sale")).await;
         close(vec![shop, home]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scoped_leaf_of_every_release_sends_its_write_and_gets_only_its_scope() {
+    // Scopes came after 0.5.0.
+    let mut fixtures = Fixture::all("replicated");
+    fixtures.retain(|fixture| !fixture.folder.ends_with("0.5.0/replicated"));
+    assert!(!fixtures.is_empty());
+    for fixture in fixtures {
+        fixture.unpack("home");
+        let home = fixture.start("home", &[]).await;
+        put(home.store(), "salary", b"secret").await;
+        put(home.store(), "logged-price", b"250").await;
+        let kiosk = fixture.start_leaf("kiosk", &home).await;
+        eventually("the sale", async || get(home.store(), "kiosk/unsent")).await;
+        eventually("the price", async || get(kiosk.store(), "logged-price")).await;
+        assert!(get(kiosk.store(), "logged").is_some());
+        for key in ["flushed", "salary"] {
+            assert!(get(kiosk.store(), key).is_none(), "{key}");
+        }
+        close(vec![kiosk, home]).await;
     }
 }
 

@@ -246,20 +246,34 @@ def record_users(cluster, checks, later):
 
 
 def record_leaves(home, checks):
-    """Lets two leaves join, and locks one out. Returns the other."""
-    for name, status in ("stolen", 401), ("shop", 200):
-        settings = {"http": f"{HOST}:0", "peer": f"{HOST}:0", "join": home.invite_leaves()}
+    """Lets three leaves join, and locks the first out. Returns the others. The last has a scope."""
+    scope = {"read": ["logged"], "write": ["{name}/"]}
+    leaves = []
+    for name, status, draft in ("stolen", 401, {}), ("shop", 200, {}), ("kiosk", 200, scope):
+        settings = {"http": f"{HOST}:0", "peer": f"{HOST}:0", "join": home.invite_leaves(**draft)}
         leaf = Node(home.program, home.data.parent, name, **settings)
+        leaves.append(leaf)
         try:
             leaf.start(env=ENVIRONMENT).wait_until_ready()
-            grant = home.call("POST", "/v1/tokens", {"role": "read", "leaf": name}).json()
+            grant = home.call("POST", "/v1/tokens", {"role": "write", "leaf": name}).json()
             leaf.token = grant["token"]
             retry("the leaf's data", lambda leaf=leaf: leaf.call("GET", "/v1/kv/logged"))
         finally:
             leaf.kill()
         checks.expect("GET", "/v1/kv/logged", "", bearer(grant), status=status)
+        if draft:
+            checks.expect("GET", "/v1/kv/flushed", "", bearer(grant), status=403)
     home.call("DELETE", "/v1/cluster/members/stolen?revoke=true")
-    return leaf
+    return leaves[1:]
+
+
+def record_unsent_write(leaf):
+    """Writes on a leaf while no hub runs."""
+    try:
+        leaf.start(env=ENVIRONMENT).wait_until_ready()
+        leaf.call("PUT", f"/v1/kv/{leaf.name}%2Funsent", "sale", TEXT)
+    finally:
+        leaf.kill()
 
 
 def record_backup(home, checks):
@@ -329,7 +343,7 @@ def record(cluster, program, folder, is_sharded):
     later += record_import(home)
     record_clients(home, later)
     cluster.converge()
-    leaves = [] if is_sharded else [record_leaves(home, checks)]
+    leaves = [] if is_sharded else record_leaves(home, checks)
     contacts = home.call("GET", "/v1/contacts").json()["items"]
     paths += [f"/v1/contacts/{contact['id']}/card" for contact in contacts if contact["photo"]]
     paths += [
@@ -357,6 +371,8 @@ def record(cluster, program, folder, is_sharded):
     if is_sharded:
         record_hint(home, later)
     home.kill()
+    for leaf in leaves:
+        record_unsent_write(leaf)
     kept = cluster.nodes if is_sharded else [home]
 
     def stored(file):
