@@ -6,10 +6,10 @@ from io import BytesIO
 from generated_client import Client, models
 from generated_client.api.address_book import get_photo, import_contacts, put_photo
 from generated_client.api.admin_backups import export_bundle, import_bundle
-from generated_client.api.contacts import list_contacts, patch_contact, put_contact
-from generated_client.api.counters import increment_counter
-from generated_client.api.key_values import delete_key_value, get_key_value, put_key_value
-from generated_client.api.maps import get_map, put_map
+from generated_client.api.data_contacts import list_contacts, patch_contact, put_contact
+from generated_client.api.data_counters import increment_counter
+from generated_client.api.data_key_values import delete_key_value, get_key_value, put_key_value
+from generated_client.api.data_maps import get_map, put_map
 from generated_client.types import File
 
 client = Client(sys.argv[1], raise_on_unexpected_status=True)
