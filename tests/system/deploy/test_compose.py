@@ -70,7 +70,7 @@ def build_base_images(machine, program, folder):
 def upload_sources(machine, folder):
     """The folders of the source code stay empty, because nothing is compiled."""
     sources = folder / "grapevine"
-    for name in run("git", "ls-tree", "-d", "--name-only", "HEAD").stdout.split():
+    for name in run("git", "ls-tree", "-d", "-r", "--name-only", "HEAD").stdout.split():
         (sources / name).mkdir(parents=True)
     files = run("git", "ls-files", "deploy", ":(glob)*").stdout.split()
     run("cp", "--parents", *files, sources)
