@@ -12,6 +12,7 @@ ratios say something about other machines. Without `--save`, a missing program i
 import contextlib
 import json
 import os
+import re
 import shutil
 import sys
 from collections import defaultdict
@@ -29,6 +30,11 @@ JOBS = [
     ("Grapevine", None, merge.grapevine),
     ("CouchDB", "couchdb", merge.couchdb),
 ]
+
+
+def processor():
+    name = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    return name[1].replace("(R)", "") if name else "an unknown processor"
 
 
 def main():
@@ -58,7 +64,7 @@ def main():
                 rows[row][name].append(round(figure, 2))
                 print(f"{name:10} {row:52} {figure:10.1f}", file=sys.stderr)
     results = {"cores": os.cpu_count(), "keys": options.keys, "contacts": options.contacts}
-    results |= {"settings": settings, "rows": rows}
+    results |= {"processor": processor(), "settings": settings, "rows": rows}
     print(report.table(results))
     if options.save:
         report.RESULTS.write_text(json.dumps(results, indent=1) + "\n")
