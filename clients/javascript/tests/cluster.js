@@ -23,10 +23,10 @@ export class Cluster {
   }
 
   /** @param {number} count */
-  static async start(count, version = program) {
+  static async start(count, path = program) {
     const cluster = new Cluster(await mkdtemp(join(tmpdir(), "grapevine-")));
-    cluster.program = version;
-    spawnSync(version, ["secret", "new", "--out", join(cluster.directory, "secret")]);
+    cluster.program = path;
+    spawnSync(path, ["secret", "new", "--out", join(cluster.directory, "secret")]);
     for (let number = 1; number <= count; number++) await cluster.add(`node-${number}`);
     for (const { url, name } of cluster.nodes) {
       await until(async () => {
@@ -144,8 +144,8 @@ export class Node {
   #process;
 
   /** @param {string} name @param {string[]} settings */
-  constructor(name, settings, version = program) {
-    this.program = version;
+  constructor(name, settings, path = program) {
+    this.program = path;
     this.name = name;
     this.settings = settings;
   }
