@@ -38,7 +38,7 @@ export class Live {
     this.#start = start;
   }
 
-  /** Returns the same object until the value changes. The value is loaded only while it has a subscriber. */
+  /** Returns the same object until the value changes. Only a subscriber makes it load. */
   getSnapshot = () => (this.#database === this.#session?.database ? this.#value : this.#initial);
 
   /**
