@@ -427,9 +427,12 @@ async fn every_client_command_sends_its_access_token() {
         "{}",
         error_message(&again)
     );
+    let new_limited = ["token", "new", "--read", "news/", "--write", "maps:ann/"];
+    let limited = stdout_of(&run_with_token(first, &new_limited));
     let listed = stdout_of(&run_with_token(first, &["token", "list"]));
-    assert!(listed.contains(id) && listed.contains("first"), "{listed}");
-    let limited = stdout_of(&run_with_token(first, &["token", "new", "--read", "news/"]));
+    for text in [id, "first", "read news/*; write maps:ann/*"] {
+        assert!(listed.contains(text), "{listed}");
+    }
     let status = stdout_of(&run_with_token(limited.trim(), &["cluster", "status"]));
     assert!(
         status.lines().count() == 1 && status.contains("token"),

@@ -1,7 +1,7 @@
 //! `grapevine token`: manages the access tokens of the HTTP API.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
@@ -274,29 +274,34 @@ async fn show_rights(client: &Client, id: &str) -> anyhow::Result<TokenInfo> {
     let id = &token.id;
     let name = printable(&token.name);
     let role = &token.role;
-    let data = printable(scope(&token).as_deref().unwrap_or("all data"));
+    let keys = scope(&token).map(|scope| format!("some keys ({scope})"));
+    let data = printable(keys.as_deref().unwrap_or("all data"));
     let expiry = token.expires_at.as_deref().unwrap_or("never");
     eprintln!("token {id} \"{name}\": role {role}, for {data}, expires {expiry}");
     Ok(token)
 }
 
-/// Returns the keys to which a token is limited, such as `kv,maps/ann/*; kv/news (read)`.
+/// Returns the keys to which a token is limited, such as `read news/*; write maps:ann/*`. As in the
+/// flags, a right for all collections names none.
 fn scope(token: &TokenInfo) -> Option<String> {
-    let mut collections_by_keys = BTreeMap::<String, Vec<&str>>::new();
+    let mut rights = BTreeMap::<(&str, String), BTreeSet<&str>>::new();
     for right in &token.rights {
         let prefix = right.prefix.as_deref().unwrap_or("");
-        let mut keys = right.key.clone().unwrap_or_else(|| format!("{prefix}*"));
-        if right.role != token.role {
-            keys = format!("{keys} ({})", right.role);
-        }
-        collections_by_keys
-            .entry(keys)
+        let keys = right.key.clone().unwrap_or_else(|| format!("{prefix}*"));
+        rights
+            .entry((&right.role, keys))
             .or_default()
-            .push(right.collection.as_deref()?);
+            .insert(right.collection.as_deref()?);
     }
-    let parts = collections_by_keys
-        .iter()
-        .map(|(keys, collections)| format!("{}/{keys}", collections.join(",")));
+    let all = Right::collections(None).into_iter();
+    let all: BTreeSet<&str> = all.map(model::Collection::name).collect();
+    let parts = rights.into_iter().map(|((role, keys), collections)| {
+        if collections == all {
+            format!("{role} {keys}")
+        } else {
+            format!("{role} {}:{keys}", Vec::from_iter(collections).join(","))
+        }
+    });
     Some(parts.collect::<Vec<_>>().join("; "))
 }
 
