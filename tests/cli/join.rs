@@ -198,6 +198,19 @@ async fn hubs_need_no_flag_after_their_setup_and_stay_closed_without_their_data(
 }
 
 #[tokio::test]
+async fn the_log_of_a_leaf_in_another_directory_says_how_commands_reach_it() {
+    let hub = Machine::first_hub().await;
+    let invitation = hub.stdout("cluster invite --leaf shop");
+    let mut shop = Machine::new();
+    let data = shop.home.path().join("shop");
+    let flags = format!("--data {} {}", data.display(), shop.ports);
+    shop.serve(&format!("--join {invitation} {flags}")).await;
+    shop.wait_for_log("set GRAPEVINE_DATA=").await;
+    let mut put = shop.command("kv put greeting hello");
+    stdout_of(&run(put.env("GRAPEVINE_DATA", data)));
+}
+
+#[tokio::test]
 async fn copies_of_a_disk_image_wait_for_their_hub_and_get_their_own_names() {
     let mut hub = Machine::first_hub().await;
     let invitation = hub.stdout("cluster invite --leaf --uses 2");

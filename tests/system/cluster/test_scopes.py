@@ -163,9 +163,9 @@ def test_new_read_prefixes_end_the_positions_of_a_shop_and_keep_its_sales(hub, o
     assert [change["key"] for change in shop.changes(at_shop)[0]] == ["shops/oslo/state"]
     stream = shop.connect().begin("GET", "/v1/changes", None, {"Accept": "text/event-stream"})
 
-    assert "read salaries/; write shops/oslo/" in hub.run(
-        "cluster", "scope", "oslo", "--read", "salaries/"
-    )
+    output = hub.run("cluster", "scope", "oslo", "--read", "salaries/")
+    assert "read salaries/; write shops/oslo/" in output
+    assert "keep their old prefixes" in output
     eventually(lambda: keys(shop), ["salaries/ann", "shops/oslo/state"])
     stream.read()
     converge(hub, shop)
