@@ -172,6 +172,7 @@
  * @property {number} [not_after]
  * @property {string} [group]
  * @property {number} seq Its position in the queue.
+ * @property {number} [firstSeq] The `seq` of the record's first edit with this version.
  * @property {"delayed" | "waiting" | "sent" | "refused" | "failed"} state A `sent` edit has no
  *   response yet. The copy repeats a `refused` edit by itself, but not a `failed` one.
  * @property {Refusal} [refusal] The result of its last try.
@@ -197,8 +198,15 @@
  */
 /** @typedef {{ seq: number, edit: Edit & { at: string }, isDraft?: boolean }} SetAside */
 /**
- * @typedef {{ version?: string, versions?: Fields, fields?: Fields, name?: string }} ReadValue An
+ * @typedef {{ version?: string, versions?: Versions, fields?: Fields, name?: string }} ReadValue An
  *   entity as a read has returned it.
+ */
+/**
+ * @typedef {object} Versions The paths at which a person sees another version of an entity.
+ * @property {{ path: string[], version?: string, order: number }[]} [hiding] These values may hide
+ *   one that the person has not seen. The oldest version is first.
+ * @property {{ path: string[], version?: string }[]} [combined] These values are from a node that
+ *   lacks other writes. The newest is first.
  */
 /** @typedef {{ collection: string, key: string, value: unknown, round?: number }} StoredEntity */
 /**

@@ -96,8 +96,12 @@ describe("without a layout", () => {
     }
   });
 
-  /** Returns a copy that combines record 1 from two nodes, and its second node. @param {TestContext} context */
-  async function combiningCopy(context) {
+  /**
+   * Returns a copy that combines record 1 from two nodes, and its second node.
+   * @param {TestContext} context
+   * @param {{ earlier?: object, later?: object }} patches One on the second node, then one on the first.
+   */
+  async function combiningCopy(context, patches = {}) {
     const prefix = `${uuid()}/`;
     const [first, office] = cluster.urls.map((nodes) => new Grapevine({ nodes }));
     await office.maps.put(`${prefix}1`, { text: "old" });
@@ -105,18 +109,19 @@ describe("without a layout", () => {
     const device = await openDevice(context, addressOf(cluster.urls[0]), { prefix });
     await cluster.cut("node-1");
     context.after(() => cluster.heal());
-    await first.maps.patch(`${prefix}1`, { title: "only on the first node" });
+    if (patches.earlier) await office.maps.patch(`${prefix}1`, { ...patches.earlier }).then(later);
+    await first.maps.patch(`${prefix}1`, { title: "only on the first node", ...patches.later });
     await untilSynced(device.copy);
     device.client.addNode(cluster.urls[1]);
     device.link.set("partitioned");
     await until(() => device.copy.state.isBehind, "the copy uses the second node", 60);
-    /** The visible text, and then its conflicts. */
-    const texts = async () => {
+    /** The visible value of a field, and then the conflicts. @param {string} field */
+    const values = async (field) => {
       await untilSynced(device.copy);
       const { items } = await office.maps.conflicts(`${prefix}1`);
-      return [(await office.maps.get(`${prefix}1`))?.text, ...items.map(({ value }) => value)];
+      return [(await office.maps.get(`${prefix}1`))?.[field], ...items.map(({ value }) => value)];
     };
-    return { ...device, prefix, office, texts };
+    return { ...device, prefix, office, values, texts: () => values("text") };
   }
 
   test("a text in a combined record replaces the visible text, and no conflict", async (context) => {
@@ -145,6 +150,48 @@ describe("without a layout", () => {
     await later();
     await update(notes, "1", { text: "ann" });
     assert.deepEqual(await texts(), ["ann", "office"]);
+  });
+
+  for (const [kind, parts] of Object.entries({ object: { a: "old" }, text: "old", nothing: null }))
+    test(`a correction in an object that has replaced ${kind} erases no unseen text`, async (context) => {
+      const { copy, prefix, office, values } = await combiningCopy(context);
+      const records = copy.collection(prefix);
+      await office.maps.patch(`${prefix}1`, { parts });
+      await office.schemas.put(prefix, { properties: { parts: { properties: { b: { maxLength: 6 } } } } });
+      await untilSynced(copy);
+      await update(records, "1", { parts: { b: "too long" } });
+      await untilSynced(copy);
+      await office.maps.patch(`${prefix}1`, { parts: { $replace: { b: "office", c: "seen" } } });
+      await untilSynced(copy);
+      assert.deepEqual((await records.get("1"))?.parts, { b: "too long", c: "seen" });
+      await later();
+      await update(records, "1", { parts: { b: "ann", c: "ann" } });
+      assert.deepEqual(await values("parts"), [{ b: "ann", c: "ann" }, "office"]);
+    });
+
+  test("a new object in a combined record erases no text behind a refused one", async (context) => {
+    const { copy, prefix, office, values } = await combiningCopy(context);
+    const records = copy.collection(prefix);
+    await office.schemas.put(prefix, { properties: { parts: { properties: { b: { maxLength: 6 } } } } });
+    await update(records, "1", { parts: { b: "too long" } });
+    await untilSynced(copy);
+    await office.maps.patch(`${prefix}1`, { parts: { b: "office" } });
+    await office.maps.patch(`${prefix}1`, { parts: { a: "seen" } });
+    await untilSynced(copy);
+    await later();
+    await update(records, "1", { parts: { $replace: { b: "ann" } } });
+    // One write has one version. It is older than `a`, so that member stays too.
+    assert.deepEqual(await values("parts"), [{ a: "seen", b: "ann" }, "office"]);
+  });
+
+  test("a new object in a combined record erases no earlier text of the second node", async (context) => {
+    const patches = { earlier: { parts: { a: "seen", b: "office" } }, later: { parts: { b: "first" } } };
+    const { copy, prefix, values } = await combiningCopy(context, patches);
+    const records = copy.collection(prefix);
+    await untilSynced(copy);
+    assert.deepEqual((await records.get("1"))?.parts, { a: "seen", b: "first" });
+    await update(records, "1", { parts: { $replace: { b: "ann" } } });
+    assert.deepEqual(await values("parts"), [{ a: "seen", b: "ann" }, "office"]);
   });
 
   for (const count of [4, 1_003])

@@ -14,7 +14,7 @@ import { seededChoice } from "./dictionary.js";
 const SEED = Number(process.env.SEED ?? 0);
 const HISTORIES = Number(process.env.HISTORIES ?? 3);
 const STEPS = 200;
-const PATHS = [["text"], ["text"], ["title"], ["site", "a"], ["site", "b"]];
+const PATHS = [["text"], ["text"], ["title"], ["site", "a"], ["site", "b"], ["site"]];
 const SCHEMAS = [{}, {}, { required: ["title"] }, { properties: { text: { pattern: "[0-6]>" } } }];
 /** Each count is another power of this base. So a digit of the sum says how often it has applied. */
 const BASE = 4;
@@ -164,7 +164,10 @@ class History {
     this.end(path.reduce((value, name) => value?.[name], form.value));
     // A person also knows what they have typed into other forms since they opened this one.
     this.endAt([id, ...path], (origin) => origin.device === device && origin.step >= step);
-    return changeAt(path, this.type(device, [id, ...path]));
+    if (path.at(-1) !== "site") return changeAt(path, this.type(device, [id, ...path]));
+    const a = this.type(device, [id, "site", "a"]);
+    const b = this.type(device, [id, "site", "b"], `<${STEPS + this.step}>`);
+    return { site: { $replace: { a, b } } };
   }
 
   nextCount() {

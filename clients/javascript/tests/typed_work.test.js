@@ -124,6 +124,27 @@ test("a correction conflicts with a colleague's text that it hides, but not with
   assert.deepEqual((await texts()).sort(), ["ann", "bob"]);
 });
 
+for (const [hiding, other] of ["ab", "52"])
+  for (const isRetyped of [false, true])
+    test(`a new object keeps the hidden text ${hiding}${isRetyped ? ", after a second mistake" : ""}`, async (t) => {
+      const { ann, prefix, setSchema, stored } = await newTeam(t);
+      await office.maps.patch(`${prefix}1`, { parts: { z: "old" } });
+      await setSchema({ properties: { parts: { additionalProperties: { maxLength: 5 } } } });
+      await ann.connect();
+      await update(ann.orders, "1", { parts: { [hiding]: "too long" } });
+      await office.maps.patch(`${prefix}1`, { parts: { [hiding]: "bob" } });
+      await ann.connect();
+      await update(ann.orders, "1", { parts: { [other]: "ann" } });
+      await office.maps.patch(`${prefix}1`, { status: "late" });
+      await ann.connect();
+      if (isRetyped) await update(ann.orders, "1", { parts: { [hiding]: "still too long" } });
+      await later();
+      await update(ann.orders, "1", { parts: { $replace: { [hiding]: "ann" } } });
+      await ann.connect();
+      const { items } = await office.maps.conflicts(`${prefix}1`);
+      assert.deepEqual([(await stored()).parts, items.map(({ value }) => value)], [{ [hiding]: "ann" }, ["bob"]]);
+    });
+
 test("each field of a pending change keeps its own time", async (t) => {
   const { ann, prefix, stored } = await newTeam(t);
   ann.disconnect();

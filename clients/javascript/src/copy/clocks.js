@@ -1,10 +1,10 @@
 // Keeps a change from replacing newer data. `docs/design/requests.md` explains the rules.
 
 import { memberOf, mergePatch } from "./merge_patch.js";
-import { withVersion } from "./versions.js";
+import { versionAt, withCombined, withHiding } from "./versions.js";
 
 /** @import { EntityClock } from "../api.js" */
-/** @import { MapEntry } from "../types.js" */
+/** @import { Fields, MapEntry } from "../types.js" */
 
 /** @typedef {EntityClock & { isCombined?: boolean, hasLeft?: boolean }} Clock */
 /** @typedef {{ value?: unknown, clock?: Clock }} RowState A deleted row has no value. */
@@ -38,18 +38,20 @@ export function newerState(collection, ours, theirs, isBehind) {
   for (const writer of missing) clock.writes[writer] = local.writes[writer];
   const [stored, changed] = /** @type {MapEntry[]} */ ([ours.value, theirs.value]);
   const isEarlier = Date.parse(changed.updated_at) < Date.parse(stored.updated_at);
-  /** @type {unknown} */
-  let fields = stored.fields;
-  let versions = memberOf(stored, "versions");
+  let result = stored;
   for (const { path, writer, seq } of remote.paths ?? []) {
     if (seq <= (local.writes[writer] ?? 0)) continue;
     const value = path.reduce(memberOf, changed.fields);
-    const exists = path.reduce(memberOf, fields) !== undefined;
-    if (value === undefined ? !exists : exists && isEarlier) continue;
+    const exists = path.reduce(memberOf, result.fields) !== undefined;
+    if (value === undefined && !exists) continue;
+    if (value !== undefined && exists && isEarlier) {
+      result = withHiding(result, path, versionAt(result, path));
+      continue;
+    }
     const leaf = /** @type {unknown} */ (value === undefined ? null : { $replace: value });
     const patch = path.reduceRight((inner, name) => ({ [name]: inner }), leaf);
-    fields = mergePatch(fields, patch);
-    versions = withVersion(versions, Object(patch), changed.version);
+    const fields = /** @type {Fields} */ (mergePatch(result.fields, patch));
+    result = withCombined({ ...result, fields }, path, changed.version);
   }
-  return { value: { ...stored, fields, versions }, clock };
+  return { value: result, clock };
 }

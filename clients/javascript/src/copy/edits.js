@@ -2,7 +2,7 @@
 
 import { exactInteger, readJson, uuid, writeJson } from "../util.js";
 import { hasMembers, isObject, literal, memberOf, mergeMembers } from "./merge_patch.js";
-import { withVersion } from "./versions.js";
+import { withPending } from "./versions.js";
 
 /** @import { Edit, Fields, PendingEdit } from "../types.js" */
 
@@ -66,7 +66,8 @@ const EMPTY_CONTACT = {
 
 /** Leaves out the properties that only the copy needs. @param {PendingEdit} stored */
 export function requestForm(stored) {
-  const { seq, state, refusal, mayHaveArrived, mergedMs, name, needsRow, isNew, ...edit } = stored;
+  const { seq, firstSeq, state, refusal, mayHaveArrived, mergedMs, ...rest } = stored;
+  const { name, needsRow, isNew, ...edit } = rest;
   return edit;
 }
 
@@ -172,12 +173,6 @@ export function applyEdits(value, edits) {
 /** @param {any} value @param {PendingEdit} edit */
 function editedValue(value, edit) {
   const { op, key, at, version, by = 1 } = edit;
-  // The edit may hide a newer value of somebody else, which the person then does not see.
-  const seen = edit.patch &&
-    value &&
-    (value.versions || version !== value.version) && {
-      versions: withVersion(value.versions, edit.patch, version),
-    };
   switch (`${edit.collection} ${op}`) {
     case "contacts create":
     case "contacts put": {
@@ -193,7 +188,7 @@ function editedValue(value, edit) {
       };
     }
     case "contacts patch":
-      return value && { ...value, ...patchContact(value, edit), ...seen, updated_at: at };
+      return value && { ...withPending(value, edit), ...patchContact(value, edit), updated_at: at };
     case "counters increment":
       return { key, value: exactInteger(BigInt(value?.value ?? 0) + BigInt(by)) };
     case "kv put":
@@ -220,7 +215,7 @@ function editedValue(value, edit) {
       const needsRow = edit.needsRow ?? edit.creates?.every((path) => path.length);
       if (!value && needsRow) return undefined;
       const fields = mergeMembers(value?.fields, edit.patch);
-      return { key, conflicts: 0, ...value, ...seen, fields, updated_at: at };
+      return { key, conflicts: 0, ...(value && withPending(value, edit)), fields, updated_at: at };
     }
     case "sets patch":
       return isRemoval(edit) ? undefined : { member: editedMember(edit), version };

@@ -2,38 +2,80 @@
 //
 // For example, Ann's text waits with version 1, while version 2 arrives with Bob's text and title.
 // Her screen shows her own text, and his title. So her next text must have version 1, or it would
-// erase his. A value has `versions` for such fields, in the shape of a patch.
+// erase his. A value lists such exceptions from its `version` in `versions`.
 
-import { hasMembers, memberOf } from "./merge_patch.js";
+import { hasMembers } from "./merge_patch.js";
 
-/** @import { Fields, ReadValue } from "../types.js" */
+/** @import { Fields, PendingEdit, ReadValue } from "../types.js" */
 
-/**
- * Returns `versions` after the fields in `patch` were covered by values that have `version`.
- * @param {unknown} versions
- * @param {Fields} patch
- * @returns {Fields}
- */
-export function withVersion(versions, patch, version = "") {
-  const changes = Object.entries(patch).map(([name, change]) => {
-    const first = memberOf(versions, name);
-    if (!hasMembers(change)) return [name, version];
-    return [name, typeof first === "string" ? first : withVersion(first, change, version)];
-  });
-  return { ...Object(versions), ...Object.fromEntries(changes) };
+/** @param {string[]} path @param {string[]} start */
+const startsWith = (path, start) => start.every((name, index) => name === path[index]);
+/** @param {string[]} one @param {string[]} other */
+const overlaps = (one, other) => startsWith(one, other) || startsWith(other, one);
+
+/** Returns the paths at which `patch` writes. @param {unknown} patch @returns {string[][]} */
+function pathsOf(patch) {
+  const members = hasMembers(patch) ? Object.entries(patch) : [];
+  if (members.length === 0) return [[]];
+  return members.flatMap(([name, change]) => pathsOf(change).map((path) => [name, ...path]));
 }
 
 /**
- * Returns the version for a write that replaces all that `versions` describes.
- * @param {{ version?: string, versions?: unknown }} read
- * @returns {string | undefined}
+ * Returns the version for a write that replaces all at `path`. If values are hidden there, it is
+ * the oldest version that hides one, because that version covers none of them.
+ * @param {ReadValue} read
+ * @param {string[]} path
  */
-export function wholeVersion({ version, versions }) {
-  if (typeof versions === "string") return versions || undefined;
-  const inner = Object.values(versions ?? {}).map((versions) =>
-    wholeVersion({ version, versions }),
-  );
-  return [...inner.filter((other) => other !== version), version][0];
+export function versionAt(read, path) {
+  const { hiding = [], combined = [] } = read.versions ?? {};
+  return ([...hiding, ...combined].find((other) => overlaps(path, other.path)) ?? read).version;
+}
+
+/**
+ * Returns `read` after a value that has `version` was put in front of the one at `path`.
+ * @template {ReadValue} R
+ * @param {R} read
+ * @param {string[]} path
+ * @param {string | undefined} version
+ * @param {number} [order] It is lower for an older version.
+ * @returns {R}
+ */
+export function withHiding(read, path, version, order = Number.MAX_SAFE_INTEGER) {
+  const { hiding = [], combined } = read.versions ?? {};
+  if (hiding.some((other) => startsWith(path, other.path) && other.order <= order)) return read;
+  const all = [...hiding, { path, version, order }].sort((one, other) => one.order - other.order);
+  return { ...read, versions: { hiding: all, combined } };
+}
+
+/**
+ * Returns `read` with the paths at which a pending edit may hide a newer value.
+ * @template {ReadValue} R
+ * @param {R} read
+ * @param {PendingEdit} edit
+ */
+export function withPending(read, { patch, version, seq, firstSeq = seq }) {
+  const stored = { version: read.version, versions: { combined: read.versions?.combined } };
+  return pathsOf(patch)
+    .filter((path) => path.length > 0 && versionAt(stored, path) !== version)
+    .reduce((result, path) => withHiding(result, path, version, firstSeq), read);
+}
+
+/**
+ * Returns `read` after the value at `path` was taken from another version of the record.
+ * @template {ReadValue} R
+ * @param {R} read
+ * @param {string[]} path
+ * @param {string | undefined} version
+ * @returns {R}
+ */
+export function withCombined(read, path, version) {
+  const { hiding = [], combined = [] } = read.versions ?? {};
+  const isOutside = (/** @type {{ path: string[] }} */ other) => !startsWith(other.path, path);
+  const versions = {
+    hiding: hiding.filter(isOutside),
+    combined: [{ path, version }, ...combined.filter(isOutside)],
+  };
+  return { ...read, versions };
 }
 
 /**
@@ -41,24 +83,25 @@ export function wholeVersion({ version, versions }) {
  * @param {Fields} patch
  * @param {ReadValue} read
  * @param {number} depth
+ * @param {string[]} path
  * @returns {[version: string | undefined, patch: Fields][]}
  */
-export function splitByVersion(patch, { version, versions }, depth) {
+export function splitByVersion(patch, read, depth, path = []) {
   /** @type {Map<string | undefined, [string, unknown][]>} */
   const parts = new Map();
-  for (const [name, change] of versions ? Object.entries(patch) : []) {
-    const inner = memberOf(versions, name);
+  for (const [name, change] of read.versions ? Object.entries(patch) : []) {
+    const inner = [...path, name];
     /** @type {[string | undefined, unknown][]} */
     const changes =
-      depth > 1 && hasMembers(change) && hasMembers(inner)
-        ? splitByVersion(change, { version, versions: inner }, depth - 1)
-        : [[wholeVersion({ version, versions: inner }), change]];
+      inner.length < depth && hasMembers(change)
+        ? splitByVersion(change, read, depth, inner)
+        : [[versionAt(read, inner), change]];
     for (const [seen, part] of changes)
       parts
         .set(seen, parts.get(seen) ?? [])
         .get(seen)
         ?.push([name, part]);
   }
-  if (parts.size === 0) return [[version, patch]];
+  if (parts.size === 0) return [[versionAt(read, path), patch]];
   return [...parts].map(([seen, members]) => [seen, Object.fromEntries(members)]);
 }

@@ -6,7 +6,7 @@ import { entityOf, rowKey } from "../database.js";
 import { applyEdits, baseOf, createdPaths, editIds, isRemoval } from "../edits.js";
 import { entityEdits, groupBy, isCount, MAX_EDITS, requestBytes } from "../queue.js";
 import { rowWriter } from "../rows.js";
-import { splitByVersion, wholeVersion } from "../versions.js";
+import { splitByVersion, versionAt } from "../versions.js";
 import { joinEdit, storeJoined } from "./join.js";
 
 /** @import { Table } from "../database.js" */
@@ -68,12 +68,14 @@ export async function enqueue({ entities, edits: queue, meta }, given, options) 
         (await rowWriter({ entities, meta }))({ collection, key, value: read });
       const isKnown = mustBeNew || row?.round || (isCopied(edit) && !isFiltered(edit));
       for (const part of partsOf(edit, read, current, isKnown)) {
+        const first = part.patch && edits.find(({ version }) => version === part.version);
         const pending = /** @type {PendingEdit} */ ({
           ...part,
           id: newId(),
           at: now.toISOString(),
           state: isDelayed ? "delayed" : "waiting",
           group,
+          ...(first && { firstSeq: first.firstSeq ?? first.seq }),
           isNew: !row && !current && !edits.length && collection !== "sets",
           ...(edit.patch && !part.creates && isFiltered(edit) && { needsRow: true }),
           // Only times order the values of a key, so a slow request must not make this one later.
@@ -105,7 +107,7 @@ export function partsOf(edit, read, current = read, isKnown = true) {
   // These edits hide no value that could be a conflict.
   if (op === "delete" || (!isMap && collection !== "contacts"))
     return [{ ...edit, name, version: current?.version }];
-  if (op !== "patch") return [{ ...edit, name, version: wholeVersion(read ?? {}) }];
+  if (op !== "patch") return [{ ...edit, name, version: versionAt(read ?? {}, []) }];
   // A form that has removed the last field creates its record again, so it lists no paths.
   const hasShape = read ? Object.keys(read.fields ?? {}).length > 0 : isKnown;
   return splitByVersion(patch, read ?? {}, isMap ? Infinity : 1).map(([version, patch]) =>
