@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, before, test } from "node:test";
 import { attachmentsOf, Grapevine, uuid } from "../src/client.js";
+import { applyEdits } from "../src/copy/edits.js";
+import { versionAt } from "../src/copy/versions.js";
 import { Cluster, later, Playground, program, until } from "./cluster.js";
 import { openDevice, refusals, untilSynced, update } from "./device.js";
 
@@ -124,6 +126,13 @@ test("a correction conflicts with a colleague's text that it hides, but not with
   assert.deepEqual((await texts()).sort(), ["ann", "bob"]);
 });
 
+test("a pending edit of a field named $replace keeps its version", () => {
+  const edit = /** @type {any} */ ({ collection: "maps", op: "patch", patch: { $replace: "ann" }, version: "old", seq: 1 });
+  const shown = applyEdits({ fields: { $replace: "bob" }, version: "new" }, [edit]);
+  assert.equal(versionAt(shown ?? {}, ["$replace"]), "old");
+});
+
+// JavaScript sorts keys that are numbers, so their order in an object says nothing about their age.
 for (const [hiding, other] of ["ab", "52"])
   for (const isRetyped of [false, true])
     test(`a new object keeps the hidden text ${hiding}${isRetyped ? ", after a second mistake" : ""}`, async (t) => {

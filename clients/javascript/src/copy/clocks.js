@@ -45,7 +45,7 @@ export function newerState(collection, ours, theirs, isBehind) {
     const exists = path.reduce(memberOf, result.fields) !== undefined;
     if (value === undefined && !exists) continue;
     if (value !== undefined && exists && isEarlier) {
-      result = withHiding(result, path, versionAt(result, path));
+      result = withHiding(result, [path], versionAt(result, path));
       continue;
     }
     const leaf = /** @type {unknown} */ (value === undefined ? null : { $replace: value });

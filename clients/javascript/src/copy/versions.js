@@ -13,11 +13,12 @@ const startsWith = (path, start) => start.every((name, index) => name === path[i
 /** @param {string[]} one @param {string[]} other */
 const overlaps = (one, other) => startsWith(one, other) || startsWith(other, one);
 
-/** Returns the paths at which `patch` writes. @param {unknown} patch @returns {string[][]} */
+/** Returns the paths at which `patch` writes. @param {Fields} patch @returns {string[][]} */
 function pathsOf(patch) {
-  const members = hasMembers(patch) ? Object.entries(patch) : [];
-  if (members.length === 0) return [[]];
-  return members.flatMap(([name, change]) => pathsOf(change).map((path) => [name, ...path]));
+  return Object.entries(patch).flatMap(([name, change]) => {
+    const inner = hasMembers(change) ? pathsOf(change) : [];
+    return inner.length ? inner.map((path) => [name, ...path]) : [[name]];
+  });
 }
 
 /**
@@ -32,18 +33,21 @@ export function versionAt(read, path) {
 }
 
 /**
- * Returns `read` after a value that has `version` was put in front of the one at `path`.
+ * Returns `read` after values that have `version` were put in front of those at `paths`.
  * @template {ReadValue} R
  * @param {R} read
- * @param {string[]} path
+ * @param {string[][]} paths
  * @param {string | undefined} version
  * @param {number} [order] It is lower for an older version.
  * @returns {R}
  */
-export function withHiding(read, path, version, order = Number.MAX_SAFE_INTEGER) {
+export function withHiding(read, paths, version, order = Number.MAX_SAFE_INTEGER) {
   const { hiding = [], combined } = read.versions ?? {};
-  if (hiding.some((other) => startsWith(path, other.path) && other.order <= order)) return read;
-  const all = [...hiding, { path, version, order }].sort((one, other) => one.order - other.order);
+  const added = paths
+    .filter((path) => !hiding.some((other) => startsWith(path, other.path) && other.order <= order))
+    .map((path) => ({ path, version, order }));
+  if (added.length === 0) return read;
+  const all = [...hiding, ...added].sort((one, other) => one.order - other.order);
   return { ...read, versions: { hiding: all, combined } };
 }
 
@@ -53,11 +57,10 @@ export function withHiding(read, path, version, order = Number.MAX_SAFE_INTEGER)
  * @param {R} read
  * @param {PendingEdit} edit
  */
-export function withPending(read, { patch, version, seq, firstSeq = seq }) {
+export function withPending(read, { patch = {}, version, seq, firstSeq = seq }) {
   const stored = { version: read.version, versions: { combined: read.versions?.combined } };
-  return pathsOf(patch)
-    .filter((path) => path.length > 0 && versionAt(stored, path) !== version)
-    .reduce((result, path) => withHiding(result, path, version, firstSeq), read);
+  const paths = pathsOf(patch).filter((path) => versionAt(stored, path) !== version);
+  return withHiding(read, paths, version, firstSeq);
 }
 
 /**
