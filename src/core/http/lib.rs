@@ -27,7 +27,7 @@ mod state;
 mod suggestions;
 
 pub use data::conflicts;
-pub use middleware::compression::{accepts_gzip, compressible};
+pub use middleware::compression::{AcceptEncoding, compressible};
 pub use openapi::manual::{ManualFiles, set_manual};
 pub use policy::{Credentials, Policy};
 pub use request::path_prefix::path_prefix;

@@ -18,7 +18,7 @@ use axum::{
 };
 use flate2::{Compression, write::GzEncoder};
 use grapevine_http::{
-    FeatureRoutes, Policy, Routes, accepts_gzip,
+    AcceptEncoding, FeatureRoutes, Policy, Routes,
     problem::Problem,
     request::{ApiResult, Path, conditions},
 };
@@ -140,7 +140,7 @@ fn respond(name: &str, headers: &HeaderMap, requested: Option<&str>) -> ApiResul
         Cow::Borrowed(data) => Bytes::from_static(data),
         Cow::Owned(data) => data.into(),
     };
-    let gzip = accepts_gzip(headers);
+    let gzip = AcceptEncoding::from_headers(headers).accepts_gzip();
     let body = if gzip { compressed(&plain) } else { plain };
     let preconditions = conditions::read(headers)?;
     let full = || Response::new(Body::from(body.clone()));

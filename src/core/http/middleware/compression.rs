@@ -38,30 +38,44 @@ pub fn compressible(mut response: Response) -> Response {
     response
 }
 
-/// Returns true if `Accept-Encoding` allows gzip, and does not prefer `identity` (RFC 9110,
-/// section 12.5.3).
-#[must_use]
-pub fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let weight_of = |coding: &str| weight(headers, coding).or_else(|| weight(headers, "*"));
-    weight_of("gzip").is_some_and(|gzip| gzip > 0.0 && gzip >= weight_of("identity").unwrap_or(0.0))
-}
+/// The values of the request header `Accept-Encoding`. They are parsed on demand, because most
+/// responses are not compressible.
+pub struct AcceptEncoding(Vec<HeaderValue>);
 
-/// Returns the q-value of `coding`, if `Accept-Encoding` lists it. An invalid one counts as 0.
-fn weight(headers: &HeaderMap, coding: &str) -> Option<f32> {
-    let (_, parameter) = headers
-        .get_all(header::ACCEPT_ENCODING)
-        .iter()
-        .flat_map(|value| value.to_str().unwrap_or_default().split(','))
-        .map(|element| element.split_once(';').unwrap_or((element, "q=1")))
-        .find(|(name, _)| name.trim().eq_ignore_ascii_case(coding))?;
-    match parameter.trim().split_once('=') {
-        Some(("q" | "Q", number)) => Some(number.parse().unwrap_or(0.0)),
-        _ => Some(0.0),
+impl AcceptEncoding {
+    /// Copies the values, so the request can be dropped.
+    #[must_use]
+    pub fn from_headers(headers: &HeaderMap) -> Self {
+        let values = headers.get_all(header::ACCEPT_ENCODING);
+        Self(values.iter().cloned().collect())
+    }
+
+    /// Returns true if the client allows gzip, and does not prefer `identity` (RFC 9110, section
+    /// 12.5.3).
+    #[must_use]
+    pub fn accepts_gzip(&self) -> bool {
+        let weight_of = |coding: &str| self.weight(coding).or_else(|| self.weight("*"));
+        weight_of("gzip")
+            .is_some_and(|gzip| gzip > 0.0 && gzip >= weight_of("identity").unwrap_or(0.0))
+    }
+
+    /// Returns the q-value of `coding`, if it is listed. An invalid one counts as 0.
+    fn weight(&self, coding: &str) -> Option<f32> {
+        let (_, parameter) = self
+            .0
+            .iter()
+            .flat_map(|value| value.to_str().unwrap_or_default().split(','))
+            .map(|element| element.split_once(';').unwrap_or((element, "q=1")))
+            .find(|(name, _)| name.trim().eq_ignore_ascii_case(coding))?;
+        match parameter.trim().split_once('=') {
+            Some(("q" | "Q", number)) => Some(number.parse().unwrap_or(0.0)),
+            _ => Some(0.0),
+        }
     }
 }
 
 /// Returns true if `response` should be compressed. Adds `Vary` if that can depend on the client.
-pub(crate) fn negotiate(response: &mut Response, accepts_gzip: bool) -> bool {
+pub(crate) fn negotiate(response: &mut Response, accepted: &AcceptEncoding) -> bool {
     if response.extensions().get::<Compressible>().is_none()
         || response.headers().contains_key(header::ETAG)
     {
@@ -70,7 +84,7 @@ pub(crate) fn negotiate(response: &mut Response, accepts_gzip: bool) -> bool {
     let vary = HeaderValue::from_static("Accept-Encoding");
     response.headers_mut().append(header::VARY, vary);
     let size = HttpBody::size_hint(response.body()).exact();
-    accepts_gzip && size.is_none_or(|bytes| bytes >= MIN_BODY_BYTES)
+    size.is_none_or(|bytes| bytes >= MIN_BODY_BYTES) && accepted.accepts_gzip()
 }
 
 /// Compresses the body while the client reads it. If the body fails, the response is cut off
@@ -138,10 +152,11 @@ mod tests {
 
     #[test]
     fn a_response_with_a_tag_is_not_compressed() {
+        let gzip = AcceptEncoding(vec![HeaderValue::from_static("gzip")]);
         let mut response = compressible(Response::new(Body::from("a".repeat(2_000))));
-        assert!(negotiate(&mut response, true));
+        assert!(negotiate(&mut response, &gzip));
         let tag = HeaderValue::from_static("\"a\"");
         response.headers_mut().insert(header::ETAG, tag);
-        assert!(!negotiate(&mut response, true));
+        assert!(!negotiate(&mut response, &gzip));
     }
 }

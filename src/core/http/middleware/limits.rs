@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::authorization::Admission;
 use crate::{
     live::events::is_live,
-    middleware::compression::{self, ENCODER_BYTES},
+    middleware::compression::{self, AcceptEncoding, ENCODER_BYTES},
     policy::Policy,
     problem::{Problem, ProblemKind},
     server::{
@@ -113,7 +113,7 @@ pub(super) struct ResponseLimit {
     permit: Option<Arc<ConnectionPermit>>,
     is_read: bool,
     shares_connection: bool,
-    accepts_gzip: bool,
+    accept_encoding: AcceptEncoding,
 }
 
 impl ResponseLimit {
@@ -122,7 +122,7 @@ impl ResponseLimit {
             permit: request.extensions().get().cloned(),
             is_read: request.method().is_safe(),
             shares_connection: request.version() == Version::HTTP_2,
-            accepts_gzip: compression::accepts_gzip(request.headers()),
+            accept_encoding: AcceptEncoding::from_headers(request.headers()),
         }
     }
 
@@ -132,7 +132,7 @@ impl ResponseLimit {
         mut response: Response,
         caller: Option<Caller>,
     ) -> Response {
-        let uses_gzip = compression::negotiate(&mut response, self.accepts_gzip);
+        let uses_gzip = compression::negotiate(&mut response, &self.accept_encoding);
         if (is_small(&response) && !self.shares_connection && !uses_gzip) || is_live(&response) {
             return response;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{
     body::{Body, Bytes},
     extract::{FromRequest, Request},
-    http::{HeaderMap, request::Parts},
+    http::{HeaderMap, HeaderName, request::Parts},
     response::Response,
 };
 use grapevine_api::SKIP_DAMAGED_HEADER;
@@ -20,6 +20,8 @@ use super::{
     query::{self, NoQuery},
 };
 use crate::{problem::Problem, server::departure::Cancelable, state::HttpState};
+
+const SKIP_DAMAGED: HeaderName = HeaderName::from_static(SKIP_DAMAGED_HEADER);
 
 /// The result of a handler.
 pub type ApiResult = Result<Response, Problem>;
@@ -197,7 +199,7 @@ fn no_body() -> Problem {
 }
 
 fn skips_damaged(headers: &HeaderMap) -> Result<bool, Problem> {
-    match headers.get(SKIP_DAMAGED_HEADER) {
+    match header_lookup::first(headers, &SKIP_DAMAGED) {
         Some(value) if value != "true" => Err(Problem::malformed(
             "Grapevine-Skip-Damaged",
             "the only value of this header is true",
