@@ -81,6 +81,11 @@ fn distant_hubs_accept_the_reports_of_a_node_that_restarts_with_an_earlier_clock
 }
 
 #[test]
+fn a_client_begins_again_after_the_checkpoint_of_its_position_is_pruned() {
+    assert_eq!(run(118).err(), None);
+}
+
+#[test]
 fn a_page_from_before_a_reconnect_is_not_taken_for_a_preview() {
     assert_eq!(run_with_files(32).err(), None);
 }

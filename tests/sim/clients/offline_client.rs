@@ -9,7 +9,7 @@ use std::{
 use grapevine_crdt::raw::{Dot, Entity, FieldCell, OrMapView, Rank, Timestamp, VersionVector};
 use grapevine_model::{
     Collection, Direction, EditOutcome, EntityId, EntityVersion, KeyRanges, MergeContext, Moment,
-    OfflineEdit, Origin, Since,
+    OfflineEdit, Origin, Position, Since,
 };
 use grapevine_positions::{CheckpointReader, PositionError, Positions, read_since};
 use grapevine_store::DeltaBudget;
@@ -37,6 +37,8 @@ const MAX_SKEW_MS: i64 = 3_600_000;
 const PATIENCE_MS: u64 = 400;
 /// The largest number of pages in one fetch.
 const MAX_PAGES: usize = 10_000;
+/// The longest time for which a node may refuse a fetch, once all faults are over.
+const MAX_REFUSAL_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct OfflineClient {
@@ -354,18 +356,22 @@ impl World {
             || (!knows(node, origin(node)) && self.nodes.iter().any(can_send))
     }
 
+    /// Returns the position of a node, or `None` if it cannot serve the client yet.
+    fn position_for(&self, client: usize, number: usize) -> Option<Position> {
+        let position = self.position(number)?;
+        let since = self.offline_clients[client].since;
+        let lacks = |since: Since| self.must_wait(&self.nodes[number], &since);
+        let is_lost = !self.chaos && !self.history.lost.is_empty();
+        (is_lost || !since.is_some_and(lacks)).then_some(position)
+    }
+
     /// Fetches a page of changes from a node. Returns true if another page follows.
     fn fetch_page(&mut self, client: usize, number: usize) -> bool {
-        let Some(position) = self.position(number) else {
+        let Some(position) = self.position_for(client, number) else {
             return false;
         };
         let node = &self.nodes[number];
         let since = self.offline_clients[client].since;
-        let lacks = |since: Since| self.must_wait(node, &since);
-        let is_lost = !self.chaos && !self.history.lost.is_empty();
-        if since.is_some_and(lacks) && !is_lost {
-            return false;
-        }
         let budget = DeltaBudget {
             entities: self.settings.budget.entities,
             bytes: self.settings.budget.bytes,
@@ -432,6 +438,23 @@ impl World {
         }
     }
 
+    /// Fetches all pages from node 0, and waits whenever that node is not ready.
+    fn fetch_all(&mut self, client: usize) -> Result<(), String> {
+        let deadline_ms = self.now_ms + MAX_REFUSAL_MS;
+        for _ in 0..MAX_PAGES {
+            while self.position_for(client, 0).is_none() {
+                if !self.step(deadline_ms) {
+                    self.first_failure()?;
+                    return Err(format!("node 0 does not serve client {client}"));
+                }
+            }
+            if !self.fetch_page(client, 0) {
+                return Ok(());
+            }
+        }
+        Err(format!("the changes for client {client} never end"))
+    }
+
     /// Returns true if all clients have a response to all their edits.
     pub(crate) fn offline_clients_are_done(&self) -> bool {
         self.offline_clients
@@ -442,21 +465,9 @@ impl World {
     /// Checks that every client that fetches to the end has exactly what the nodes show.
     pub(crate) fn compare_offline_clients(&mut self) -> Result<(), String> {
         for client in 0..self.offline_clients.len() {
-            let mut pages = 0;
             // The first fetch completes the one that was in progress.
-            while self.position(0).is_none() {
-                if !self.step(u64::MAX) {
-                    return Err("node 0 gives no positions".to_owned());
-                }
-            }
-            for _ in 0..2 {
-                while self.fetch_page(client, 0) {
-                    pages += 1;
-                    if pages > MAX_PAGES {
-                        return Err(format!("the changes for client {client} never end"));
-                    }
-                }
-            }
+            self.fetch_all(client)?;
+            self.fetch_all(client)?;
             let known = visible_state(self.offline_clients[client].known.iter());
             let stored = self.history.partitions.values();
             let stored: BTreeMap<EntityId, Entity> = stored
