@@ -246,10 +246,15 @@ export class Link {
       });
     }
     const [toNode, toClient] = [this.#writer(node), this.#writer(client)];
-    client.on("data", (bytes) => this.#state !== "silent" && toNode(bytes));
+    // A copy that was offline sends no edit until a node has responded to a ping, so that response is not lost.
+    let isPing = false;
+    client.on("data", (bytes) => {
+      isPing = bytes.includes("GET /healthz ");
+      if (this.#state !== "silent") toNode(bytes);
+    });
     node.on("data", (bytes) => {
-      if (this.#state === "deaf") client.destroy();
-      else if (this.#state === "open") toClient(bytes);
+      if (this.#state === "deaf" && !isPing) client.destroy();
+      else if (this.#state === "open" || this.#state === "deaf") toClient(bytes);
     });
   }
 

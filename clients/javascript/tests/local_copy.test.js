@@ -200,6 +200,7 @@ test("a lost value is a conflict even if the first response was lost", async () 
   links.forEach((link) => link.set("deaf"));
   await assert.rejects(copy.sync());
   await cluster.agreed();
+  assert.equal((await new Grapevine({ nodes: cluster.nodes[0].url }).contacts.get("hedy")).conflicts, 1);
   connect();
   await copy.sync();
   const hedy = await copy.get("contacts", "hedy");

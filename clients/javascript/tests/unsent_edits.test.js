@@ -64,6 +64,7 @@ test("an edit of a map that somebody has deleted is a conflict, also after a los
     link.set("partitioned");
     await direct.maps.delete(key);
     await copy.edit({ collection: "maps", key, op: "patch", patch: { checks: { horn: true } } });
+    await assert.rejects(copy.sync());
     link.set(state);
     await until(
       () =>
