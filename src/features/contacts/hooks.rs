@@ -23,7 +23,7 @@ use crate::{
         ContactCommand, ContactReply, ContactWriter, assign_groups_at, assign_stale_groups,
         membership_writes, stamp,
     },
-    http::writes,
+    grammar,
     search::{has_rows, merged_into, renamed_groups},
 };
 
@@ -57,7 +57,7 @@ impl Feature for Hooks {
 
 impl CollectionType for Hooks {
     fn read_edit(&self, id: Uuid, body: &mut EditBody) -> Result<EntityOperation, ServiceError> {
-        writes::read_edit(id, body)
+        grammar::read_edit(id, body)
     }
 
     fn change(&self, id: &EntityId, entity: &Entity, _: &ChangeFormat<'_>) -> Option<Change> {

@@ -7,6 +7,7 @@
 
 pub mod commands;
 mod export;
+mod grammar;
 mod group_names;
 mod group_rename;
 mod hooks;

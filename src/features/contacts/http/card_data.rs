@@ -10,8 +10,8 @@ use grapevine_http::{
 };
 use grapevine_model::Role;
 
-use super::contact::{ContactPath, contact_id};
-use crate::{ContactCommand, Contacts};
+use super::contact::ContactPath;
+use crate::{ContactCommand, Contacts, grammar::contact_id};
 
 /// Get the card data of a contact
 ///

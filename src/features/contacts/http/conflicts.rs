@@ -10,8 +10,8 @@ use grapevine_http::{
     request::{ApiRequest, ApiResult, PageQuery, Path},
 };
 
-use super::contact::{ContactPath, change_without_body, contact_id};
-use crate::ContactCommand;
+use super::contact::{ContactPath, change_without_body};
+use crate::{ContactCommand, grammar::contact_id};
 
 /// List the conflicts of a contact
 ///

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use grapevine_api::{Contact, ContactBody, Nothing};
-use grapevine_contacts_model::{ContactDraft, contact_key};
+use grapevine_contacts_model::ContactDraft;
 use grapevine_http::{
     openapi::describe::{ConditionalHeaders, IdempotencyKeyHeader, SessionTokenHeader},
     request::{
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use utoipa::IntoParams;
 use uuid::Uuid;
 
-use crate::{ContactCommand, Contacts, commands};
+use crate::{ContactCommand, Contacts, commands, grammar::contact_id};
 
 /// The contact that a path names.
 #[derive(IntoParams)]
@@ -189,13 +189,6 @@ pub(super) async fn change_without_body(
 pub(super) fn new_id(key: Option<&str>) -> Result<EntityId, ServiceError> {
     let derived = key.map(|key| idempotency::derived_id(Collection::Contacts, key));
     commands::contact_id(derived.unwrap_or_else(Uuid::now_v7).to_string())
-}
-
-/// Returns the id of the contact that a path names.
-pub(crate) fn contact_id(text: &str) -> Result<EntityId, ServiceError> {
-    let key = contact_key(text);
-    let key = key.map_err(|error| ServiceError::malformed("id", error.to_string()))?;
-    commands::contact_id(key)
 }
 
 fn example_body() -> Value {

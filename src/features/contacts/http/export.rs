@@ -17,8 +17,7 @@ use grapevine_http::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::contact_id;
-use crate::Contacts;
+use crate::{Contacts, grammar::contact_id};
 
 /// Returns the format that a request asks for: by its parameter, else by `Accept`, else vCard 3.0,
 /// which most programs read.

@@ -16,8 +16,8 @@ use grapevine_http::{
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::{ContactPath, change_without_body, contact_id};
-use crate::{ContactCommand, Contacts};
+use super::contact::{ContactPath, change_without_body};
+use crate::{ContactCommand, Contacts, grammar::contact_id};
 
 /// The history of a contact, the newest change first.
 const HISTORY: ListKind = ListKind::Feature(0xf7);

@@ -12,8 +12,8 @@ use grapevine_model::Role;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::contact::{ContactPath, contact_id};
-use crate::{ContactCommand, Contacts};
+use super::contact::ContactPath;
+use crate::{ContactCommand, Contacts, grammar::contact_id};
 
 /// Merge another contact into this one
 ///

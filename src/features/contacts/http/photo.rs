@@ -24,8 +24,8 @@ use grapevine_http::{
 };
 use grapevine_model::Role;
 
-use super::contact::{ContactPath, change, contact_id};
-use crate::{ContactCommand, Contacts, photo_tag};
+use super::contact::{ContactPath, change};
+use crate::{ContactCommand, Contacts, grammar::contact_id, photo_tag};
 
 /// Get the photo of a contact
 ///
