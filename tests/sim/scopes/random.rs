@@ -155,3 +155,8 @@ fn the_hubs_agree_with_the_model_and_each_shop_with_its_part() {
     }
     assert!(failures.is_empty());
 }
+
+#[test]
+fn a_reset_keeps_no_unclaimed_cell_of_an_earlier_scope() {
+    assert_eq!(run(516), Ok(()));
+}

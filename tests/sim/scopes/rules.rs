@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use grapevine_crdt::raw::{CausalContext, Dot, Seq};
+use grapevine_crdt::raw::{CausalContext, Dot, FieldCell, Seq};
 use grapevine_model::{
     Collection, CommitRecord, EntityCells, EntityId, PartitionId, PartitionSet, ResetMark,
 };
@@ -216,6 +216,76 @@ fn a_shop_rescues_the_lost_edits_of_its_records_but_no_lost_counts() {
             assert_eq!([chain.sum(HUB, &sales), chain.sum(HUB, &stock)], [1, 0]);
         }
     }
+}
+
+/// The shop has an edit of the office, but not the write before it. So its vector does not show
+/// the edit. It then changes to a hub without the edit, which gives it new read prefixes.
+fn reset_with_unclaimed_edit(edited: &EntityId) -> (Chain, i64) {
+    let mut chain = chain(None);
+    chain.set(SHOP, edited);
+    chain.run(1_000);
+    chain.world.cut_off(&[HUB]);
+    chain.set(OLD_HUB, &own_map("missed"));
+    let office = chain.world.nodes[OLD_HUB].incarnation;
+    let last = |chain: &Chain, node: usize| {
+        let state = &chain.world.nodes[node].state;
+        state.partition(edited.partition()).vector.get(office)
+    };
+    let after = last(&chain, OLD_HUB);
+    let edit = chain.set(OLD_HUB, edited);
+    let entity = chain.world.entity(OLD_HUB, edited);
+    let cells = entity.cells().map(|(field, cell)| FieldCell {
+        field: field.clone(),
+        cell: cell.clone(),
+    });
+    let records = vec![CommitRecord {
+        partition: edited.partition(),
+        replica: office,
+        after,
+        upto: last(&chain, OLD_HUB),
+        needs: CausalContext::default(),
+        entities: vec![EntityCells {
+            id: edited.clone(),
+            fence: None,
+            cells: cells.filter(|new| new.cell.dot.replica == office).collect(),
+        }],
+    }];
+    let clock = chain.world.nodes[OLD_HUB].state.clock();
+    // During a pull, a push is stored before the earlier writes.
+    let notice = Message::Notice(edited.partition());
+    for message in [notice, Message::Push { clock, records }] {
+        chain.world.feed(SHOP, Event::Received(office, message));
+    }
+    chain.world.cut_off(&[OLD_HUB]);
+    chain.world.sync(SHOP);
+    assert_eq!(chain.values(SHOP, edited), [edit].into());
+    assert_eq!(last(&chain, SHOP), Seq::ZERO);
+
+    let offer = key(Collection::Maps, OFFERS, 0, "tea");
+    chain.set(HUB, &offer);
+    chain.set_read(HUB, SHOP, &[OFFERS]);
+    chain.run(2 * LONG_MS);
+    assert!(chain.world.holds(SHOP, &offer));
+    assert_eq!(chain.values(SHOP, edited), [edit].into());
+    (chain, edit)
+}
+
+#[test]
+fn a_reset_does_not_repeat_an_edit_that_an_absent_hub_has_replaced() {
+    let edited = own_map("edited");
+    let (mut chain, _) = reset_with_unclaimed_edit(&edited);
+    chain.delete(OLD_HUB, &edited);
+    assert_eq!(chain.converge(), Ok(()));
+    assert_eq!(chain.values(HUB, &edited), BTreeSet::new());
+}
+
+#[test]
+fn a_shop_rescues_an_unclaimed_edit_once_its_hub_is_lost() {
+    let edited = own_map("edited");
+    let (mut chain, edit) = reset_with_unclaimed_edit(&edited);
+    chain.replace_hub(OLD_HUB, Disk::new(PartitionSet::USER));
+    assert_eq!(chain.converge(), Ok(()));
+    assert_eq!(chain.values(HUB, &edited), [edit].into());
 }
 
 #[test]

@@ -69,11 +69,11 @@ impl World {
                         names.iter().map(|name| dot(name.dot)).collect::<Vec<_>>()
                     });
                     format!(
-                        "rejoin {} {} returning {} refresh_theirs {} held {names:?}",
+                        "rejoin {} {} returning {} rewrites_others {} held {names:?}",
                         vector_text(&rejoin.vector),
                         frontier_text(&rejoin.frontier),
                         rejoin.returning,
-                        rejoin.refresh_theirs,
+                        rejoin.rewrites_others,
                     )
                 }
             };

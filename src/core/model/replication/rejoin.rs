@@ -21,10 +21,11 @@ pub struct Rejoin {
     pub frontier: Frontier,
     /// The names of all cells that the peer holds, by entity, in the order of the ids.
     pub stored: Vec<(EntityId, Vec<CellName>)>,
-    /// True if our side may have garbage-collected deletions without waiting for the peer, for
-    /// example if its vector does not include our GC frontier. The peer's edits may conflict with
-    /// these deletions. So the rejoin rewrites cells for the peer's edits too, not only for ours.
-    pub refresh_theirs: bool,
+    /// True if cells are rewritten for the edits of other nodes too, not only for ours.
+    ///
+    /// A rejoin does that if our side may have garbage-collected deletions without waiting for the
+    /// peer, whose edits may conflict with them. A reset does it if the edits are lost.
+    pub rewrites_others: bool,
     /// True if this member was evicted and comes back. It may have collected cells that the peer
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,

@@ -44,6 +44,7 @@ pub struct RejoinBuilder {
     names: Vec<(EntityId, Vec<CellName>)>,
     bytes: usize,
     reset: Option<LeafId>,
+    has_lost_writes: bool,
     /// In a reset, the cells that wait for the last operation. Before it, they could lose against
     /// cells that it drops.
     withheld: Vec<EntityCells>,
@@ -58,6 +59,7 @@ impl RejoinBuilder {
             names: Vec::new(),
             bytes: 0,
             reset: None,
+            has_lost_writes: false,
             withheld: Vec::new(),
         }
     }
@@ -65,6 +67,18 @@ impl RejoinBuilder {
     /// Makes it a [reset](Rejoin::reset) of this `leaf`.
     pub const fn set_reset(&mut self, leaf: Option<LeafId>) {
         self.reset = leaf;
+    }
+
+    /// Declares that the writes of other nodes which the hub lacks are lost. Without this, a reset
+    /// of user data expects that another hub has them.
+    pub const fn set_lost_writes(&mut self, has_lost_writes: bool) {
+        self.has_lost_writes = has_lost_writes;
+    }
+
+    /// Returns true if the writes of other nodes which the hub lacks are lost.
+    #[must_use]
+    pub const fn has_lost_writes(&self) -> bool {
+        self.has_lost_writes
     }
 
     /// In a reset, returns the writes whose cells the other side need not send. Members, access
@@ -142,7 +156,8 @@ impl RejoinBuilder {
         stored.sort_by(|one, other| one.0.cmp(&other.0));
         stored.dedup_by(|one, other| one.0 == other.0);
         let rejoin = Rejoin {
-            refresh_theirs: match self.cause {
+            rewrites_others: match self.cause {
+                _ if self.reset.is_some() => self.has_lost_writes,
                 RejoinCause::Frontier | RejoinCause::Evicted => !vector.includes(&ours.vector),
                 RejoinCause::MutualEviction => true,
                 RejoinCause::EvictedByBundle => false,

@@ -139,7 +139,7 @@ impl Comparison<'_> {
     ) -> Result<(), StoreError> {
         let rejoin = self.rejoin;
         let ours = self.ours;
-        let includes_our_side = rejoin.refresh_theirs
+        let includes_our_side = rejoin.rewrites_others
             || (rejoin.returning && is_gone_here(entity, &self.theirs, &ours.vector));
         self.drop_collected(entity);
         let their_side = Side {

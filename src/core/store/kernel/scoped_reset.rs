@@ -1,18 +1,22 @@
 //! Reset of user data: a leaf with a scope takes over its hub's state of a partition.
 //!
-//! The hub has sent all its cells in the scope. The leaf adds only what the hub will take from it:
-//! cells with the leaf's own dots, in its write prefixes. So both have the same data once the hub
-//! has pulled these cells.
+//! The hub has sent all its cells in the scope. The leaf adds only what the hub will get: cells
+//! with the leaf's own dots, and those that are on their way from another hub. Both are in its
+//! write prefixes. So the two nodes have the same data once these cells have arrived.
 //!
 //! | the leaf has, in its write prefixes | the reset |
 //! |---|---|
 //! | its own write that the hub lacks | keeps it |
+//! | a write of another node that the hub lacks, but has not found lost | keeps it, unclaimed |
 //! | a *lost* value or deletion of another node | writes it again, under an own dot |
 //! | lost increments of another node | drops them |
 //! | collected a value that a restored hub still has | deletes the value again |
 //!
 //! A lost value may have replaced one of the leaf. Lost increments replace nothing, and their
 //! client may have repeated them on another hub.
+//!
+//! Only the hub can find that a write is lost. Until then, another hub may have replaced it, and a
+//! new dot would undo that.
 
 use std::collections::BTreeSet;
 
@@ -88,7 +92,22 @@ impl<'a> ScopedReset<'a> {
         if !unsent.is_empty() {
             entity.merge_under(ours.fence(), unsent);
         }
+        // The read prefixes may be out of date here, but the write prefixes never change.
+        let pending = stored
+            .cells()
+            .filter(|(_, cell)| is_writable && self.is_pending(cell));
+        let pending: Vec<_> = pending.map(to_field_cell).collect();
+        if !pending.is_empty() {
+            entity.merge_under(stored.fence(), pending);
+        }
         Ok(entity)
+    }
+
+    /// Returns true if `cell` is a foreign write that may still arrive at the hub.
+    fn is_pending(&self, cell: &Cell) -> bool {
+        !self.rejoin.rewrites_others
+            && !self.leaf.owns(cell.dot.replica)
+            && !self.rejoin.vector.covers(cell.dot)
     }
 
     /// Merges both copies, and adds the writes of the table above.
@@ -107,7 +126,7 @@ impl<'a> ScopedReset<'a> {
             is_missing(field, cell) && !self.leaf.owns(cell.dot.replica)
         };
         let mut entity = stored.clone();
-        entity.retain(is_missing);
+        entity.retain(|field, cell| is_missing(field, cell) && !self.is_pending(cell));
         if entity.is_empty() {
             // The fence goes with the cells.
             entity = Entity::default();

@@ -176,7 +176,7 @@ impl Node {
             vector: theirs.vector.clone(),
             frontier: Frontier::clone(&theirs.frontier),
             stored: cell_names,
-            refresh_theirs: !theirs.vector.includes(&ours.frontier.vector),
+            rewrites_others: !theirs.vector.includes(&ours.frontier.vector),
             returning: false,
             reset: None,
             rewrite: None,

@@ -121,7 +121,7 @@ fn a_rejoin_claims_the_vector_of_its_first_page_and_the_cells_of_all_pages() {
         vector: vector(&[(ANN, 5)]),
         frontier: frontier(&[(ANN, 5)]),
         stored: vec![(one, vec![name(ANN, 2)]), (two, vec![name(ANN, 7)])],
-        refresh_theirs: false,
+        rewrites_others: false,
         returning: false,
         reset: None,
         rewrite: None,
@@ -166,7 +166,7 @@ fn of_two_nodes_behind_each_other_the_one_with_the_smaller_id_rejoins_first() {
         panic!("{claim:?}");
     };
     assert!(
-        matches!(&op.claim, Claim::Rejoin(rejoin) if rejoin.refresh_theirs),
+        matches!(&op.claim, Claim::Rejoin(rejoin) if rejoin.rewrites_others),
         "{op:?}"
     );
     // A peer with a smaller id goes first.

@@ -47,8 +47,6 @@ pub(crate) struct RejoinSession {
     pub(super) announced: Timestamp,
     pub(super) pending_applies: usize,
     pub(super) is_finishing: bool,
-    /// True if the peer is our hub, and has asked for this reset.
-    pub(super) is_requested: bool,
     /// A pull id that is reserved after the last page. A pull of the checkpoints with a later id
     /// brings a horizon that is at least as new as the pages.
     pub(super) horizon_pull_id: Option<u64>,
@@ -79,7 +77,6 @@ impl RejoinSession {
             announced: Timestamp::ZERO,
             pending_applies: 0,
             is_finishing: false,
-            is_requested: false,
             horizon_pull_id: None,
         }
     }

@@ -112,7 +112,7 @@ impl Rejoins {
                 let id = step.request_ids.allocate();
                 let mut session = RejoinSession::new(id, replica, partition, cause, step.now);
                 session.builder.set_reset(cluster.config.resets(partition));
-                session.is_requested = is_requested;
+                session.builder.set_lost_writes(is_requested);
                 self.running = Some(session);
                 self.request_page(step, cluster);
                 return Some(partition);
@@ -218,7 +218,7 @@ impl Rejoins {
             next: compact.next,
         };
         rejoin.check(&page, announced, step)?;
-        if !rejoin.is_requested && must_wait(step, cluster, partition, &page.vector) {
+        if !rejoin.builder.has_lost_writes() && must_wait(step, cluster, partition, &page.vector) {
             cluster.peers.record_vector(step, sender, partition, vector);
             step.send(sender, Message::Reset(partition));
             self.running = None;
