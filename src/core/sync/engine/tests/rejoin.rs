@@ -1,6 +1,6 @@
 //! Rejoining a partition.
 
-use grapevine_model::{CellName, EntityState, Rejoin};
+use grapevine_model::{CellName, EntityState, LeafScope, Rejoin};
 
 use super::*;
 
@@ -312,4 +312,31 @@ fn a_request_for_the_whole_state_is_served() {
         commands,
         [EngineCommand::Serve(ANN, Request::State(request))]
     );
+}
+
+#[test]
+fn a_rejoin_ends_without_a_claim_if_the_scope_changes_between_its_pages() {
+    let mut bench = returned();
+    let [one, _] = two();
+    let entities = vec![entity_state(&one, ANN, 2)];
+    let old_scope = [(ANN, 5), (BOB, 1), (LeafScope::MARK, 1)];
+    bench.receive(ANN, state(0, entities, &old_scope, &[(ANN, 4)], Some(one)));
+    bench.step(Event::Applied(Ticket(0), Outcome::Applied));
+    // The new scope hides a writer.
+    let new_scope = [(ANN, 5), (LeafScope::MARK, 2)];
+    let commands = bench.receive(ANN, state(1, Vec::new(), &new_scope, &[(ANN, 4)], None));
+    assert_eq!(commands, []);
+    // The next rejoin reads the first page again.
+    bench.receive(ANN, summaries(&new_scope));
+    let mut behind = behind(&new_scope, &[(ANN, 4)]);
+    if let Message::Behind { id, .. } = &mut behind {
+        id.pull = 2;
+    }
+    assert!(matches!(
+        &bench.receive(ANN, behind)[..],
+        [EngineCommand::Send(
+            _,
+            Message::RejoinPull { cursor: None, .. }
+        )]
+    ));
 }

@@ -2,8 +2,8 @@
 
 use grapevine_crdt::raw::{ReplicaId, Timestamp};
 use grapevine_model::{
-    Claim, Collection, EntityCells, EntityId, Frontier, HashedVector, MAX_REJOIN_BYTES, Op,
-    PartitionId, RejoinBuilder, RejoinCause, StatePage,
+    Claim, Collection, EntityCells, EntityId, Frontier, HashedVector, LeafScope, MAX_REJOIN_BYTES,
+    Op, PartitionId, RejoinBuilder, RejoinCause, StatePage,
 };
 
 use super::request_encoding::RequestEncoding;
@@ -85,6 +85,13 @@ impl RejoinSession {
         self.is_request_in_flight
             && self.peer == peer
             && id.is_last_of(self.id, self.next_page, self.partition)
+    }
+
+    /// Returns true if an admin has changed the scope of this leaf since the first page. The pages
+    /// then show different parts of the partition.
+    pub(super) fn has_other_scope(&self, page: &StatePage) -> bool {
+        let first = self.vector.as_ref().map(HashedVector::vector);
+        first.is_some_and(|first| first.get(LeafScope::MARK) != page.vector.get(LeafScope::MARK))
     }
 
     /// Checks that a page is a valid response to the last request.

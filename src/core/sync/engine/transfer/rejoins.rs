@@ -217,6 +217,10 @@ impl Rejoins {
             frontier,
             next: compact.next,
         };
+        if rejoin.has_other_scope(&page) {
+            self.end(step, cluster, page_id.pull);
+            return Ok(false);
+        }
         rejoin.check(&page, announced, step)?;
         if !rejoin.builder.has_lost_writes() && must_wait(step, cluster, partition, &page.vector) {
             cluster.peers.record_vector(step, sender, partition, vector);
