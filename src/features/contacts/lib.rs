@@ -1,9 +1,9 @@
 //! The address book: contacts with search, history, trash, imports and exports.
 //!
 //! [`Contacts`] has the operations, on top of the service. `commands` change contacts, `search`
-//! reads their index, `http` has the routes, and `hooks` is what the core calls.
-//! The crate in `model/` is pure: it says what
-//! a contact is, and reads and writes vCards and CSV. This crate exports all of it too.
+//! reads their index, `grammar` parses writes, `http` has the routes, and `hooks` is what the core
+//! calls. The crate in `model/` is pure: it says what a contact is, and reads and writes vCards and
+//! CSV. This crate exports all of it too.
 
 pub mod commands;
 mod export;
