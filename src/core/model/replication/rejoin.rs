@@ -30,7 +30,8 @@ pub struct Rejoin {
     /// still has, also if the peer's vector includes our GC frontier.
     pub returning: bool,
     /// Set for a *reset*: this leaf rejoins a partition of which the hub takes only its own writes.
-    /// Of the cells that the hub has never seen, only these stay.
+    /// Of the cells that the hub has never seen, these stay. A leaf with a scope also keeps those
+    /// of other nodes in its write prefixes.
     pub reset: Option<LeafId>,
     /// The dots and times for rewritten cells. The writer thread sets this before the operation
     /// goes to the write-ahead log, so that a replay writes the same cells.

@@ -57,6 +57,7 @@ impl PartitionImport {
     pub(super) fn at_leaf(mut self, leaf: Option<LeafId>) -> Self {
         if let Some((builder, base)) = &mut self.rejoin {
             builder.set_reset(leaf);
+            // A bundle cannot wait for a poll of the other hubs.
             builder.set_lost_writes(true);
             if let Some(lower) = builder.reset_base(self.head.partition, base) {
                 *base = lower;

@@ -7,7 +7,7 @@
 //! | the leaf has, in its write prefixes | the reset |
 //! |---|---|
 //! | its own write that the hub lacks | keeps it |
-//! | a write of another node that the hub lacks, but has not found lost | keeps it, unclaimed |
+//! | a write of another node that may still arrive at the hub | keeps it, unclaimed |
 //! | a *lost* value or deletion of another node | writes it again, under an own dot |
 //! | lost increments of another node | drops them |
 //! | collected a value that a restored hub still has | deletes the value again |
@@ -15,8 +15,8 @@
 //! A lost value may have replaced one of the leaf. Lost increments replace nothing, and their
 //! client may have repeated them on another hub.
 //!
-//! Only the hub can find that a write is lost. Until then, another hub may have replaced it, and a
-//! new dot would undo that.
+//! A write counts as lost only if the hub has asked for the reset, or if the state is from a
+//! bundle. Otherwise another hub may have replaced the write, and a new dot would undo that.
 
 use std::collections::BTreeSet;
 
